@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla_controller_core::Request;
 use ottla_controller_core::balance::{self, Move, Pace};
-use ottla_metadata::LEVEL_NEWEST;
+use ottla_metadata::LEVEL_0_2;
 use ottla_model::admin::Reassign;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -55,7 +55,7 @@ impl Balancer {
     async fn look(&mut self) {
         let image = self.feed.current().image;
         let now = self.decisions.now();
-        let is_able = image.level() >= LEVEL_NEWEST && balance::room(&image) > 0;
+        let is_able = image.level() >= LEVEL_0_2 && balance::room(&image) > 0;
         if !is_able || self.pace.rests(&image, now) {
             return;
         }

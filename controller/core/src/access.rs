@@ -1,7 +1,7 @@
 //! Changes of permissions, credentials and quotas.
 
 use ottla_access::AccessChange;
-use ottla_metadata::{AccessChanged, ChangeAuthored};
+use ottla_metadata::{AccessChanged, ChangeAuthored, LEVEL_0_2};
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 
@@ -22,7 +22,7 @@ pub(crate) fn alter(
     random: u128,
     changes: Vec<AccessChange>,
 ) -> Result<Reply, ApiError> {
-    check_nodes(draft.image(), WHAT)?;
+    check_nodes(draft.image(), LEVEL_0_2, WHAT)?;
     if changes.len() > CHANGES_MAX {
         let message = format!("a request has at most {CHANGES_MAX} changes of access");
         return Err(ApiError::new(ErrorCode::InvalidRequest, message).in_field("changes"));
@@ -52,7 +52,7 @@ pub(crate) fn alter(
 
 /// Notes who made the changes of this decision, if there are any and every node knows the record.
 pub(crate) fn note_author(draft: &mut Draft, principal: String) -> Result<(), ApiError> {
-    if draft.record_count() == 0 || check_nodes(draft.image(), WHAT).is_err() {
+    if draft.record_count() == 0 || check_nodes(draft.image(), LEVEL_0_2, WHAT).is_err() {
         return Ok(());
     }
     draft.push(ChangeAuthored { principal })

@@ -1,6 +1,6 @@
 //! Brokers that are to be empty: they get no new replicas, and those that they have move away.
 
-use ottla_metadata::{BrokerChanged, Cause};
+use ottla_metadata::{BrokerChanged, Cause, LEVEL_0_2};
 use ottla_model::ErrorCode;
 use ottla_model::admin::DrainBroker;
 use ottla_model::error::ApiError;
@@ -19,7 +19,7 @@ pub(crate) fn drain(draft: &mut Draft, request: &DrainBroker) -> Result<Reply, A
     if registration.draining == drains {
         return Ok(Reply::Done);
     }
-    check_nodes(draft.image(), "drained brokers")?;
+    check_nodes(draft.image(), LEVEL_0_2, "drained brokers")?;
     let others = draft.image().brokers.values();
     let mut others = others.filter(|it| it.broker != broker && !it.draining);
     if drains && others.next().is_none() {

@@ -219,7 +219,7 @@ pub(crate) fn registration(broker: i32, incarnation: u8) -> RegisterBroker {
         client_endpoint: Endpoint::new(format!("broker{broker}"), 9092),
         internal_endpoint: Endpoint::new(format!("broker{broker}"), 9093),
         rack: None,
-        version: "0.2.0".to_owned(),
+        version: "0.3.0".to_owned(),
         previous_broker_epoch: None,
         last_broker_epoch: None,
     }

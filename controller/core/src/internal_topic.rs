@@ -1,5 +1,6 @@
 //! Topics for the brokers' own records. Brokers request them when they are first needed.
 
+use ottla_metadata::LEVEL_0_2;
 use ottla_model::error::ApiError;
 use ottla_model::name::TopicName;
 use ottla_model::{ErrorCode, TopicId};
@@ -52,7 +53,7 @@ pub(crate) fn create(draft: &mut Draft, random: u128, name: &TopicName) -> Resul
         let message = format!("topic {name} exists already");
         return Err(ApiError::new(ErrorCode::TopicAlreadyExists, message).in_field("name"));
     }
-    check_level(image, wanted.keeps)?;
+    check_level(image, LEVEL_0_2, wanted.keeps)?;
     let factor = image
         .cluster_config()
         .replication_factor_for(image.brokers.len());

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::{Endpoint, MetadataImage, QuorumChanged};
+use ottla_metadata::{Endpoint, LEVEL_0_2, MetadataImage, QuorumChanged};
 use ottla_model::error::ApiError;
 use ottla_model::{DirectoryId, ErrorCode, NodeId};
 
@@ -110,7 +110,7 @@ pub fn plan(facts: Facts<'_>, wanted: &Wanted) -> Result<Plan, ApiError> {
 pub(crate) fn change(draft: &mut Draft, change: QuorumChanged) -> Result<Reply, ApiError> {
     let known = draft.image().quorum_changes.get(&change.controller);
     if known != Some(&change.endpoint) {
-        check_nodes(draft.image(), WHAT)?;
+        check_nodes(draft.image(), LEVEL_0_2, WHAT)?;
         draft.push(change)?;
     }
     Ok(Reply::Done)
@@ -156,7 +156,7 @@ impl Facts<'_> {
         };
         if !is_there {
             self.check_found(id, endpoint)?;
-            check_nodes(self.image, WHAT)?;
+            check_nodes(self.image, LEVEL_0_2, WHAT)?;
         }
         voters.insert(id);
         if voters.len() > CONTROLLERS_MAX {
@@ -284,7 +284,7 @@ impl Facts<'_> {
         voters.remove(&id);
         if !is_recorded {
             self.check_rest(id, force)?;
-            check_nodes(self.image, WHAT)?;
+            check_nodes(self.image, LEVEL_0_2, WHAT)?;
         }
         let mut steps = Vec::new();
         if let Some(known) = known {

@@ -6,7 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::{Cause, LeaderChange, MetadataImage, PartitionChanged, PartitionImage};
+use ottla_metadata::{
+    Cause, LEVEL_0_2, LeaderChange, MetadataImage, PartitionChanged, PartitionImage,
+};
 use ottla_model::admin::Reassign;
 use ottla_model::error::ApiError;
 use ottla_model::limits::METADATA_RECORDS_PER_REQUEST_MAX;
@@ -28,7 +30,7 @@ pub(crate) fn reassign(
     gone: &BTreeSet<NodeId>,
     requests: &[Reassign],
 ) -> Result<Reply, ApiError> {
-    check_level(draft.image(), "partitions that move")?;
+    check_level(draft.image(), LEVEL_0_2, "partitions that move")?;
     let most = METADATA_RECORDS_PER_REQUEST_MAX / RECORDS_EACH;
     if requests.len() > most {
         let message = format!(

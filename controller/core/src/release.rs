@@ -12,10 +12,11 @@ use ottla_model::error::ApiError;
 use crate::draft::Draft;
 use crate::request::Reply;
 
-/// Refuses `what`, which came with the newest feature level, while the cluster is at an earlier one
+/// Refuses `what`, which came with feature level `needed`, while the cluster is at an earlier one
 /// or a registered node does not know it.
-pub(crate) fn check_nodes(image: &MetadataImage, what: &str) -> Result<(), ApiError> {
-    let message = match older_node(image, newest().since) {
+pub(crate) fn check_nodes(image: &MetadataImage, needed: u16, what: &str) -> Result<(), ApiError> {
+    let since = LEVELS[usize::from(needed) - 1].since;
+    let message = match older_node(image, since) {
         Some(Older { node, version }) if version.is_empty() => {
             format!("the version of {node} is not known yet; try again when it runs")
         }
@@ -23,16 +24,16 @@ pub(crate) fn check_nodes(image: &MetadataImage, what: &str) -> Result<(), ApiEr
             "{node} runs version {version}, which does not know {what}; upgrade every node, then \
              run `ottla cluster upgrade`"
         ),
-        None => return check_level(image, what),
+        None => return check_level(image, needed, what),
     };
     Err(ApiError::new(ErrorCode::UnsupportedVersion, message))
 }
 
-/// Refuses `what`, which came with the newest feature level, while the cluster is at an earlier
+/// Refuses `what`, which came with feature level `needed`, while the cluster is at an earlier
 /// one.
-pub(crate) fn check_level(image: &MetadataImage, what: &str) -> Result<(), ApiError> {
+pub(crate) fn check_level(image: &MetadataImage, needed: u16, what: &str) -> Result<(), ApiError> {
     let level = image.level();
-    if level >= LEVEL_NEWEST {
+    if level >= needed {
         return Ok(());
     }
     let message = format!(

@@ -42,7 +42,7 @@ impl FakeBroker {
             client_endpoint: endpoint(free_port()),
             internal_endpoint: endpoint(internal),
             rack: String::new(),
-            version: "0.2.0".to_owned(),
+            version: "0.3.0".to_owned(),
             previous_broker_epoch: None,
             last_broker_epoch: None,
         };

@@ -138,7 +138,7 @@ spec:
               app.kubernetes.io/name: ottla
       containers:
         - name: ottla
-          image: ottla:0.2.0
+          image: ottla:0.3.0
           args: [server]
           env:
             - name: POD_NAME

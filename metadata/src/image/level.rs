@@ -9,8 +9,12 @@ use super::MetadataImage;
 pub const LEVEL_FEATURE: &str = "cluster.level";
 /// The level of a cluster that has none on record: that of version 0.1.
 const LEVEL_FIRST: u16 = 1;
-/// The newest level that this version knows.
-pub const LEVEL_NEWEST: u16 = 2;
+/// The level of version 0.2.
+pub const LEVEL_0_2: u16 = 2;
+/// The level of version 0.3.
+pub const LEVEL_0_3: u16 = 3;
+/// The newest level that this version knows. A feature names the level that brought it instead.
+pub const LEVEL_NEWEST: u16 = LEVEL_0_3;
 
 /// What comes with a level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +34,7 @@ pub const LEVELS: &[Level] = &[
         gains: &[],
     },
     Level {
-        number: LEVEL_NEWEST,
+        number: LEVEL_0_2,
         since: (0, 2),
         gains: &[
             "consumer groups and transactions",
@@ -38,6 +42,11 @@ pub const LEVELS: &[Level] = &[
             "partitions that move, drained brokers, and controllers that are added and removed",
             "large appends are written to the disk once instead of twice",
         ],
+    },
+    Level {
+        number: LEVEL_0_3,
+        since: (0, 3),
+        gains: &["committed offsets are stored with the id of their topic"],
     },
 ];
 
@@ -64,9 +73,7 @@ mod tests {
     fn a_cluster_without_a_level_is_at_the_first() {
         let mut image = MetadataImage::default();
         assert_eq!((image.level(), image.oldest_version()), (1, Some((0, 1))));
-        image
-            .features
-            .insert(LEVEL_FEATURE.to_owned(), LEVEL_NEWEST);
+        image.features.insert(LEVEL_FEATURE.to_owned(), LEVEL_0_2);
         assert_eq!(image.oldest_version(), Some((0, 2)));
         image.features.insert(LEVEL_FEATURE.to_owned(), 99);
         assert_eq!(image.oldest_version(), None);

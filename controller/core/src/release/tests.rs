@@ -1,4 +1,4 @@
-use ottla_metadata::MetadataRecord;
+use ottla_metadata::{LEVEL_0_2, MetadataRecord};
 use ottla_model::NodeId;
 use ottla_model::admin::DrainBroker;
 
@@ -65,5 +65,13 @@ fn every_node_must_know_the_level() {
     let mut fixture = Fixture::with_brokers(2);
     let refused = fixture.refused(Request::RegisterBroker(old));
     assert_eq!(refused.code, ErrorCode::UnsupportedVersion);
-    assert!(refused.message.contains("0.2 or later"), "{refused:?}");
+    assert!(refused.message.contains("0.3 or later"), "{refused:?}");
+}
+
+#[test]
+fn a_cluster_keeps_the_features_of_its_level_when_a_newer_one_exists() {
+    let mut image = MetadataImage::default();
+    image.features.insert(LEVEL_FEATURE.to_owned(), LEVEL_0_2);
+    assert_eq!(check_nodes(&image, LEVEL_0_2, "groups"), Ok(()));
+    assert!(check_nodes(&image, LEVEL_NEWEST, "anything newer").is_err());
 }
