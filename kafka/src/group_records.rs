@@ -1,6 +1,6 @@
 //! The records of the topic `__consumer_offsets`, in Kafka's layout, and one kind of our own. Key
 //! and value each begin with a number: that of the key says what the record is, that of the value
-//! is its version.
+//! is its version. Tags from 1000 on are our own, and Kafka's tools pass them over.
 
 use bytes::Bytes;
 
@@ -22,6 +22,7 @@ parts! {
         3+ leader_epoch: i32 = -1,
         0+ metadata: Text,
         0+ commit_timestamp: i64,
+        tag 0, 4+ topic_id: Id,
     }
 
     GroupKey {
@@ -33,6 +34,7 @@ parts! {
         0+ member: Text,
     }
 
+    /// `phase` is 1 while members join, 2 while they wait for their assignments, and else 0.
     ClassicGroupValue {
         0+ protocol_type: Text,
         0+ generation: i32,
@@ -40,8 +42,11 @@ parts! {
         0+ leader: Option<Text>,
         2+ current_state_timestamp: i64 = -1,
         0+ members: Vec<ClassicGroupMember>,
+        tag 1000, 4+ phase: i8,
     }
 
+    /// `protocols` is empty if the member has only the group's. That one's metadata is left out
+    /// there: it is `subscription`.
     ClassicGroupMember {
         0+ member_id: Text,
         3+ group_instance_id: Option<Text>,
@@ -51,6 +56,7 @@ parts! {
         0+ session_timeout: i32,
         0+ subscription: Bytes,
         0+ assignment: Bytes,
+        tag 1000, 4+ protocols: Vec<ClassicProtocol>,
     }
 
     EpochValue {
@@ -67,6 +73,7 @@ parts! {
         0+ rebalance_timeout_ms: i32 = -1,
         0+ server_assignor: Option<Text>,
         tag 0, 0+ classic_member_metadata: Nullable<ClassicMemberMetadata>,
+        tag 1000, 0+ matched_topic_names: Option<Vec<Text>>,
     }
 
     /// What a member of the classic protocol says of itself.
@@ -87,6 +94,7 @@ parts! {
     RecordedPartitions {
         0+ topic_id: Id,
         0+ partitions: Vec<i32>,
+        tag 0, 0+ assignment_epochs: Vec<i32>,
     }
 
     CurrentAssignmentValue {
@@ -135,9 +143,12 @@ const fn version(number: i16, is_flexible: bool) -> Version {
 }
 
 const KEY: Version = version(0, false);
-/// The version of classic values that are written. Kafka reads it since 2.3.
-const CLASSIC: Version = version(3, false);
 const CONSUMER: Version = version(0, true);
+
+/// The version of an offset or a classic group: the lowest that holds it.
+fn classic(has_tags: bool) -> Version {
+    version(if has_tags { 4 } else { 3 }, has_tags)
+}
 
 fn written(number: i16, at: Version, part: &impl Wire) -> Bytes {
     let mut writer = Writer::default();
@@ -167,8 +178,16 @@ impl GroupRecord {
     /// The key and the value.
     pub fn encode(&self) -> (Bytes, Option<Bytes>) {
         match self {
-            GroupRecord::Offset(key, it) => (written(1, KEY, key), value(CLASSIC, it.as_ref())),
-            GroupRecord::Classic(key, it) => (written(2, KEY, key), value(CLASSIC, it.as_ref())),
+            GroupRecord::Offset(key, it) => {
+                let has_tags = it.as_ref().is_some_and(|it| it.topic_id != Id::default());
+                (written(1, KEY, key), value(classic(has_tags), it.as_ref()))
+            }
+            GroupRecord::Classic(key, it) => {
+                let has_tags = it.as_ref().is_some_and(|it| {
+                    it.phase != 0 || it.members.iter().any(|it| !it.protocols.is_empty())
+                });
+                (written(2, KEY, key), value(classic(has_tags), it.as_ref()))
+            }
             GroupRecord::Epoch(key, it) => (written(3, KEY, key), value(CONSUMER, it.as_ref())),
             GroupRecord::Consumer(key, it) => (written(5, KEY, key), value(CONSUMER, it.as_ref())),
             GroupRecord::TargetEpoch(key, it) => {
@@ -220,6 +239,7 @@ mod tests {
             leader_epoch: 1,
             metadata: Text::from_static("m"),
             commit_timestamp: 9,
+            topic_id: Id::default(),
         };
         let record = GroupRecord::Offset(key, Some(value));
         let (key, value) = record.encode();
@@ -227,6 +247,19 @@ mod tests {
         let expected = b"\0\x03\0\0\0\0\0\0\0\x05\0\0\0\x01\0\x01m\0\0\0\0\0\0\0\x09";
         assert_eq!(value.as_deref(), Some(&expected[..]));
         assert_eq!(GroupRecord::decode(&key, value.as_ref()), Ok(Some(record)));
+    }
+
+    #[test]
+    fn an_offset_with_a_topic_id_has_kafkas_layout() {
+        let value = OffsetValue {
+            offset: 5,
+            leader_epoch: 1,
+            topic_id: Id([7; 16]),
+            ..OffsetValue::default()
+        };
+        let (_, value) = GroupRecord::Offset(OffsetKey::default(), Some(value)).encode();
+        let head = b"\0\x04\0\0\0\0\0\0\0\x05\0\0\0\x01\x01\0\0\0\0\0\0\0\0\x01\0\x10";
+        assert_eq!(value.unwrap(), [&head[..], &[7; 16]].concat());
     }
 
     #[test]

@@ -32,6 +32,8 @@ pub use transactions::{Ended, partition_id, partitions};
 pub const ON_BEHALF_OF: &str = "ottla-on-behalf-of";
 /// The name of the user that the call is made for. Absent if the broker calls for itself.
 pub const PRINCIPAL: &str = "ottla-principal-bin";
+/// How many characters of a client id are forwarded.
+const FORWARDED_CLIENT_ID_MAX: usize = 256;
 /// How much longer than the leader this broker waits.
 const MARGIN: Duration = Duration::from_secs(1);
 /// How long a leader may take to find an offset.
@@ -66,7 +68,12 @@ impl Peers {
             .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
         let address = caller.address.map(|address| address.to_string());
-        let on_behalf_of = format!("{} {}", address.as_deref().unwrap_or("-"), caller.client_id);
+        // ACLs depend on the address, so no client id may make the header unreadable.
+        let client_id = caller.client_id.chars().take(FORWARDED_CLIENT_ID_MAX);
+        let client_id: String = client_id
+            .map(|it| if matches!(it, ' '..='~') { it } else { '?' })
+            .collect();
+        let on_behalf_of = format!("{} {client_id}", address.as_deref().unwrap_or("-"));
         Peer {
             id: broker.broker,
             client,
@@ -111,7 +118,6 @@ pub struct Peer {
 impl Peer {
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        // A client id that does not fit into a header is left out.
         if let Some(Ok(value)) = self.on_behalf_of.as_ref().map(MetadataValue::try_from) {
             request.metadata_mut().insert(ON_BEHALF_OF, value);
         }
@@ -290,5 +296,29 @@ impl Peer {
             Some(error) => Err(ApiError::from(&error)),
             None => Ok(result.offset.map(Offset)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{LoneBroker, caller};
+
+    #[tokio::test]
+    async fn the_address_of_a_client_is_forwarded_whatever_its_client_id() {
+        let lone = LoneBroker::start().await;
+        let image = lone.broker.image.current();
+        let caller = Caller {
+            address: Some([192, 0, 2, 1].into()),
+            client_id: "größe\n".into(),
+            ..caller()
+        };
+        let request = lone
+            .broker
+            .peers
+            .get(image.broker(NodeId(1)).unwrap(), &caller)
+            .request(());
+        let header = request.metadata().get(ON_BEHALF_OF).unwrap();
+        assert_eq!(header.to_str().unwrap(), "192.0.2.1 gr??e?");
     }
 }

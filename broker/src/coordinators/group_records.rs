@@ -1,183 +1,53 @@
-//! The state machine of consumer groups, whose records are in Kafka's layout.
+//! The records of consumer groups in Kafka's layout.
 
 use bytes::Bytes;
 use ottla_broker_core::groups::{
-    ClassicMemberValue, ClassicSession, ClassicValue, CommittedOffset, CurrentValue, Effects,
-    Groups, HistoryEntry, InTransaction, MemberValue, Name, Partitions, Record, Reply,
+    ClassicMemberValue, ClassicPhase, ClassicSession, ClassicValue, CommittedOffset, CurrentValue,
+    HistoryEntry, MemberValue, Name, Partitions, Record,
 };
-use ottla_broker_core::partition::Writer;
 use ottla_kafka::group_records::{
     ClassicGroupMember, ClassicGroupValue, ClassicMemberMetadata, ClassicProtocol, ConsumerValue,
     CurrentAssignmentValue, EpochValue, EventKey, EventValue, GroupKey, GroupRecord, MemberKey,
     OffsetKey, OffsetValue, RecordedPartitions, TargetValue,
 };
 use ottla_kafka::{Id, Nullable, Text};
-use ottla_model::batch::{BatchBuilder, BatchHeader, BuildError, NewRecord, decode_records};
-use ottla_model::compression::Compression;
-use ottla_model::limits::BATCH_BYTES_MAX;
-use ottla_model::{Instant, LeaderEpoch, ProducerId, TimestampMs, TopicId};
+use ottla_model::{TimestampMs, TopicId};
 
-use super::machine::{Decided, Machine, Moment, ReadFault, Write};
+#[cfg(test)]
+mod tests;
 
-/// A batch is closed when it has this many bytes.
-const BATCH_BYTES: usize = 256 * 1024;
-
-impl Machine for Groups {
-    type Record = Record;
-    type Reply = Reply;
-    type Effects = Effects;
-
-    const TOPIC: &'static str = "__consumer_offsets";
-
-    fn read(batch: &Bytes) -> Result<Vec<Record>, ReadFault> {
-        read(batch)
-    }
-
-    fn replay(&mut self, record: &Record) {
-        Groups::replay(self, record);
-    }
-
-    fn take_over(&mut self, moment: &Moment<'_>, _: LeaderEpoch) {
-        Groups::take_over(self, moment.now);
-    }
-
-    fn next_deadline(&self) -> Instant {
-        Groups::next_deadline(self)
-    }
-
-    fn tick(&mut self, moment: &Moment<'_>) -> Effects {
-        let mut effects = Effects::at(moment.wall);
-        Groups::tick(self, moment.now, &mut effects);
-        effects
-    }
-
-    fn decided(
-        &mut self,
-        _: &Moment<'_>,
-        mut effects: Effects,
-    ) -> Result<Decided<Reply>, BuildError> {
-        self.keep_history(&mut effects);
-        let is_of_group = |record: &Record| {
-            let is_other = matches!(
-                record,
-                Record::Offset { .. }
-                    | Record::Event { .. }
-                    | Record::Unstable { .. }
-                    | Record::Ended { .. }
-            );
-            !is_other
-        };
-        Ok(Decided {
-            is_news: effects.records.iter().any(is_of_group),
-            writes: writes(effects.records, effects.wall, effects.in_transaction)?,
-            replies: effects.replies,
-            written: 0,
-        })
-    }
-
-    fn committed(&mut self, _: u64) -> bool {
-        false
-    }
-}
-
-/// What is written for the records of a step. Those of a transaction have batches of their own.
-fn writes(
-    records: Vec<Record>,
-    now: TimestampMs,
-    in_transaction: Option<InTransaction>,
-) -> Result<Vec<Write>, BuildError> {
-    let is_apart = |it: &Record| matches!(it, Record::Unstable { .. } | Record::Ended { .. });
-    let (apart, plain): (Vec<_>, Vec<_>) = records.into_iter().partition(is_apart);
-    let mut writes = batches(&plain, now)?;
-    match in_transaction {
-        None => {}
-        Some(InTransaction::End {
-            marker,
-            transaction,
-        }) => writes.push(Write {
-            batch: marker.batch(now)?,
-            writer: Writer::Coordinator { transaction },
-        }),
-        Some(InTransaction::Offsets(part)) if !apart.is_empty() => {
-            let mut builder = BatchBuilder::new(Compression::None);
-            builder.set_producer(part.producer, part.epoch, -1);
-            builder.set_transactional();
-            for record in &apart {
-                push(&mut builder, record, now)?;
+/// A record as version 0.2 writes it, for clusters that may go back there. `None` if it writes none.
+pub fn before_level_3(mut record: Record) -> Option<Record> {
+    match &mut record {
+        Record::Offset {
+            value: Some(value), ..
+        }
+        | Record::Unstable { value, .. } => value.topic_id = None,
+        Record::Member {
+            value: Some(value), ..
+        } => value.matched = None,
+        Record::Current {
+            value: Some(value), ..
+        } => value.assignment_epochs.clear(),
+        Record::Classic {
+            value: Some(value), ..
+        } => {
+            // Only a group without a protocol is read as one whose members have to join.
+            if std::mem::take(&mut value.phase) != ClassicPhase::Complete
+                && value.protocol.is_some()
+            {
+                return None;
             }
-            let confirmed = part.confirmed;
-            writes.push(Write {
-                batch: builder.build()?,
-                writer: Writer::Group { confirmed },
-            });
+            for member in &mut value.members {
+                member
+                    .protocols
+                    .retain(|(name, _)| Some(name) == value.protocol.as_ref());
+                member.protocols.truncate(1);
+            }
         }
-        Some(InTransaction::Offsets(_)) => {}
+        _ => {}
     }
-    Ok(writes)
-}
-
-fn push(builder: &mut BatchBuilder, record: &Record, now: TimestampMs) -> Result<(), BuildError> {
-    let Some(wire) = to_wire(record) else {
-        return Ok(());
-    };
-    let (key, value) = wire.encode();
-    builder.push(&NewRecord {
-        timestamp: now,
-        key: Some(&key),
-        value: value.as_deref(),
-        headers: &[],
-    })
-}
-
-/// Batches with these records, in order.
-fn batches(records: &[Record], now: TimestampMs) -> Result<Vec<Write>, BuildError> {
-    let mut batches = Vec::new();
-    let mut builder = BatchBuilder::new(Compression::None);
-    for record in records {
-        if builder.uncompressed_bytes() >= BATCH_BYTES {
-            let full = std::mem::replace(&mut builder, BatchBuilder::new(Compression::None));
-            batches.push(Write::plain(full.build()?));
-        }
-        push(&mut builder, record, now)?;
-    }
-    if !builder.is_empty() {
-        batches.push(Write::plain(builder.build()?));
-    }
-    Ok(batches)
-}
-
-/// The records of a batch. Those of kinds that this version does not know are passed over.
-fn read(batch: &Bytes) -> Result<Vec<Record>, ReadFault> {
-    let header = BatchHeader::decode(batch);
-    let producer = header.map_or(ProducerId::NONE, |it| it.producer_id);
-    if let Some(ending) = header.and_then(|it| it.ends()) {
-        return Ok(vec![Record::Ended { producer, ending }]);
-    }
-    let is_transactional = header.is_some_and(|it| it.attributes.is_transactional());
-    let mut records = Vec::new();
-    for record in decode_records(batch, 4 * BATCH_BYTES_MAX)? {
-        let Some(key) = &record.key else {
-            continue;
-        };
-        if let Some(read) = GroupRecord::decode(key, record.value.as_ref())? {
-            records.push(match from_wire(read) {
-                Record::Offset {
-                    group,
-                    topic,
-                    partition,
-                    value: Some(value),
-                } if is_transactional => Record::Unstable {
-                    producer,
-                    group,
-                    topic,
-                    partition,
-                    value,
-                },
-                record => record,
-            });
-        }
-    }
-    Ok(records)
+    Some(record)
 }
 
 fn text(name: &Name) -> Text {
@@ -202,6 +72,7 @@ fn recorded(partitions: &Partitions) -> Vec<RecordedPartitions> {
         .map(|(topic, partitions)| RecordedPartitions {
             topic_id: Id(*topic.as_bytes()),
             partitions: partitions.iter().copied().collect(),
+            assignment_epochs: Vec::new(),
         });
     recorded.collect()
 }
@@ -216,7 +87,7 @@ fn partitions(recorded: &[RecordedPartitions]) -> Partitions {
 }
 
 /// `None` for what is not in a record, but in the header of a batch.
-fn to_wire(record: &Record) -> Option<GroupRecord> {
+pub fn to_wire(record: &Record) -> Option<GroupRecord> {
     let group_key = |group: &Name| GroupKey { group: text(group) };
     let member_key = |group: &Name, member: &Name| MemberKey {
         group: text(group),
@@ -303,17 +174,54 @@ fn offset_value(value: &CommittedOffset) -> OffsetValue {
         leader_epoch: value.leader_epoch,
         metadata: text(&value.metadata),
         commit_timestamp: value.committed_at.0,
+        topic_id: value
+            .topic_id
+            .map_or_else(Id::default, |id| Id(*id.as_bytes())),
     }
 }
 
 fn current_value(value: &CurrentValue) -> CurrentAssignmentValue {
+    let with_epochs = |partitions: &Partitions| {
+        let mut topics = recorded(partitions);
+        if !value.assignment_epochs.is_empty() {
+            for (topic, (id, partitions)) in topics.iter_mut().zip(partitions) {
+                topic.assignment_epochs = partitions
+                    .iter()
+                    .map(|it| value.assignment_epoch(*id, *it))
+                    .collect();
+            }
+        }
+        topics
+    };
     CurrentAssignmentValue {
         member_epoch: value.epoch,
         previous_member_epoch: value.previous_epoch,
         // Kafka's numbers: 0 for stable, 1 for partitions to give up.
         state: i8::from(!value.revoking.is_empty()),
-        assigned_partitions: recorded(&value.assigned),
-        partitions_pending_revocation: recorded(&value.revoking),
+        assigned_partitions: with_epochs(&value.assigned),
+        partitions_pending_revocation: with_epochs(&value.revoking),
+    }
+}
+
+fn current(value: &CurrentAssignmentValue) -> CurrentValue {
+    let topics = value
+        .assigned_partitions
+        .iter()
+        .chain(&value.partitions_pending_revocation);
+    let epochs = topics.flat_map(|topic| {
+        let id = TopicId::from_bytes(topic.topic_id.0);
+        topic
+            .partitions
+            .iter()
+            .map(move |it| (id, *it))
+            .zip(topic.assignment_epochs.iter().copied())
+    });
+    CurrentValue {
+        epoch: value.member_epoch,
+        previous_epoch: value.previous_member_epoch,
+        assigned: partitions(&value.assigned_partitions),
+        revoking: partitions(&value.partitions_pending_revocation),
+        assignment_epochs: epochs.filter(|(_, it)| *it != value.member_epoch).collect(),
     }
 }
 
@@ -341,6 +249,10 @@ fn consumer_value(value: &MemberValue) -> ConsumerValue {
         client_host: text(&value.host),
         subscribed_topic_names: value.topics.iter().map(text).collect(),
         subscribed_topic_regex: texts(value.regex.as_ref()),
+        matched_topic_names: value
+            .matched
+            .as_ref()
+            .map(|it| it.iter().map(text).collect()),
         rebalance_timeout_ms: value.rebalance_timeout_ms,
         server_assignor: texts(value.assignor.as_ref()),
         classic_member_metadata: Nullable(value.classic.as_ref().map(classic_metadata)),
@@ -369,6 +281,21 @@ fn classic_session(metadata: ClassicMemberMetadata) -> ClassicSession {
     }
 }
 
+fn recorded_protocols(all: &[(Name, Bytes)], chosen: Option<&Name>) -> Vec<ClassicProtocol> {
+    if matches!(all, [(only, _)] if Some(only) == chosen) {
+        return Vec::new();
+    }
+    let recorded = all.iter().map(|(name, metadata)| ClassicProtocol {
+        name: text(name),
+        metadata: if Some(name) == chosen {
+            Bytes::new()
+        } else {
+            metadata.clone()
+        },
+    });
+    recorded.collect()
+}
+
 fn classic_value(value: &ClassicValue) -> ClassicGroupValue {
     let members = value.members.iter().map(|member| ClassicGroupMember {
         member_id: text(&member.id),
@@ -377,7 +304,8 @@ fn classic_value(value: &ClassicValue) -> ClassicGroupValue {
         client_host: text(&member.host),
         rebalance_timeout: member.rebalance_timeout_ms,
         session_timeout: member.session_timeout_ms,
-        subscription: member.subscription.clone(),
+        subscription: member.subscription(value.protocol.as_ref()),
+        protocols: recorded_protocols(&member.protocols, value.protocol.as_ref()),
         assignment: member.assignment.clone(),
     });
     ClassicGroupValue {
@@ -386,11 +314,16 @@ fn classic_value(value: &ClassicValue) -> ClassicGroupValue {
         protocol: texts(value.protocol.as_ref()),
         leader: texts(value.leader.as_ref()),
         current_state_timestamp: value.since.0,
+        phase: match value.phase {
+            ClassicPhase::Complete => 0,
+            ClassicPhase::Joining => 1,
+            ClassicPhase::Syncing => 2,
+        },
         members: members.collect(),
     }
 }
 
-fn from_wire(record: GroupRecord) -> Record {
+pub fn from_wire(record: GroupRecord) -> Record {
     match record {
         GroupRecord::Offset(key, value) => Record::Offset {
             group: name(&key.group),
@@ -401,18 +334,13 @@ fn from_wire(record: GroupRecord) -> Record {
                 leader_epoch: value.leader_epoch,
                 metadata: name(&value.metadata),
                 committed_at: TimestampMs(value.commit_timestamp),
+                topic_id: (value.topic_id != Id::default())
+                    .then(|| TopicId::from_bytes(value.topic_id.0)),
             }),
         },
         GroupRecord::Classic(key, value) => Record::Classic {
             group: name(&key.group),
-            value: value.map(|value| ClassicValue {
-                protocol_type: name(&value.protocol_type),
-                generation: value.generation,
-                protocol: names(value.protocol.as_ref()),
-                leader: names(value.leader.as_ref()),
-                since: TimestampMs(value.current_state_timestamp),
-                members: value.members.iter().map(classic_member).collect(),
-            }),
+            value: value.as_ref().map(classic_group),
         },
         GroupRecord::Epoch(key, value) => Record::Epoch {
             group: name(&key.group),
@@ -432,6 +360,9 @@ fn from_wire(record: GroupRecord) -> Record {
                 host: name(&value.client_host),
                 topics: value.subscribed_topic_names.iter().map(name).collect(),
                 regex: names(value.subscribed_topic_regex.as_ref()),
+                matched: value
+                    .matched_topic_names
+                    .map(|it| it.iter().map(name).collect()),
                 rebalance_timeout_ms: value.rebalance_timeout_ms,
                 assignor: names(value.server_assignor.as_ref()),
                 classic: value.classic_member_metadata.0.map(classic_session),
@@ -445,12 +376,7 @@ fn from_wire(record: GroupRecord) -> Record {
         GroupRecord::CurrentAssignment(key, value) => Record::Current {
             group: name(&key.group),
             member: name(&key.member),
-            value: value.map(|value| CurrentValue {
-                epoch: value.member_epoch,
-                previous_epoch: value.previous_member_epoch,
-                assigned: partitions(&value.assigned_partitions),
-                revoking: partitions(&value.partitions_pending_revocation),
-            }),
+            value: value.as_ref().map(current),
         },
         GroupRecord::Event(key, value) => Record::Event {
             group: name(&key.group),
@@ -460,7 +386,41 @@ fn from_wire(record: GroupRecord) -> Record {
     }
 }
 
-fn classic_member(member: &ClassicGroupMember) -> ClassicMemberValue {
+fn classic_group(value: &ClassicGroupValue) -> ClassicValue {
+    let protocol = value.protocol.as_ref();
+    ClassicValue {
+        protocol_type: name(&value.protocol_type),
+        generation: value.generation,
+        phase: match value.phase {
+            0 => ClassicPhase::Complete,
+            2 => ClassicPhase::Syncing,
+            _ => ClassicPhase::Joining,
+        },
+        protocol: names(protocol),
+        leader: names(value.leader.as_ref()),
+        since: TimestampMs(value.current_state_timestamp),
+        members: value
+            .members
+            .iter()
+            .map(|it| classic_member(it, protocol))
+            .collect(),
+    }
+}
+
+fn classic_member(member: &ClassicGroupMember, chosen: Option<&Text>) -> ClassicMemberValue {
+    let mut protocols: Vec<_> = member
+        .protocols
+        .iter()
+        .map(|it| (name(&it.name), it.metadata.clone()))
+        .collect();
+    if let Some(chosen) = names(chosen) {
+        if protocols.is_empty() {
+            protocols.push((chosen.clone(), Bytes::new()));
+        }
+        if let Some((_, metadata)) = protocols.iter_mut().find(|(name, _)| *name == chosen) {
+            *metadata = member.subscription.clone();
+        }
+    }
     ClassicMemberValue {
         id: name(&member.member_id),
         instance: names(member.group_instance_id.as_ref()),
@@ -468,7 +428,7 @@ fn classic_member(member: &ClassicGroupMember) -> ClassicMemberValue {
         host: name(&member.client_host),
         rebalance_timeout_ms: member.rebalance_timeout,
         session_timeout_ms: member.session_timeout,
-        subscription: member.subscription.clone(),
+        protocols,
         assignment: member.assignment.clone(),
     }
 }

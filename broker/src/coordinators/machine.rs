@@ -71,6 +71,11 @@ pub trait Machine: Default + Send + 'static {
     /// Does what is due.
     fn tick(&mut self, moment: &Moment<'_>) -> Self::Effects;
 
+    /// Takes in new metadata, before any other step sees it.
+    fn on_metadata(&mut self, _: &Moment<'_>) -> Option<Self::Effects> {
+        None
+    }
+
     /// What the effects of a step come to.
     fn decided(
         &mut self,

@@ -4,6 +4,7 @@
 //! are committed, so that one of them can take over at once.
 
 mod group_records;
+mod groups;
 mod machine;
 mod shard;
 mod topics;
@@ -13,7 +14,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_metadata::MetadataImage;
-use ottla_model::{PartitionIndex, TopicIdPartition};
+use ottla_model::{ErrorCode, PartitionIndex, TopicIdPartition};
 use ottla_shell::Clock;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -79,6 +80,14 @@ impl<M: Machine> Coordinators<M> {
         all.filter(|shard| shard.serves()).cloned().collect()
     }
 
+    /// Whether this broker leads a partition whose state it does not serve yet.
+    pub fn is_loading(&self) -> bool {
+        let shards = self.shards.lock();
+        shards
+            .values()
+            .any(|it| it.shard.look(|_| ()) == Err(ErrorCode::CoordinatorLoadInProgress))
+    }
+
     /// Starts and stops coordinators as replicas come and go.
     pub async fn run(self: Arc<Coordinators<M>>) {
         let mut changes = self.image.subscribe();
@@ -104,7 +113,7 @@ impl<M: Machine> Coordinators<M> {
             replica.is_some_and(|replica| running.shard.is_over(replica))
         });
         for (id, replica) in replicas {
-            shards.entry(id).or_insert_with(|| {
+            let running = shards.entry(id).or_insert_with(|| {
                 let shard = Shard::new(
                     self.clock,
                     Arc::clone(&self.image),
@@ -114,6 +123,7 @@ impl<M: Machine> Coordinators<M> {
                 let task = tokio::spawn(Arc::clone(&shard).run());
                 Running { shard, task }
             });
+            running.shard.wake();
         }
     }
 }

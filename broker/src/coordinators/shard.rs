@@ -15,16 +15,20 @@ use ottla_broker_core::partition::{Acks, Partition, Role};
 use ottla_metadata::MetadataImage;
 use ottla_model::batch::BatchHeader;
 use ottla_model::error::ApiError;
-use ottla_model::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicIdPartition};
+use ottla_model::{
+    ErrorCode, Instant, LeaderEpoch, MetadataOffset, Offset, ProducerEpoch, ProducerId,
+    TopicIdPartition,
+};
 use ottla_shell::Clock;
 use parking_lot::Mutex;
+use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout_at};
 
 use super::machine::{Decided, Machine, Moment, Write};
 use crate::base::blocking::{read_blocking, read_failed};
 use crate::cluster::image::ImageStore;
-use crate::partitions::pending::{AllAppended, PendingAppends};
+use crate::partitions::pending::{AllAppended, Appended, PendingAppends};
 use crate::partitions::replica::{ProduceInput, Replica};
 
 /// How many bytes of the log are read at once.
@@ -33,24 +37,17 @@ const READ_BYTES: usize = 1 << 20;
 const WRITE_PATIENCE: Duration = Duration::from_secs(10);
 /// The most writes of one coordinator that are not committed yet.
 const WRITES_MAX: usize = 4_096;
-/// The pause after a log could not be read.
+/// The pause after a log could not be read or written.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-
-/// What a coordinator does now.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Duty {
-    /// Another broker serves, or none.
-    Following,
-    /// This broker leads, and is reading its log.
-    Loading,
-    Serving(LeaderEpoch),
-}
 
 struct Inner<M: Machine> {
     machine: M,
     /// The offset of the next record to apply.
     next: Offset,
-    duty: Duty,
+    /// The leader epoch in which this broker took over. `None` while it follows or loads the log.
+    serving: Option<LeaderEpoch>,
+    /// The metadata that the state machine has taken in.
+    metadata: Option<MetadataOffset>,
     /// Counts how often the state was dropped, so that replies of an earlier state are refused.
     life: u64,
     waiting: HashMap<ReplyId, oneshot::Sender<M::Reply>>,
@@ -93,14 +90,16 @@ impl<M: Machine> Shard<M> {
         replica: Arc<Replica>,
         any_news: Arc<Notify>,
     ) -> Arc<Shard<M>> {
-        let (steps, written) = mpsc::channel(WRITES_MAX);
+        // Requests may fill half of it; the rest is for periodic work.
+        let (steps, written) = mpsc::channel(2 * WRITES_MAX);
         Arc::new(Shard {
             clock,
             image,
             inner: Mutex::new(Inner {
                 machine: M::default(),
                 next: Offset::ZERO,
-                duty: Duty::Following,
+                serving: None,
+                metadata: None,
                 life: 0,
                 waiting: HashMap::new(),
                 next_reply: 0,
@@ -137,13 +136,48 @@ impl<M: Machine> Shard<M> {
     }
 
     pub fn serves(&self) -> bool {
-        matches!(self.inner.lock().duty, Duty::Serving(_))
+        self.check_serving(&self.inner.lock()).is_ok()
+    }
+
+    /// Makes the coordinator look at its replica and at the metadata.
+    pub fn wake(&self) {
+        self.changed.notify_one();
+    }
+
+    /// The leader epoch, if this broker leads the partition.
+    fn led_epoch(&self) -> Option<LeaderEpoch> {
+        self.replica
+            .with_core(|core| (core.role() == Role::Leader).then(|| core.leader_epoch()))
+    }
+
+    /// Asks the replica, so that the answer cannot outlast a change of leadership.
+    fn check_serving(&self, inner: &Inner<M>) -> Result<(), ErrorCode> {
+        match self.led_epoch() {
+            None => Err(ErrorCode::NotCoordinator),
+            led if led == inner.serving => Ok(()),
+            Some(_) => Err(ErrorCode::CoordinatorLoadInProgress),
+        }
+    }
+
+    /// The metadata for a step. It is read with the state locked, so no step sees older metadata
+    /// than the one before.
+    fn begin_step(&self, inner: &mut Inner<M>) -> Result<Arc<MetadataImage>, ErrorCode> {
+        self.check_serving(inner)?;
+        let image = self.image.current();
+        if inner.metadata.replace(image.offset) != Some(image.offset) {
+            let moment = self.moment(&image);
+            if let Some(effects) = inner.machine.on_metadata(&moment) {
+                self.carry_out(inner, &moment, effects);
+                self.check_serving(inner)?;
+            }
+        }
+        Ok(image)
     }
 
     /// Reads the state. What was decided but is not committed yet is part of it.
     pub fn look<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, ErrorCode> {
         let inner = self.inner.lock();
-        check_duty(inner.duty)?;
+        self.check_serving(&inner)?;
         Ok(read(&inner.machine))
     }
 
@@ -157,9 +191,8 @@ impl<M: Machine> Shard<M> {
         &self,
         step: impl FnOnce(&mut M, &Moment<'_>) -> M::Effects,
     ) -> Result<(), ErrorCode> {
-        let image = self.image.current();
         let mut inner = self.inner.lock();
-        check_duty(inner.duty)?;
+        let image = self.begin_step(&mut inner)?;
         let moment = self.moment(&image);
         let effects = step(&mut inner.machine, &moment);
         self.carry_out(&mut inner, &moment, effects);
@@ -174,11 +207,10 @@ impl<M: Machine> Shard<M> {
         &self,
         request: impl FnOnce(&mut M, &Moment<'_>, ReplyId) -> M::Effects,
     ) -> Result<oneshot::Receiver<M::Reply>, ErrorCode> {
-        let image = self.image.current();
         let mut inner = self.inner.lock();
-        check_duty(inner.duty)?;
+        let image = self.begin_step(&mut inner)?;
         let can_write = self.replica.with_core(Partition::has_enough_replicas);
-        if !can_write || self.writes.available_permits() == 0 {
+        if !can_write || inner.pending >= WRITES_MAX || self.writes.available_permits() == 0 {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         let id = ReplyId(inner.next_reply);
@@ -233,10 +265,16 @@ impl<M: Machine> Shard<M> {
         if writes.is_empty() && replies.is_empty() {
             return;
         }
-        let writes = writes.into_iter();
+        let writes = writes
+            .into_iter()
+            .filter_map(|it| self.write(it, inner.serving).transpose());
+        let writes = match writes.collect() {
+            Ok(writes) => writes,
+            Err(error) => return self.write_failed(inner, &error),
+        };
         let step = Step {
             life: inner.life,
-            writes: writes.map(|write| self.write(write)).collect(),
+            writes,
             replies,
             written,
         };
@@ -251,17 +289,23 @@ impl<M: Machine> Shard<M> {
         self.any_news.notify_one();
     }
 
-    fn write(&self, Write { batch, writer }: Write) -> AllAppended {
+    /// Appends a batch. A refusal is returned at once, so that no later batch follows the gap.
+    /// `None` if it is committed already.
+    fn write(
+        &self,
+        Write { batch, writer }: Write,
+        epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<AllAppended>, ApiError> {
         let permit = Arc::clone(&self.writes).try_acquire_owned();
         // There is one left, or the request was refused; periodic work may exceed the limit.
         let permit = permit.unwrap_or_else(|_| spare_permit());
-        let (pending, appended) = PendingAppends::new(1, permit);
+        let (pending, mut appended) = PendingAppends::new(1, permit);
         match BatchHeader::decode(&batch) {
             Some(header) => self.replica.produce(
                 ProduceInput {
                     acks: Acks::All,
                     deadline: self.clock.now() + WRITE_PATIENCE,
-                    expected_leader_epoch: None,
+                    expected_leader_epoch: epoch,
                     writer,
                     header,
                     batch,
@@ -271,24 +315,24 @@ impl<M: Machine> Shard<M> {
             ),
             None => pending.fail(0, ErrorCode::CorruptMessage, "the batch has no header"),
         }
-        appended
+        match appended.try_recv() {
+            Err(TryRecvError::Empty) => Ok(Some(appended)),
+            done => outcome(done.ok()).map(|()| None),
+        }
+    }
+
+    fn write_failed(&self, inner: &mut Inner<M>, error: &ApiError) {
+        tracing::warn!(partition = %self.replica.id, %error,
+            "the coordinator's state could not be written; it is read anew");
+        self.give_up(inner);
     }
 
     /// Sends replies as their writes are committed.
     async fn answer(&self, mut written: mpsc::Receiver<Step<M::Reply>>) {
         while let Some(step) = written.recv().await {
-            let mut end = None;
             let mut failed = None;
             for write in step.writes {
-                match write
-                    .await
-                    .ok()
-                    .and_then(|results| results.into_iter().next())
-                {
-                    Some(Ok(ack)) => end = Some(ack.base_offset),
-                    Some(Err(error)) => failed = Some(error),
-                    None => failed = Some(stopped()),
-                }
+                failed = failed.or(outcome(write.await.ok()).err());
             }
             let mut inner = self.inner.lock();
             if inner.life != step.life {
@@ -296,15 +340,10 @@ impl<M: Machine> Shard<M> {
                 continue;
             }
             if let Some(error) = failed {
-                tracing::warn!(partition = %self.replica.id, %error,
-                    "the coordinator's state could not be written; it is read anew");
-                self.give_up(&mut inner);
+                self.write_failed(&mut inner, &error);
                 continue;
             }
             inner.pending -= 1;
-            if let Some(end) = end {
-                inner.next = inner.next.max(end);
-            }
             if inner.machine.committed(step.written) {
                 self.tell_news();
             }
@@ -322,7 +361,8 @@ impl<M: Machine> Shard<M> {
         inner.pending = 0;
         inner.machine = M::default();
         inner.next = Offset::ZERO;
-        inner.duty = Duty::Following;
+        inner.serving = None;
+        inner.metadata = None;
         inner.waiting.clear();
         self.tell_news();
         self.changed.notify_one();
@@ -331,7 +371,7 @@ impl<M: Machine> Shard<M> {
     /// Stops serving.
     pub fn resign(&self) {
         let mut inner = self.inner.lock();
-        if inner.duty != Duty::Following {
+        if inner.serving.is_some() {
             self.give_up(&mut inner);
         }
     }
@@ -347,16 +387,12 @@ impl<M: Machine> Shard<M> {
     async fn attend(&self) {
         loop {
             self.replica.wait_for_change(&self.changed);
-            let (leads, epoch) = self.replica.with_core(|core| {
-                let leads = core.role() == Role::Leader;
-                (leads, core.leader_epoch())
-            });
-            let duty = self.inner.lock().duty;
-            match duty {
-                Duty::Serving(served) if leads && served == epoch => self.serve().await,
-                Duty::Serving(_) => self.resign(),
-                Duty::Following | Duty::Loading => {
-                    if let Err(error) = self.catch_up(leads, epoch).await {
+            let serving = self.inner.lock().serving;
+            match serving {
+                Some(_) if serving == self.led_epoch() => self.serve().await,
+                Some(_) => self.resign(),
+                None => {
+                    if let Err(error) = self.catch_up().await {
                         tracing::warn!(partition = %self.replica.id, %error, "cannot read the coordinator's state");
                         sleep(RETRY_PAUSE).await;
                     }
@@ -367,28 +403,38 @@ impl<M: Machine> Shard<M> {
 
     /// Does what is due, and waits until there is more to do or something changes.
     async fn serve(&self) {
-        let next = {
-            let image = self.image.current();
-            let mut inner = self.inner.lock();
-            if inner.machine.next_deadline() <= self.clock.now() {
-                let moment = self.moment(&image);
-                let effects = inner.machine.tick(&moment);
-                self.carry_out(&mut inner, &moment, effects);
-            }
-            inner.machine.next_deadline()
-        };
-        let _ = timeout_at(self.clock.at(next), self.changed.notified()).await;
+        match self.tick() {
+            Ok(next) => drop(timeout_at(self.clock.at(next), self.changed.notified()).await),
+            // A write was refused, and may be refused again right after the log is read.
+            Err(_) if self.inner.lock().serving.is_none() => sleep(RETRY_PAUSE).await,
+            Err(_) => {}
+        }
+    }
+
+    /// Does what is due, and returns the next deadline.
+    fn tick(&self) -> Result<Instant, ErrorCode> {
+        let mut inner = self.inner.lock();
+        let image = self.begin_step(&mut inner)?;
+        if inner.machine.next_deadline() <= self.clock.now() {
+            let moment = self.moment(&image);
+            let effects = inner.machine.tick(&moment);
+            self.carry_out(&mut inner, &moment, effects);
+            self.check_serving(&inner)?;
+        }
+        Ok(inner.machine.next_deadline())
     }
 
     /// Applies what is committed. A leader serves once that is its whole log.
-    async fn catch_up(&self, leads: bool, epoch: LeaderEpoch) -> Result<(), ApiError> {
+    async fn catch_up(&self) -> Result<(), ApiError> {
+        let led = self.led_epoch();
         let (start, committed, end) = self
             .replica
             .with_core(|core| (core.log_start(), core.high_watermark(), core.log_end()));
         let (next, life) = {
             let mut inner = self.inner.lock();
-            if leads {
-                inner.duty = Duty::Loading;
+            if inner.next > end {
+                // An unclean election truncated records that were applied.
+                self.give_up(&mut inner);
             }
             inner.next = inner.next.max(start);
             (inner.next, inner.life)
@@ -396,17 +442,26 @@ impl<M: Machine> Shard<M> {
         if next < committed {
             return self.apply(next, committed, life).await;
         }
-        if leads && committed == end {
-            let image = self.image.current();
+        let image = self.image.current();
+        // With the election, the metadata has every topic that earlier leaders wrote of. That is
+        // not so for the saved metadata of a restarted broker, whose replica is not writable.
+        let is_current = |epoch: &LeaderEpoch| {
+            let partition = image.partition(self.replica.id);
+            partition.is_some_and(|it| it.leader_epoch == *epoch) && self.replica.is_writable()
+        };
+        if let Some(epoch) = led.filter(is_current)
+            && committed == end
+        {
             let mut inner = self.inner.lock();
             if inner.life == life {
                 inner.machine.take_over(&self.moment(&image), epoch);
-                inner.duty = Duty::Serving(epoch);
+                inner.serving = Some(epoch);
                 self.tell_news();
                 tracing::debug!(partition = %self.replica.id, %epoch, "coordinates");
             }
             return Ok(());
         }
+        drop(image);
         self.changed.notified().await;
         Ok(())
     }
@@ -441,12 +496,10 @@ impl<M: Machine> Shard<M> {
     }
 }
 
-fn check_duty(duty: Duty) -> Result<(), ErrorCode> {
-    match duty {
-        Duty::Serving(_) => Ok(()),
-        Duty::Loading => Err(ErrorCode::CoordinatorLoadInProgress),
-        Duty::Following => Err(ErrorCode::NotCoordinator),
-    }
+/// The result of a write of one batch.
+fn outcome(results: Option<Vec<Appended>>) -> Result<(), ApiError> {
+    let first = results.into_iter().flatten().next();
+    first.ok_or_else(stopped)?.map(drop)
 }
 
 /// A permit beyond the limit.

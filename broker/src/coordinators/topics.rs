@@ -1,22 +1,28 @@
 //! The metadata of topics, as coordinators look at it.
 
 use bytes::Bytes;
-use ottla_broker_core::groups::{ConsumerFormat, Name, Partitions, Subscription, Topics};
+use ottla_broker_core::groups::{ConsumerFormat, Context, Name, Partitions, Subscription, Topics};
 use ottla_kafka::Text;
 use ottla_kafka::consumer_protocol::{self, Assignment, TopicPartitions};
 use ottla_metadata::MetadataImage;
 use ottla_model::TopicId;
 use regex::Regex;
 
+use super::machine::Moment;
+
 /// The largest compiled regular expression, in bytes.
 const REGEX_BYTES_MAX: usize = 1 << 20;
 
 /// The topics of an image.
-pub struct ImageTopics<'a>(pub &'a MetadataImage);
+pub struct ImageTopics<'a> {
+    pub image: &'a MetadataImage,
+    /// Whether a pattern may match a topic.
+    pub is_visible: &'a dyn Fn(&str) -> bool,
+}
 
 impl Topics for ImageTopics<'_> {
     fn by_name(&self, name: &str) -> Option<(TopicId, i32)> {
-        let topic = self.0.topic_by_name(name)?;
+        let topic = self.image.topic_by_name(name)?;
         let count = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
         Some((topic.id, count))
     }
@@ -26,26 +32,45 @@ impl Topics for ImageTopics<'_> {
             .size_limit(REGEX_BYTES_MAX)
             .build();
         let whole: Regex = whole.map_err(|error| format!("invalid regular expression: {error}"))?;
-        let names = self.0.topics.iter().map(|topic| topic.name.as_str());
+        let names = self.image.topics.iter().map(|topic| topic.name.as_str());
         Ok(names
-            .filter(|name| whole.is_match(name))
+            .filter(|name| whole.is_match(name) && (self.is_visible)(name))
             .map(Name::from)
             .collect())
     }
 
     fn name_of(&self, id: TopicId) -> Option<Name> {
-        self.0
+        self.image
             .topic(id)
             .map(|topic| Name::from(topic.name.as_str()))
     }
 }
 
 impl ImageTopics<'_> {
+    /// The topics as the broker itself sees them.
+    pub fn all(image: &MetadataImage) -> ImageTopics<'_> {
+        ImageTopics {
+            image,
+            is_visible: &|_| true,
+        }
+    }
+
+    /// What a step of the group coordinator may look at.
+    pub fn context(&self, moment: &Moment<'_>) -> Context<'_> {
+        Context {
+            now: moment.now,
+            wall: moment.wall,
+            random: rand::random(),
+            topics: self,
+            format: self,
+        }
+    }
+
     /// Partitions by their topics' ids; those of topics that do not exist are left out.
     fn known(&self, named: &[TopicPartitions]) -> Partitions {
         let mut known = Partitions::new();
         for of_topic in named {
-            let topic = self.0.topic_by_name(&of_topic.topic);
+            let topic = self.image.topic_by_name(&of_topic.topic);
             if let Some(topic) = topic.filter(|_| !of_topic.partitions.is_empty()) {
                 let partitions = known.entry(topic.id).or_default();
                 partitions.extend(&of_topic.partitions);
@@ -73,7 +98,7 @@ impl ConsumerFormat for ImageTopics<'_> {
     fn assignment(&self, partitions: &Partitions) -> Bytes {
         let named = partitions.iter().filter_map(|(topic, partitions)| {
             Some(TopicPartitions {
-                topic: Text::from(self.0.topic(*topic)?.name.as_str()),
+                topic: Text::from(self.image.topic(*topic)?.name.as_str()),
                 partitions: partitions.iter().copied().collect(),
             })
         });
@@ -87,5 +112,5 @@ impl ConsumerFormat for ImageTopics<'_> {
 
 /// The partitions of a classic member; none if it is no consumer.
 pub fn classic_assignment(image: &MetadataImage, bytes: &Bytes) -> Partitions {
-    ImageTopics(image).assigned(bytes)
+    ImageTopics::all(image).assigned(bytes)
 }

@@ -11,7 +11,7 @@ use ottla_broker_core::transactions::{
 use ottla_kafka::transaction_records::{TransactionPartitions, TransactionValue, decode, encode};
 use ottla_kafka::{Id, Text};
 use ottla_metadata::MetadataImage;
-use ottla_model::batch::{BatchBuilder, BuildError, NewRecord, decode_records};
+use ottla_model::batch::{BatchBuilder, BatchHeader, BuildError, NewRecord, decode_records};
 use ottla_model::compression::Compression;
 use ottla_model::limits::BATCH_BYTES_MAX;
 use ottla_model::{
@@ -76,6 +76,9 @@ impl Machine for Coordinator {
 
     fn read(batch: &Bytes) -> Result<Vec<Record>, ReadFault> {
         let mut records = Vec::new();
+        if BatchHeader::decode(batch).is_some_and(|it| it.attributes.is_control()) {
+            return Ok(records);
+        }
         for record in decode_records(batch, 4 * BATCH_BYTES_MAX)? {
             let Some(key) = &record.key else {
                 continue;

@@ -386,7 +386,12 @@ fn assignment(image: &MetadataImage, topic: &TopicImage, partition: &PartitionIm
         isr: partition.isr.clone(),
         min_insync_replicas: image.min_insync_replicas(topic, partition),
         eligible: image.eligible_replicas(partition),
-        max_message_bytes: topic.config.max_message_bytes,
+        // Coordinators bound their records themselves: a refused one would stop all their groups.
+        max_message_bytes: if topic.name.is_internal() {
+            ottla_model::limits::BATCH_BYTES_MAX
+        } else {
+            topic.config.max_message_bytes
+        },
         timestamp_type: topic.config.timestamp_type,
     }
 }

@@ -83,6 +83,10 @@ async fn create(broker: &Broker, caller: &Caller, topic: &str) -> Result<(), Api
     match change(broker, caller, deadline, create).await {
         Ok(_) => Ok(()),
         Err(refused) if refused.error.code == ErrorCode::TopicAlreadyExists => Ok(()),
+        // Too few brokers are running at the moment.
+        Err(refused) if refused.error.code == ErrorCode::InvalidReplicationFactor => Err(
+            ApiError::new(ErrorCode::CoordinatorNotAvailable, refused.error.message),
+        ),
         Err(refused) => Err(refused.error),
     }
 }

@@ -16,11 +16,11 @@ use ottla_model::{ErrorCode, TopicIdPartition};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::Broker;
 use super::audit::audit;
 use super::coordinator::{coordinator_of, partition_in, state_of};
 use super::joining::{ASKED_MAX, InTransaction, confirm};
 use super::lookup::Leader;
+use super::{Broker, transactions};
 use crate::base::{Caller, Isolation};
 use crate::coordinators::{ImageTopics, Machine as _, Moment, Shard};
 
@@ -64,19 +64,17 @@ pub(super) fn shard(broker: &Broker, group: &str) -> Result<Arc<Shard<Groups>>, 
 
 async fn ask(
     broker: &Broker,
+    caller: &Caller,
     group: &str,
     patience: Duration,
     request: impl FnOnce(&mut Groups, &Context<'_>, ReplyId, &mut Effects),
 ) -> Result<Reply, ErrorCode> {
     let step = |groups: &mut Groups, moment: &Moment<'_>, id| {
-        let topics = ImageTopics(moment.image);
-        let context = Context {
-            now: moment.now,
-            wall: moment.wall,
-            random: rand::random(),
-            topics: &topics,
-            format: &topics,
+        let topics = ImageTopics {
+            image: moment.image,
+            is_visible: &|topic| permits_topic(broker, caller, Operation::Describe, topic),
         };
+        let context = topics.context(moment);
         let mut effects = Effects::at(moment.wall);
         request(groups, &context, id, &mut effects);
         effects
@@ -99,7 +97,7 @@ pub async fn join(broker: &Broker, caller: &Caller, join: Join) -> Result<Joined
     let request = |groups: &mut Groups, context: &Context<'_>, id, effects: &mut Effects| {
         groups.join(context, id, join, effects);
     };
-    match ask(broker, &group, REBALANCE_PATIENCE, request).await {
+    match ask(broker, caller, &group, REBALANCE_PATIENCE, request).await {
         Ok(Reply::Joined(joined)) => joined,
         Ok(_) => Err(JoinRefused {
             code: ErrorCode::UnknownServerError,
@@ -116,7 +114,7 @@ pub async fn sync(broker: &Broker, caller: &Caller, sync: Sync) -> Result<Synced
     let request = |groups: &mut Groups, context: &Context<'_>, id, effects: &mut Effects| {
         groups.sync(context, id, sync, effects);
     };
-    match ask(broker, &group, REBALANCE_PATIENCE, request).await? {
+    match ask(broker, caller, &group, REBALANCE_PATIENCE, request).await? {
         Reply::Synced(synced) => synced,
         _ => Err(ErrorCode::UnknownServerError),
     }
@@ -125,14 +123,21 @@ pub async fn sync(broker: &Broker, caller: &Caller, sync: Sync) -> Result<Synced
 /// Asks for something that is decided at once.
 async fn decided<T: Send + 'static>(
     broker: &Broker,
+    caller: &Caller,
     group: &str,
     decide: impl FnOnce(&mut Groups, &Context<'_>, &mut Effects) -> T,
 ) -> Result<T, ErrorCode> {
     let mut result = None;
-    ask(broker, group, PATIENCE, |groups, context, id, effects| {
-        result = Some(decide(groups, context, effects));
-        effects.replies.push((id, Reply::Done(Ok(()))));
-    })
+    ask(
+        broker,
+        caller,
+        group,
+        PATIENCE,
+        |groups, context, id, effects| {
+            result = Some(decide(groups, context, effects));
+            effects.replies.push((id, Reply::Done(Ok(()))));
+        },
+    )
     .await?;
     result.ok_or(ErrorCode::UnknownServerError)
 }
@@ -142,7 +147,7 @@ pub async fn heartbeat(broker: &Broker, caller: &Caller, at: MemberRef) -> Resul
     let beat = |groups: &mut Groups, context: &Context<'_>, _: &mut Effects| {
         groups.heartbeat(context, &at)
     };
-    decided(broker, &at.group, beat).await?
+    decided(broker, caller, &at.group, beat).await?
 }
 
 /// Takes members out of a group. One result for each.
@@ -153,7 +158,7 @@ pub async fn leave(
     leaving: &[Leaving],
 ) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
     permit(broker, caller, Operation::Read, group)?;
-    decided(broker, group, |groups, context, effects| {
+    decided(broker, caller, group, |groups, context, effects| {
         groups.leave(context, group, leaving, effects)
     })
     .await
@@ -171,7 +176,7 @@ pub async fn beat(
         let permitted = broker.permit(caller, Operation::Describe, Resource::topic(topic));
         permitted.map_err(|denied| (denied.code, denied.message))?;
     }
-    let beaten = decided(broker, &beat.group, |groups, context, effects| {
+    let beaten = decided(broker, caller, &beat.group, |groups, context, effects| {
         groups.beat(context, beat, effects)
     });
     beaten.await.map_err(|code| (code, String::new()))?
@@ -189,11 +194,16 @@ pub async fn commit(
     let permitted: Vec<bool> = permitted.collect();
     let mut each = permitted.iter();
     commit.offsets.retain(|_| each.next() == Some(&true));
-    let committed = decided(broker, &commit.at.group, |groups, context, effects| {
-        let results = groups.commit(context, &commit, effects);
-        let change = groups.set_from_outside(&commit, &results);
-        (results, change)
-    });
+    let committed = decided(
+        broker,
+        caller,
+        &commit.at.group,
+        |groups, context, effects| {
+            let results = groups.commit(context, &commit, effects);
+            let change = groups.set_from_outside(&commit, &results);
+            (results, change)
+        },
+    );
     let (results, change) = committed.await?;
     if let Some(change) = change {
         let change = format!("group {}: {change}", commit.at.group);
@@ -231,6 +241,7 @@ pub async fn commit_in_transaction(
     mut commit: Commit,
 ) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
     let group = Name::clone(&commit.at.group);
+    transactions::permit_write(broker, caller, transaction.id).map_err(|denied| denied.code)?;
     permit(broker, caller, Operation::Read, &group)?;
     let permitted = commit.offsets.iter();
     let permitted = permitted.map(|it| permits_topic(broker, caller, Operation::Read, &it.topic));
@@ -247,10 +258,10 @@ pub async fn commit_in_transaction(
             break;
         };
         let partitions = [shard.partition()].into();
-        let added = confirm(broker, caller, Some(transaction), producer, partitions).await;
+        let added = confirm(broker, caller, transaction, producer, partitions).await;
         let added = added.map_err(|error| error.code)?;
         if !added.missing.is_empty() {
-            return Err(ErrorCode::InvalidTxnState);
+            return Err(ErrorCode::TransactionAbortable);
         }
         confirmed = Some(Confirmed {
             ticket,
@@ -259,10 +270,11 @@ pub async fn commit_in_transaction(
             begins_at_zero: false,
         });
     }
-    let committed = decided(broker, &group, |groups, context, effects| {
+    let committed = decided(broker, caller, &group, |groups, context, effects| {
         // Nobody else writes to the partition during the step.
         if !shard.with_partition(|core| core.may_commit_offsets(id, epoch, confirmed)) {
-            return vec![Err(ErrorCode::InvalidTxnState); commit.offsets.len()];
+            // A new leader epoch or a marker voided the confirmation. A retry asks again.
+            return vec![Err(ErrorCode::ConcurrentTransactions); commit.offsets.len()];
         }
         let part = TransactionPart {
             producer: id,
@@ -286,7 +298,7 @@ pub async fn offsets(
 ) -> Result<Vec<ListedOffset>, ErrorCode> {
     permit(broker, caller, Operation::Describe, group)?;
     let is_for_all = wanted.is_none();
-    let listed = decided(broker, group, |groups, _, _| {
+    let listed = decided(broker, caller, group, |groups, _, _| {
         let member = member.as_ref().map(|(member, epoch)| (member, *epoch));
         match isolation {
             Isolation::Committed => groups.stable_offsets(group, member, wanted.as_ref()),
@@ -296,10 +308,9 @@ pub async fn offsets(
     let mut listed = listed.await??;
     let is_hidden = |topic: &Name| !permits_topic(broker, caller, Operation::Describe, topic);
     listed.retain(|(topic, ..)| !is_for_all || !is_hidden(topic));
-    // What was asked for is answered, as if nothing were committed.
     for (topic, _, offset) in &mut listed {
         if is_hidden(topic) {
-            *offset = Ok(None);
+            *offset = Err(ErrorCode::TopicAuthorizationFailed);
         }
     }
     Ok(listed)
@@ -317,8 +328,8 @@ pub async fn delete_offsets(
         let permitted = broker.permit(caller, Operation::Read, Resource::topic(topic));
         permitted.map_err(|denied| denied.code)?;
     }
-    decided(broker, group, |groups, _, effects| {
-        groups.delete_offsets(group, wanted, effects)
+    decided(broker, caller, group, |groups, context, effects| {
+        groups.delete_offsets(context, group, wanted, effects)
     })
     .await?
 }
@@ -326,7 +337,7 @@ pub async fn delete_offsets(
 /// Deletes a group that has no members.
 pub async fn delete(broker: &Broker, caller: &Caller, group: &Name) -> Result<(), ErrorCode> {
     permit(broker, caller, Operation::Delete, group)?;
-    decided(broker, group, |groups, _, effects| {
+    decided(broker, caller, group, |groups, _, effects| {
         groups.delete(group, effects)
     })
     .await?
@@ -344,12 +355,20 @@ pub fn has_news(broker: &Broker, group: &str, member: &str) -> bool {
     shard(broker, group).and_then(look).unwrap_or(true)
 }
 
+/// Whether a group is part of the lists that a caller gets.
+pub(super) fn may_list(broker: &Broker, caller: &Caller, group: &str) -> bool {
+    broker.permits(caller, Operation::Describe, Resource::cluster())
+        || broker.permits(caller, Operation::Describe, Resource::group(group))
+}
+
+/// Whether [`list`] lacks groups that this broker is still loading.
+pub fn is_loading(broker: &Broker) -> bool {
+    broker.coordinators.is_loading()
+}
+
 /// The groups that this broker coordinates.
 pub fn list(broker: &Broker, caller: &Caller) -> Vec<GroupSummary> {
-    let sees_all = broker.permits(caller, Operation::Describe, Resource::cluster());
-    let is_seen = |group: &GroupSummary| {
-        sees_all || broker.permits(caller, Operation::Describe, Resource::group(&group.group))
-    };
+    let is_seen = |group: &GroupSummary| may_list(broker, caller, &group.group);
     let serving = broker.coordinators.serving();
     let lists = serving
         .iter()
@@ -366,3 +385,11 @@ pub fn describe(
     permit(broker, caller, Operation::Describe, group)?;
     shard(broker, group)?.look(|groups| groups.describe(group))
 }
+
+/// Whether a caller may see that members have partitions of a topic.
+pub fn may_describe_topic(broker: &Broker, caller: &Caller, topic: &str) -> bool {
+    permits_topic(broker, caller, Operation::Describe, topic)
+}
+
+#[cfg(test)]
+mod tests;

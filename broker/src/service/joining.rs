@@ -43,6 +43,21 @@ pub async fn join(
     all: &mut [Accepted<'_>],
 ) -> Vec<Writer> {
     let mut writers = vec![Writer::PLAIN; all.len()];
+    let is_transactional = |(_, it): &&mut Accepted<'_>| {
+        it.as_ref()
+            .is_ok_and(|(_, header)| header.attributes.is_transactional())
+    };
+    let mut transactional = all.iter_mut().filter(is_transactional).peekable();
+    if transactional.peek().is_none() {
+        return writers;
+    }
+    let transaction = match permitted(broker, caller, transaction) {
+        Ok(transaction) => transaction,
+        Err(error) => {
+            transactional.for_each(|(_, it)| *it = Err(error.clone().into()));
+            return writers;
+        }
+    };
     for _ in 0..ASKED_MAX {
         let asked = unconfirmed(all, &writers);
         if asked.is_empty() {
@@ -51,6 +66,20 @@ pub async fn join(
         confirm_all(broker, caller, transaction, all, &mut writers, asked).await;
     }
     writers
+}
+
+/// Every batch of a transaction needs Write on its transactional id, not only the first.
+fn permitted<'a>(
+    broker: &Broker,
+    caller: &Caller,
+    transaction: Option<InTransaction<'a>>,
+) -> Result<InTransaction<'a>, ApiError> {
+    let transaction = transaction.ok_or_else(|| {
+        let message = "a batch is part of a transaction, but the request has no transactional id";
+        ApiError::new(ErrorCode::TransactionalIdAuthorizationFailed, message)
+    })?;
+    transactions::permit_write(broker, caller, transaction.id)?;
+    Ok(transaction)
 }
 
 /// The batches that the coordinator has to confirm, each with its ticket.
@@ -82,12 +111,12 @@ fn unconfirmed(all: &[Accepted<'_>], writers: &[Writer]) -> Asked {
 async fn confirm_all(
     broker: &Broker,
     caller: &Caller,
-    transaction: Option<InTransaction<'_>>,
+    transaction: InTransaction<'_>,
     all: &mut [Accepted<'_>],
     writers: &mut [Writer],
     asked: Asked,
 ) {
-    let has_own_epoch = transaction.is_some_and(|it| it.version == Version::Two);
+    let has_own_epoch = transaction.version == Version::Two;
     for (producer, indexes) in asked {
         let ids = indexes.iter().filter_map(|(index, _)| {
             let accepted = all[*index].1.as_ref().ok();
@@ -111,7 +140,7 @@ async fn confirm_all(
                 }
                 Ok(_) => {
                     let message = "the partition does not belong to the producer's transaction";
-                    let error = ApiError::new(ErrorCode::InvalidTxnState, message);
+                    let error = ApiError::new(ErrorCode::TransactionAbortable, message);
                     *accepted = Err(error.into());
                 }
                 Err(error) => *accepted = Err(error.clone().into()),
@@ -124,14 +153,10 @@ async fn confirm_all(
 pub async fn confirm(
     broker: &Broker,
     caller: &Caller,
-    transaction: Option<InTransaction<'_>>,
+    transaction: InTransaction<'_>,
     producer: Producer,
     partitions: Partitions,
 ) -> Result<Added, ApiError> {
-    let Some(transaction) = transaction else {
-        let message = "a batch is part of a transaction, but the request has no transactional id";
-        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
-    };
     let add = Add {
         id: transaction.id.into(),
         producer,

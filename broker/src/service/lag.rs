@@ -165,7 +165,7 @@ fn offsets(broker: &Broker, most: usize) -> Vec<Progress> {
 
 /// The partitions that members have and for which their groups have not committed an offset.
 fn held_uncommitted(broker: &Broker, image: &MetadataImage) -> Vec<OfGroup> {
-    let topics = ImageTopics(image);
+    let topics = ImageTopics::all(image);
     let serving = broker.coordinators.serving();
     let held = serving.iter().filter_map(|shard| {
         let held = shard.look(|groups: &Groups| groups.uncommitted(&topics, &topics));

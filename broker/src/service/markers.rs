@@ -30,8 +30,6 @@ const MARKERS_AT_ONCE: usize = 4_096;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How often markers are looked for that had no leader.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a producer id may take that a coordinator needs to abort transactions.
-const PRODUCER_PATIENCE: Duration = Duration::from_secs(10);
 /// How long the replicas may take to write a marker.
 const WRITE_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -73,7 +71,8 @@ async fn add_producer(broker: &Broker, shard: &Shard<Coordinator>) -> Result<(),
     if shard.look(Coordinator::lacks_producer) != Ok(true) {
         return Ok(());
     }
-    let fresh = broker.producer_ids.next(PRODUCER_PATIENCE).await?;
+    // Markers do not wait for the controllers: the next round tries again.
+    let fresh = broker.producer_ids.next(Duration::ZERO).await?;
     // Another broker may coordinate by now.
     let _ = shard.tell(|coordinator, _| {
         coordinator.add_producer(fresh);
@@ -205,7 +204,9 @@ pub async fn write(broker: &Broker, all: &[Ended]) -> Vec<Partitions> {
     for (index, ended) in all.iter().enumerate() {
         for (id, epoch) in &ended.partitions {
             if image.partition(*id).is_none() {
-                writes.spawn(std::future::ready((index, *id, true)));
+                // Only the coordinator can tell that it is deleted: this broker's metadata may be behind.
+                let is_deleted = *epoch == LeaderEpoch::NONE;
+                writes.spawn(std::future::ready((index, *id, is_deleted)));
                 continue;
             }
             let (id, at) = (*id, (*id, *epoch));

@@ -42,6 +42,11 @@ fn resource(id: &str) -> Resource<'_> {
     }
 }
 
+/// Refuses a caller that may not write with a transactional id.
+pub(super) fn permit_write(broker: &Broker, caller: &Caller, id: &str) -> Result<(), ApiError> {
+    broker.permit(caller, Operation::Write, resource(id))
+}
+
 /// The place of the coordinator of a transactional id, for somebody who may do this with it.
 pub async fn place(
     broker: &Broker,
@@ -123,7 +128,11 @@ async fn ask(
                 request(core, context, reply, effects);
             });
             is_taken = step.is_some();
-            step.unwrap_or_default()
+            // Every request gets a reply, or the coordinator would keep its channel.
+            step.unwrap_or_else(|| Effects {
+                replies: vec![(reply, Reply::Aborted(Err(Refusal::Unfinished)))],
+                ..Effects::default()
+            })
         });
         let reply = asked.map_err(refused)?;
         if !is_taken {
@@ -147,7 +156,7 @@ fn unexpected() -> ApiError {
 
 /// Gives a transactional id to a producer, and fences the one before.
 pub async fn init(broker: &Broker, caller: &Caller, init: &Init) -> Result<Producer, ApiError> {
-    broker.permit(caller, Operation::Write, resource(&init.id))?;
+    permit_write(broker, caller, &init.id)?;
     let request = |core: &mut Transactions, context: &Context, reply, effects: &mut Effects| {
         core.init(context, reply, init, effects);
     };
@@ -163,7 +172,14 @@ pub async fn init(broker: &Broker, caller: &Caller, init: &Init) -> Result<Produ
 
 /// Adds partitions to the transaction of a producer, or says which ones do not belong to it.
 pub async fn add(broker: &Broker, caller: &Caller, add: &Add) -> Result<Added, ApiError> {
-    broker.permit(caller, Operation::Write, resource(&add.id))?;
+    permit_write(broker, caller, &add.id)?;
+    // A partition that the coordinator does not know counts as deleted, and would get no marker.
+    let is_known = |id: &TopicIdPartition| broker.image.current().partition(*id).is_some();
+    if !add.partitions.iter().all(is_known) {
+        let message =
+            "the transaction coordinator does not know the partition yet, or it was deleted";
+        return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
+    }
     let request = |core: &mut Transactions, context: &Context, reply, effects: &mut Effects| {
         core.add(context, reply, add, effects);
     };
@@ -179,7 +195,7 @@ pub async fn add(broker: &Broker, caller: &Caller, add: &Add) -> Result<Added, A
 
 /// Commits or aborts the transaction of a producer. Returns the producer of the next one.
 pub async fn end(broker: &Broker, caller: &Caller, end: &End) -> Result<Producer, ApiError> {
-    broker.permit(caller, Operation::Write, resource(&end.id))?;
+    permit_write(broker, caller, &end.id)?;
     let request = |core: &mut Transactions, context: &Context, reply, effects: &mut Effects| {
         core.end(context, reply, end, effects);
     };
@@ -195,7 +211,7 @@ pub async fn end(broker: &Broker, caller: &Caller, end: &End) -> Result<Producer
 
 /// Aborts the open transaction of an id, for an administrator.
 pub async fn abort(broker: &Broker, caller: &Caller, abort: &Abort) -> Result<(), ApiError> {
-    broker.permit(caller, Operation::Write, resource(&abort.id))?;
+    permit_write(broker, caller, &abort.id)?;
     let request = |core: &mut Transactions, context: &Context, reply, effects: &mut Effects| {
         core.abort(context, reply, abort, effects);
     };
@@ -205,10 +221,14 @@ pub async fn abort(broker: &Broker, caller: &Caller, abort: &Abort) -> Result<()
     }
 }
 
+/// Whether [`list`] lacks transactional ids that this broker is still loading.
+pub fn is_loading(broker: &Broker) -> bool {
+    broker.transactions.is_loading()
+}
+
 /// The transactional ids that this broker coordinates.
 pub fn list(broker: &Broker, caller: &Caller, filter: &Filter) -> Vec<Summary> {
-    let sees_all = broker.permits(caller, Operation::Describe, Resource::cluster());
-    let is_seen = |id: &str| sees_all || broker.permits(caller, Operation::Describe, resource(id));
+    let is_seen = |id: &str| broker.permits(caller, Operation::Describe, resource(id));
     let wall = broker.clock.wall();
     let serving = broker.transactions.serving();
     let lists = serving

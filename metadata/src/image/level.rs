@@ -46,7 +46,10 @@ pub const LEVELS: &[Level] = &[
     Level {
         number: LEVEL_0_3,
         since: (0, 3),
-        gains: &["committed offsets are stored with the id of their topic"],
+        gains: &[
+            "committed offsets are stored with the id of their topic",
+            "a new group coordinator continues rebalances and knows assignment epochs",
+        ],
     },
 ];
 

@@ -1,18 +1,22 @@
 //! A group of the classic protocol. All members join, the coordinator picks a leader among them,
 //! and the leader assigns the partitions. Every change of the members begins a new generation.
 //!
-//! Only what holds between two rebalances is recorded. A rebalance that a new coordinator finds
-//! unfinished begins anew, because the members join again.
+//! The group is recorded whenever its phase changes, so a new coordinator continues a rebalance, and
+//! knows every generation and static member id that a client was told. Members that join or leave
+//! during the joining phase are recorded together at its end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_model::{ErrorCode, Instant, TimestampMs};
 
 use super::effects::Effects;
-use super::record::{ClassicMemberValue, ClassicSession, ClassicValue, Name};
-use super::request::{ClientName, JoinRefused, Leaving, MemberRef, Reply, ReplyId, Sync, Synced};
+use super::limits::{RECORD_BYTES_MAX, member_bytes};
+use super::record::{ClassicMemberValue, ClassicPhase, ClassicSession, ClassicValue, Name};
+use super::request::{
+    ClientName, ConsumerFormat, JoinRefused, Leaving, MemberRef, Reply, ReplyId, Sync, Synced,
+};
 
 mod joining;
 
@@ -58,6 +62,24 @@ struct Member {
 impl Member {
     fn is_waiting(&self) -> bool {
         self.joining.is_some() || self.syncing.is_some()
+    }
+
+    /// At least the bytes that the member takes in the group's record.
+    fn bytes(&self, id: &Name) -> usize {
+        let names = self
+            .instance
+            .iter()
+            .chain([id, &self.client.id, &self.client.host]);
+        member_bytes(names, &self.protocols) + self.assignment.len()
+    }
+
+    /// The topics of a consumer; `None` if its subscriptions cannot be read.
+    fn topics(&self, format: &dyn ConsumerFormat) -> Option<BTreeSet<Name>> {
+        let mut topics = BTreeSet::new();
+        for (_, subscription) in &self.protocols {
+            topics.extend(format.subscription(subscription)?.topics);
+        }
+        (!self.protocols.is_empty()).then_some(topics)
     }
 
     fn subscription(&self, protocol: &str) -> Bytes {
@@ -129,10 +151,7 @@ impl ClassicGroup {
                 },
                 session_timeout: duration(member.session_timeout_ms),
                 rebalance_timeout: duration(member.rebalance_timeout_ms),
-                protocols: match &value.protocol {
-                    Some(protocol) => vec![(protocol.clone(), member.subscription.clone())],
-                    None => Vec::new(),
-                },
+                protocols: member.protocols.clone(),
                 assignment: member.assignment.clone(),
                 joining: None,
                 syncing: None,
@@ -147,9 +166,17 @@ impl ClassicGroup {
             generation: value.generation,
             protocol: value.protocol.clone(),
             leader: value.leader.clone(),
-            phase: match members.is_empty() {
-                true => Phase::Empty,
-                false => Phase::Stable,
+            phase: match value.phase {
+                ClassicPhase::Complete if members.is_empty() => Phase::Empty,
+                ClassicPhase::Complete => Phase::Stable,
+                ClassicPhase::Joining => Phase::Joining {
+                    began: Instant::ZERO,
+                    gathering: None,
+                    until: Instant::ZERO,
+                },
+                ClassicPhase::Syncing => Phase::Syncing {
+                    until: Instant::ZERO,
+                },
             },
             since: value.since,
             members,
@@ -159,7 +186,6 @@ impl ClassicGroup {
 
     /// What is recorded of the group.
     pub fn value(&self) -> ClassicValue {
-        let protocol = self.protocol.as_deref().unwrap_or_default();
         let member = |(id, member): (&Name, &Member)| ClassicMemberValue {
             id: id.clone(),
             instance: member.instance.clone(),
@@ -167,12 +193,17 @@ impl ClassicGroup {
             host: member.client.host.clone(),
             rebalance_timeout_ms: millis(member.rebalance_timeout),
             session_timeout_ms: millis(member.session_timeout),
-            subscription: member.subscription(protocol),
+            protocols: member.protocols.clone(),
             assignment: member.assignment.clone(),
         };
         ClassicValue {
             protocol_type: self.protocol_type.clone(),
             generation: self.generation,
+            phase: match self.phase {
+                Phase::Empty | Phase::Stable => ClassicPhase::Complete,
+                Phase::Joining { .. } => ClassicPhase::Joining,
+                Phase::Syncing { .. } => ClassicPhase::Syncing,
+            },
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
             since: self.since,
@@ -234,9 +265,34 @@ impl ClassicGroup {
         for member in self.members.values_mut() {
             member.session_end = now + member.session_timeout;
         }
-        if !self.members.is_empty() && self.protocol.is_none() {
-            self.phase = self.gather(now, None);
+        self.phase = match self.phase {
+            _ if !self.members.is_empty() && self.protocol.is_none() => self.gather(now, None),
+            Phase::Joining { .. } => self.gather(now, None),
+            Phase::Syncing { .. } => self.syncing(now),
+            complete => complete,
+        };
+    }
+
+    pub fn is_stable(&self) -> bool {
+        self.phase == Phase::Stable
+    }
+
+    /// The topics that members subscribe to; `None` if they are no consumers.
+    pub fn subscribed(&self, format: &dyn ConsumerFormat) -> Option<BTreeSet<Name>> {
+        let mut topics = BTreeSet::new();
+        for member in self.members.values() {
+            topics.extend(
+                member
+                    .topics(format)
+                    .filter(|_| &*self.protocol_type == CONSUMERS)?,
+            );
         }
+        Some(topics)
+    }
+
+    /// At least the bytes that the members take in the group's record.
+    fn bytes(&self) -> usize {
+        self.members.iter().map(|(id, it)| it.bytes(id)).sum()
     }
 
     /// Refuses all requests that wait.
@@ -287,10 +343,10 @@ impl ClassicGroup {
             || differs(&sync.protocol, self.protocol.as_ref());
         let refused = match self.check(&sync.at) {
             Err(code) => Some(code),
-            Ok(()) if disagrees => Some(ErrorCode::InconsistentGroupProtocol),
             Ok(()) => match self.phase {
                 Phase::Empty => Some(ErrorCode::UnknownMemberId),
                 Phase::Joining { .. } => Some(ErrorCode::RebalanceInProgress),
+                _ if disagrees => Some(ErrorCode::InconsistentGroupProtocol),
                 Phase::Syncing { .. } | Phase::Stable => None,
             },
         };
@@ -312,6 +368,13 @@ impl ClassicGroup {
             effects.reply(before, Reply::Synced(Err(ErrorCode::UnknownMemberId)));
         }
         if is_leader {
+            let assigned: usize = sync.assignments.iter().map(|(_, it)| it.len()).sum();
+            if self.bytes() + assigned > RECORD_BYTES_MAX {
+                self.abandon(ErrorCode::GroupMaxSizeReached, effects);
+                let why = format!("subscriptions and assignments exceed {RECORD_BYTES_MAX} bytes");
+                self.rebalance(now, why, effects);
+                return;
+            }
             for (name, assignment) in sync.assignments {
                 if let Some(member) = self.members.get_mut(&name) {
                     member.assignment = assignment;
@@ -362,7 +425,12 @@ impl ClassicGroup {
 
     /// Whether a member may commit offsets. The last generation's are accepted until the next one
     /// begins.
-    pub fn check_commit(&mut self, now: Instant, at: &MemberRef) -> Result<(), ErrorCode> {
+    pub fn check_commit(
+        &mut self,
+        now: Instant,
+        at: &MemberRef,
+        is_transactional: bool,
+    ) -> Result<(), ErrorCode> {
         if at.generation < 0 && at.member.is_empty() && self.members.is_empty() {
             return Ok(());
         }
@@ -371,8 +439,8 @@ impl ClassicGroup {
             member.session_end = now + member.session_timeout;
         }
         match self.phase {
-            // The member must get its assignment first.
-            Phase::Syncing { .. } => Err(ErrorCode::RebalanceInProgress),
+            // The member must get its assignment first. Producers take that error for a fatal one.
+            Phase::Syncing { .. } if !is_transactional => Err(ErrorCode::RebalanceInProgress),
             _ => Ok(()),
         }
     }

@@ -5,27 +5,32 @@
 //! alone: first it gives up what others are to have, then it gets what they have given up. Members
 //! whose partitions stay the same do not stop.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_model::{ErrorCode, Instant, TopicId};
 
-use super::assignor::Assignor;
 use super::effects::Effects;
+use super::limits::MEMBERS_MAX;
 use super::partitions::{contains, count, insert, iter, union, without};
 use super::record::{CurrentValue, MemberValue, Name, Partitions, Record};
-use super::request::{Beat, Beaten, GroupState, MemberDescription, Topics};
+use super::request::{Beat, Beaten, Commit, GroupState, MemberDescription, Topics};
 
 mod assignment;
 mod classic_members;
+mod subscription;
 #[cfg(test)]
 pub(super) mod tests;
+
+pub(super) use subscription::member_value;
 
 /// How often members send a heartbeat.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 /// How long a member may be silent.
 pub const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
-const REBALANCE_TIMEOUT_MS: i32 = 300_000;
+/// How long a new coordinator waits for a static member's heartbeat before another one may take its
+/// instance id. Clients do not repeat a leave that the old coordinator missed.
+const INSTANCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The epoch by which a member leaves.
 pub const LEAVES: i32 = -1;
 /// The epoch by which a static member leaves for a while.
@@ -39,13 +44,22 @@ struct Member {
     session_end: Instant,
     /// When the member must have given up the partitions that others are to have.
     revoke_until: Option<Instant>,
-    /// Whether the member was there when its topics were last looked up.
-    topics: BTreeMap<TopicId, i32>,
-    /// A static member that is away.
-    is_away: bool,
+    /// When this coordinator took over, until the member sends it a heartbeat.
+    inherited_at: Option<Instant>,
 }
 
 impl Member {
+    /// Whether it is a static member that has left and may return.
+    fn is_away(&self) -> bool {
+        self.current.epoch == LEAVES_FOR_A_WHILE
+    }
+
+    /// Starts the rebalance timeout if the member has partitions to give up.
+    fn await_revocation(&mut self, now: Instant) {
+        let timeout = classic_members::millis(self.value.rebalance_timeout_ms);
+        self.revoke_until = (!self.current.revoking.is_empty()).then(|| now + timeout);
+    }
+
     fn holds(&self) -> Partitions {
         union(self.current.assigned.clone(), &self.current.revoking)
     }
@@ -64,6 +78,8 @@ pub struct ConsumerGroup {
     /// Who has each partition. A partition is given to another member only after this one has
     /// given it up.
     owners: BTreeMap<(TopicId, i32), Name>,
+    /// How many partitions of each topic the target assignments have.
+    targeted: BTreeMap<TopicId, usize>,
 }
 
 /// The refusal of a heartbeat.
@@ -96,17 +112,19 @@ impl ConsumerGroup {
                 Some(value) => self.member(member).value = value.clone(),
                 None => self.forget(member),
             },
+            // After compaction, a member's records come in any order: each of them adds the member.
             Record::Target { member, value, .. } => {
-                if let Some(value) = value {
-                    self.member(member).target = value.clone();
-                } else if let Some(member) = self.members.get_mut(member) {
-                    member.target.clear();
+                if value.is_some() {
+                    self.member(member);
                 }
+                self.set_target(member, value.clone().unwrap_or_default());
             }
-            Record::Current { member, value, .. } => match value {
-                Some(value) => self.set_current(member, value.clone()),
-                None => self.set_current(member, CurrentValue::default()),
-            },
+            Record::Current { member, value, .. } => {
+                if value.is_some() {
+                    self.member(member);
+                }
+                self.set_current(member, value.clone().unwrap_or_default());
+            }
             Record::Offset { .. }
             | Record::Unstable { .. }
             | Record::Ended { .. }
@@ -121,7 +139,23 @@ impl ConsumerGroup {
 
     fn forget(&mut self, name: &Name) {
         self.set_current(name, CurrentValue::default());
+        self.set_target(name, Partitions::new());
         self.members.remove(name);
+    }
+
+    fn set_target(&mut self, name: &Name, target: Partitions) {
+        let Some(member) = self.members.get_mut(name) else {
+            return;
+        };
+        for (topic, partitions) in &target {
+            *self.targeted.entry(*topic).or_default() += partitions.len();
+        }
+        for (topic, partitions) in std::mem::replace(&mut member.target, target) {
+            let count = self.targeted.remove(&topic).unwrap_or(0);
+            if count > partitions.len() {
+                self.targeted.insert(topic, count - partitions.len());
+            }
+        }
     }
 
     fn set_current(&mut self, name: &Name, current: CurrentValue) {
@@ -143,6 +177,8 @@ impl ConsumerGroup {
     pub fn take_over(&mut self, now: Instant) {
         for member in self.members.values_mut() {
             member.session_end = now + member.session_timeout();
+            member.await_revocation(now);
+            member.inherited_at = Some(now);
         }
     }
 
@@ -167,10 +203,15 @@ impl ConsumerGroup {
         if beat.epoch < 0 {
             return self.leave(now, beat, effects);
         }
-        let is_new = self.admit(beat, effects)?;
+        let known = self.admit(now, beat)?;
         self.check_epoch(beat)?;
-        let changed = self.update(topics, beat, is_new, effects)?;
-        if let Some(why) = changed {
+        let member = known.as_ref().and_then(|it| self.members.get(it));
+        let value = member_value(topics, member.map(|it| &it.value), beat)?;
+        let returns = member.is_some_and(Member::is_away);
+        if let Some(known) = known.filter(|known| returns || *known != beat.member) {
+            self.replace(&known, &beat.member, effects);
+        }
+        if let Some(why) = self.update(topics, &beat.member, value, effects) {
             self.raise_epoch(why, effects);
         }
         if self.target_epoch < self.epoch {
@@ -182,7 +223,7 @@ impl ConsumerGroup {
             return Err(unknown(&beat.member));
         };
         member.session_end = now + member.session_timeout();
-        member.is_away = false;
+        member.inherited_at = None;
         let assigned = &member.current.assigned;
         let has_changed = before.is_none_or(|before| before.assigned != *assigned);
         // The response that told it may be lost.
@@ -195,32 +236,43 @@ impl ConsumerGroup {
         })
     }
 
-    /// Lets a new member in. A static member takes the place of the one that was away.
-    fn admit(&mut self, beat: &Beat, effects: &mut Effects) -> Result<bool, Refused> {
+    /// The member that a heartbeat continues: its sender, or the static member whose place that
+    /// takes. `None` for a new member.
+    fn admit(&self, now: Instant, beat: &Beat) -> Result<Option<Name>, Refused> {
         let before = beat
             .instance
             .as_ref()
             .and_then(|name| self.static_member(name));
         match before {
             Some(before) if before != beat.member => {
-                let is_away = self
-                    .members
-                    .get(&before)
-                    .is_some_and(|member| member.is_away);
                 if beat.epoch != 0 {
                     let message = format!("the static member is now {before}");
                     return Err((ErrorCode::FencedInstanceId, message));
                 }
+                let holder = &self.members[&before];
                 // A classic member does not say that it leaves for a while.
-                if !is_away && beat.classic.is_none() {
-                    let message = format!("member {before} has this instance id and has not left");
-                    return Err((ErrorCode::UnreleasedInstanceId, message));
+                let is_classic = beat.classic.is_some() || holder.value.classic.is_some();
+                match holder.inherited_at {
+                    _ if is_classic || holder.is_away() => Ok(Some(before)),
+                    Some(at) if at + INSTANCE_TIMEOUT <= now => Ok(Some(before)),
+                    Some(_) => {
+                        let message =
+                            format!("the coordinator waits for a heartbeat of member {before}");
+                        Err((ErrorCode::CoordinatorLoadInProgress, message))
+                    }
+                    None => {
+                        let message =
+                            format!("member {before} has this instance id and has not left");
+                        Err((ErrorCode::UnreleasedInstanceId, message))
+                    }
                 }
-                self.replace(&before, &beat.member, effects);
-                Ok(false)
             }
-            _ if self.members.contains_key(&beat.member) => Ok(false),
-            _ if beat.epoch == 0 => Ok(true),
+            _ if self.members.contains_key(&beat.member) => Ok(Some(beat.member.clone())),
+            _ if beat.epoch == 0 && self.members.len() >= MEMBERS_MAX => {
+                let message = format!("the group has {MEMBERS_MAX} members already");
+                Err((ErrorCode::GroupMaxSizeReached, message))
+            }
+            _ if beat.epoch == 0 => Ok(None),
             _ => Err(unknown(&beat.member)),
         }
     }
@@ -233,6 +285,7 @@ impl ConsumerGroup {
         let current = CurrentValue {
             epoch: 0,
             previous_epoch: 0,
+            assignment_epochs: BTreeMap::new(),
             ..member.current
         };
         let group = effects.group();
@@ -293,76 +346,6 @@ impl ConsumerGroup {
         Err((ErrorCode::FencedMemberEpoch, message))
     }
 
-    /// Records what a member says of itself. Returns why the group has to be assigned anew.
-    fn update(
-        &mut self,
-        topics: &dyn Topics,
-        beat: &Beat,
-        is_new: bool,
-        effects: &mut Effects,
-    ) -> Result<Option<String>, Refused> {
-        let known = self.members.get(&beat.member);
-        let mut value = known.map(|member| member.value.clone()).unwrap_or_default();
-        if is_new && beat.topics.is_none() && beat.regex.is_none() {
-            let message = "a new member must name its topics".to_owned();
-            return Err((ErrorCode::InvalidRequest, message));
-        }
-        if let Some(given) = &beat.assignor
-            && Assignor::named(given).is_none()
-        {
-            let message = format!("there is no assignor '{given}'; use uniform or range");
-            return Err((ErrorCode::UnsupportedAssignor, message));
-        }
-        if let Some(given) = &beat.topics {
-            value.topics = given.iter().cloned().collect();
-        }
-        if let Some(given) = &beat.regex {
-            value.regex = Some(given.clone()).filter(|regex| !regex.is_empty());
-        }
-        if beat.epoch == 0 || is_new {
-            value.instance = beat.instance.clone();
-            value.rack = beat.rack.clone();
-            value.client = beat.client.id.clone();
-            value.host = beat.client.host.clone();
-        }
-        value.classic = beat.classic.clone();
-        if beat.assignor.is_some() {
-            value.assignor = beat.assignor.clone();
-        }
-        value.rebalance_timeout_ms = match beat.rebalance_timeout_ms {
-            Some(given) if given > 0 => given,
-            _ if value.rebalance_timeout_ms > 0 => value.rebalance_timeout_ms,
-            _ => REBALANCE_TIMEOUT_MS,
-        };
-        let subscribed = subscription(topics, &value)
-            .map_err(|error| (ErrorCode::InvalidRegularExpression, error))?;
-        let is_changed = known.is_none_or(|known| known.value != value);
-        let before = known.map(|known| known.topics.clone());
-        if is_changed {
-            let (group, member) = (effects.group(), beat.member.clone());
-            let value = Some(value);
-            self.write(
-                Record::Member {
-                    group,
-                    member,
-                    value,
-                },
-                effects,
-            );
-        }
-        let name = &beat.member;
-        let why = match before {
-            _ if is_new => Some(format!("member {name} joined")),
-            Some(before) if before != subscribed && self.covers(&subscribed) => None,
-            Some(before) if before != subscribed => {
-                Some(format!("the topics of member {name} changed"))
-            }
-            _ => None,
-        };
-        self.member(name).topics = subscribed;
-        Ok(why)
-    }
-
     fn raise_epoch(&mut self, why: String, effects: &mut Effects) {
         let epoch = Some(self.epoch + 1);
         let group = effects.group();
@@ -382,8 +365,24 @@ impl ConsumerGroup {
         };
         let is_static = member.value.instance.is_some();
         if beat.epoch == LEAVES_FOR_A_WHILE && is_static {
-            member.is_away = true;
-            member.session_end = now + member.session_timeout();
+            if !member.is_away() {
+                member.session_end = now + member.session_timeout();
+                member.revoke_until = None;
+                let value = Some(CurrentValue {
+                    epoch: LEAVES_FOR_A_WHILE,
+                    assigned: member.current.assigned.clone(),
+                    ..CurrentValue::default()
+                });
+                let (group, member) = (effects.group(), name.clone());
+                self.write(
+                    Record::Current {
+                        group,
+                        member,
+                        value,
+                    },
+                    effects,
+                );
+            }
         } else {
             self.remove(name, effects);
             self.raise_epoch(format!("member {name} left"), effects);
@@ -433,8 +432,31 @@ impl ConsumerGroup {
         effects.record(record);
     }
 
-    /// Whether a member may commit offsets.
-    pub fn check_commit(&self, member: &Name, epoch: i32) -> Result<(), ErrorCode> {
+    /// Whether a member may commit offsets. Its epoch rises in the background, so an earlier one
+    /// holds for the partitions that it has had since then (KIP-1251).
+    pub fn check_commit(&self, topics: &dyn Topics, commit: &Commit) -> Result<(), ErrorCode> {
+        let epoch = commit.at.generation;
+        if let Some(member) = self.members.get(&commit.at.member)
+            && epoch < member.current.epoch
+        {
+            let has_kept = |topic, partition| {
+                self.owners.get(&(topic, partition)) == Some(&commit.at.member)
+                    && member.current.assignment_epoch(topic, partition) <= epoch
+            };
+            let mut offsets = commit.offsets.iter();
+            if offsets.all(|it| {
+                topics
+                    .by_name(&it.topic)
+                    .is_some_and(|(id, _)| has_kept(id, it.partition))
+            }) {
+                return Ok(());
+            }
+        }
+        self.check_member_epoch(&commit.at.member, epoch)
+    }
+
+    /// Whether a member asks with its current epoch, or a client of a group without members.
+    pub fn check_member_epoch(&self, member: &Name, epoch: i32) -> Result<(), ErrorCode> {
         if epoch < 0 && member.is_empty() && self.members.is_empty() {
             return Ok(());
         }
@@ -444,11 +466,6 @@ impl ConsumerGroup {
             false if member.value.classic.is_some() => Err(ErrorCode::IllegalGeneration),
             false => Err(ErrorCode::StaleMemberEpoch),
         }
-    }
-
-    pub fn is_subscribed(&self, topic: &str) -> bool {
-        let mut members = self.members.values();
-        members.any(|member| member.value.topics.iter().any(|it| &**it == topic))
     }
 
     pub fn next_deadline(&self) -> Option<Instant> {
@@ -547,19 +564,4 @@ impl ConsumerGroup {
 fn unknown(member: &Name) -> Refused {
     let message = format!("the group has no member {member}");
     (ErrorCode::UnknownMemberId, message)
-}
-
-/// The topics that a member subscribes to, with their partitions.
-fn subscription(
-    topics: &dyn Topics,
-    value: &MemberValue,
-) -> Result<BTreeMap<TopicId, i32>, String> {
-    let mut names: BTreeSet<Name> = value.topics.clone();
-    if let Some(regex) = &value.regex {
-        names.extend(topics.matching(regex)?);
-    }
-    Ok(names
-        .iter()
-        .filter_map(|name| topics.by_name(name))
-        .collect())
 }

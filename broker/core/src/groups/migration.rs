@@ -72,7 +72,7 @@ impl Groups {
         let Some(Group::Consumer(group)) = self.groups.get_mut(name) else {
             return;
         };
-        if !group.has_only_classic_members() {
+        if !group.can_become_classic() {
             return;
         }
         let why = "the last member with the consumer protocol left".to_owned();
@@ -107,6 +107,7 @@ fn value(context: &Context<'_>, member: &MovedMember) -> Option<MemberValue> {
         host: member.client.host.clone(),
         topics: subscription.topics.into_iter().collect(),
         regex: None,
+        matched: None,
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         assignor: None,
         classic: Some(member.session.clone()),
@@ -141,7 +142,7 @@ impl ConsumerGroup {
             epoch,
             previous_epoch: epoch,
             assigned,
-            revoking: Partitions::new(),
+            ..CurrentValue::default()
         });
         let record = Record::Current {
             group,

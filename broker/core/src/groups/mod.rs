@@ -7,9 +7,12 @@
 
 mod assignor;
 mod classic;
+mod commits;
 mod consumer;
+mod deletion;
 mod effects;
 mod history;
+mod limits;
 mod migration;
 mod offsets;
 mod partitions;
@@ -21,17 +24,19 @@ mod view;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_model::{ErrorCode, Instant, TimestampMs};
+use ottla_model::{ErrorCode, Instant, TimestampMs, TopicId};
 
 use classic::ClassicGroup;
 use consumer::ConsumerGroup;
 pub use consumer::{HEARTBEAT_INTERVAL, LEAVES, LEAVES_FOR_A_WHILE};
 pub use effects::Effects;
-use history::{Histories, set_from_outside};
-use offsets::{Offsets, last_commit};
+use history::Histories;
+use limits::MEMBER_PREFIX_BYTES_MAX;
+pub use limits::RECORD_BYTES_MAX;
+use offsets::Offsets;
 pub use record::{
-    ClassicMemberValue, ClassicSession, ClassicValue, CommittedOffset, CurrentValue, MemberValue,
-    Name, Partitions, Record,
+    ClassicMemberValue, ClassicPhase, ClassicSession, ClassicValue, CommittedOffset, CurrentValue,
+    MemberValue, Name, Partitions, Record,
 };
 pub use request::{
     Beat, Beaten, ClientName, Commit, ConsumerFormat, GroupDescription, GroupKind, GroupSize,
@@ -54,14 +59,8 @@ mod tests;
 /// The bounds of a classic member's session timeout, as in Kafka.
 const SESSION_TIMEOUTS: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(6)..=Duration::from_secs(1_800);
-const MEMBERS_MAX: usize = 10_000;
-const METADATA_BYTES_MAX: usize = 4_096;
-/// How long the offsets of a group without members are kept.
-const OFFSETS_KEPT_MS: i64 = 7 * 24 * 3_600 * 1_000;
 /// How often expired offsets are looked for.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
-/// The most offsets that one step deletes.
-const EXPIRED_AT_ONCE: usize = 1_000;
 
 #[derive(Debug, Clone)]
 enum Group {
@@ -84,31 +83,14 @@ pub struct Context<'a> {
 pub struct Groups {
     groups: BTreeMap<Name, Group>,
     offsets: Offsets,
+    /// At least the topics that have offsets, so that new metadata needs no scan of all offsets.
+    committed_topics: BTreeSet<(Name, Option<TopicId>)>,
     histories: Histories,
     unstable: Unstable,
     /// When each group has something to do, ascending.
     deadlines: BTreeSet<(Instant, Name)>,
     of_groups: BTreeMap<Name, Instant>,
     next_expiry: Instant,
-}
-
-impl NewOffset {
-    /// The offset as it is stored, if the partition exists.
-    fn checked(&self, context: &Context<'_>) -> Result<CommittedOffset, ErrorCode> {
-        if self.metadata.len() > METADATA_BYTES_MAX {
-            return Err(ErrorCode::OffsetMetadataTooLarge);
-        }
-        let known = context.topics.by_name(&self.topic);
-        if known.is_none_or(|(_, count)| !(0..count).contains(&self.partition)) {
-            return Err(ErrorCode::UnknownTopicOrPartition);
-        }
-        Ok(CommittedOffset {
-            offset: self.offset,
-            leader_epoch: self.leader_epoch,
-            metadata: self.metadata.clone(),
-            committed_at: context.wall,
-        })
-    }
 }
 
 impl Groups {
@@ -120,7 +102,12 @@ impl Groups {
                 topic,
                 partition,
                 value,
-            } => self.offsets.set(group, topic, *partition, value.clone()),
+            } => {
+                self.committed_topics
+                    .extend(value.as_ref().map(|it| (topic.clone(), it.topic_id)));
+                self.unstable.supersede(group, topic, *partition);
+                self.offsets.set(group, topic, *partition, value.clone());
+            }
             Record::Classic { group, value } => match value {
                 Some(value) => {
                     let restored = ClassicGroup::restored(group.clone(), value);
@@ -135,6 +122,21 @@ impl Groups {
             } => self.histories.replay(group, *place, value.clone()),
             Record::Unstable { .. } | Record::Ended { .. } => self.replay_transaction(record),
             Record::Epoch { group, epoch: None } => drop(self.groups.remove(group)),
+            // A tombstone creates no group: compaction may have removed everything else of it.
+            Record::Member {
+                group, value: None, ..
+            }
+            | Record::TargetEpoch { group, epoch: None }
+            | Record::Target {
+                group, value: None, ..
+            }
+            | Record::Current {
+                group, value: None, ..
+            } => {
+                if let Some(Group::Consumer(group)) = self.groups.get_mut(group) {
+                    group.replay(record);
+                }
+            }
             Record::Epoch { group, .. }
             | Record::Member { group, .. }
             | Record::TargetEpoch { group, .. }
@@ -200,7 +202,8 @@ impl Groups {
     }
 
     /// Does what is due. Groups that still have something to do come with the next call.
-    pub fn tick(&mut self, now: Instant, effects: &mut Effects) {
+    pub fn tick(&mut self, context: &Context<'_>, effects: &mut Effects) {
+        let now = context.now;
         let due = self.deadlines.iter().take_while(|(at, _)| *at <= now);
         let due: Vec<_> = due.map(|(_, name)| name.clone()).collect();
         for name in due {
@@ -214,39 +217,12 @@ impl Groups {
             self.set_deadline(&name);
         }
         if self.next_expiry <= now {
-            let more = self.expire(effects);
+            let more = self.expire(context, effects);
             self.next_expiry = match more {
                 true => now + Duration::from_secs(1),
                 false => now + EXPIRY_INTERVAL,
             };
         }
-    }
-
-    /// Deletes groups that are unused for long. Returns whether there may be more.
-    fn expire(&mut self, effects: &mut Effects) -> bool {
-        let kept_from = TimestampMs(effects.wall.0 - OFFSETS_KEPT_MS);
-        let is_unused = |name: &&Name| {
-            let since = match self.groups.get(*name) {
-                Some(Group::Classic(group)) if group.is_empty() => Some(group.since),
-                Some(Group::Consumer(group)) if group.is_empty() => None,
-                Some(_) => return false,
-                None => None,
-            };
-            let committed = self.offsets.of(name).and_then(last_commit);
-            let last = since.max(committed).max(self.histories.last(name));
-            last.is_none_or(|last| last < kept_from)
-        };
-        let with_offsets = self.offsets.groups().map(|(name, _)| name);
-        let known: BTreeSet<_> = with_offsets.chain(self.histories.groups()).collect();
-        let expired = known.into_iter().filter(is_unused);
-        let expired: Vec<_> = expired.take(EXPIRED_AT_ONCE).cloned().collect();
-        for name in &expired {
-            self.delete_group(name, effects);
-            if effects.records.len() >= EXPIRED_AT_ONCE {
-                return true;
-            }
-        }
-        expired.len() == EXPIRED_AT_ONCE
     }
 
     pub fn join(&mut self, context: &Context<'_>, id: ReplyId, join: Join, effects: &mut Effects) {
@@ -257,21 +233,16 @@ impl Groups {
         let name = join.group.clone();
         let known = self.groups.get(&name);
         let is_known = matches!(known, Some(Group::Classic(_)));
-        let count = match known {
-            Some(Group::Classic(group)) => group.member_count(),
-            Some(Group::Consumer(group)) => group.member_count(),
-            None => 0,
-        };
         // With members of the other protocol, it admits classic ones itself.
-        let is_mixed = !is_known && count > 0;
-        let refused = if name.is_empty() {
+        let is_mixed = matches!(known, Some(Group::Consumer(group)) if !group.is_empty());
+        let refused = if !limits::is_group_id(&name) {
             Some(ErrorCode::InvalidGroupId)
+        } else if !limits::names_of_join_fit(&join) {
+            Some(ErrorCode::InvalidRequest)
         } else if !SESSION_TIMEOUTS.contains(&join.session_timeout) {
             Some(ErrorCode::InvalidSessionTimeout)
         } else if join.protocols.is_empty() || join.protocol_type.is_empty() {
             Some(ErrorCode::InconsistentGroupProtocol)
-        } else if count >= MEMBERS_MAX && join.member.is_empty() {
-            Some(ErrorCode::GroupMaxSizeReached)
         } else if !is_known && !is_mixed && !join.member.is_empty() {
             Some(ErrorCode::UnknownMemberId)
         } else {
@@ -292,7 +263,7 @@ impl Groups {
         let new_id = member_id(&join, context.random);
         effects.set_group(&name);
         match self.groups.get_mut(&name) {
-            Some(Group::Classic(group)) => group.join(context.now, id, join, new_id, effects),
+            Some(Group::Classic(group)) => group.join(context, id, join, new_id, effects),
             Some(Group::Consumer(group)) => group.join(context, id, join, new_id, effects),
             None => {}
         }
@@ -329,7 +300,7 @@ impl Groups {
     pub fn heartbeat(&mut self, context: &Context<'_>, at: &MemberRef) -> Result<(), ErrorCode> {
         let beaten = match self.groups.get_mut(&at.group) {
             Some(Group::Classic(group)) => group.heartbeat(context.now, at),
-            Some(Group::Consumer(group)) => group.heartbeat(context.now, at),
+            Some(Group::Consumer(group)) => group.heartbeat(context, at),
             None => Err(ErrorCode::UnknownMemberId),
         };
         self.set_deadline(&at.group);
@@ -361,17 +332,19 @@ impl Groups {
         effects: &mut Effects,
     ) -> Result<Beaten, (ErrorCode, String)> {
         let name = &beat.group;
-        if name.is_empty() || beat.member.is_empty() {
-            let message = "the group and the member must have an id".to_owned();
+        if !limits::is_group_id(name)
+            || beat.member.is_empty()
+            || !limits::names_of_heartbeat_fit(beat)
+        {
+            let message =
+                "the group and the member must have an id of at most 32767 bytes".to_owned();
             return Err((ErrorCode::InvalidRequest, message));
         }
+        if beat.epoch == 0 && !matches!(self.groups.get(name), Some(Group::Consumer(_))) {
+            // A refused member neither creates a group nor changes its protocol.
+            consumer::member_value(context.topics, None, beat)?;
+        }
         match self.groups.get(name) {
-            Some(Group::Consumer(group))
-                if group.member_count() >= MEMBERS_MAX && beat.epoch == 0 =>
-            {
-                let message = format!("the group has {MEMBERS_MAX} members already");
-                return Err((ErrorCode::GroupMaxSizeReached, message));
-            }
             Some(Group::Consumer(_)) => {}
             Some(Group::Classic(_)) if beat.epoch == 0 => self.upgrade(context, name, effects)?,
             _ if beat.epoch != 0 => {
@@ -387,160 +360,6 @@ impl Groups {
         self.downgrade(context.now, name, effects);
         self.set_deadline(name);
         beaten
-    }
-
-    /// Commits offsets of a member, or of a client that assigns its partitions itself.
-    pub fn commit(
-        &mut self,
-        context: &Context<'_>,
-        commit: &Commit,
-        effects: &mut Effects,
-    ) -> Vec<Result<(), ErrorCode>> {
-        if let Err(code) = self.check_commit(context, commit) {
-            return vec![Err(code); commit.offsets.len()];
-        }
-        let name = &commit.at.group;
-        let results = commit.offsets.iter().map(|new| {
-            let value = new.checked(context)?;
-            self.write_offset(name, &new.topic, new.partition, Some(value), effects);
-            Ok(())
-        });
-        let results: Vec<_> = results.collect();
-        if let Some(what) = self.set_from_outside(commit, &results) {
-            effects.note(name, self.epoch(name), what);
-        }
-        results
-    }
-
-    /// Which offsets a commit set for somebody who is no member, in words. `None` for a client that
-    /// assigns its partitions itself: it uses a group that never had members.
-    pub fn set_from_outside(
-        &self,
-        commit: &Commit,
-        results: &[Result<(), ErrorCode>],
-    ) -> Option<String> {
-        let is_from_outside =
-            commit.at.member.is_empty() && self.groups.contains_key(&commit.at.group);
-        let set = commit.offsets.iter().zip(results);
-        let set: Vec<_> = set.filter(|(_, result)| result.is_ok()).collect();
-        let is_told = is_from_outside && !set.is_empty();
-        is_told.then(|| set_from_outside(set.into_iter().map(|(new, _)| new)))
-    }
-
-    /// Whether this client may commit offsets of the group now.
-    fn check_commit(&mut self, context: &Context<'_>, commit: &Commit) -> Result<(), ErrorCode> {
-        let name = &commit.at.group;
-        match self.groups.get_mut(name) {
-            _ if name.is_empty() => Err(ErrorCode::InvalidGroupId),
-            Some(Group::Classic(group)) => group.check_commit(context.now, &commit.at),
-            Some(Group::Consumer(group)) => {
-                group.check_commit(&commit.at.member, commit.at.generation)
-            }
-            None if commit.at.generation >= 0 => Err(ErrorCode::IllegalGeneration),
-            None => Ok(()),
-        }
-    }
-
-    fn write_offset(
-        &mut self,
-        group: &Name,
-        topic: &Name,
-        partition: i32,
-        value: Option<CommittedOffset>,
-        effects: &mut Effects,
-    ) {
-        let record = Record::Offset {
-            group: group.clone(),
-            topic: topic.clone(),
-            partition,
-            value,
-        };
-        self.replay(&record);
-        effects.record(record);
-    }
-
-    /// The committed offsets of a group: of these partitions, or of all that have one. A member
-    /// says its epoch.
-    pub fn offsets(
-        &self,
-        group: &str,
-        member: Option<(&Name, i32)>,
-        wanted: Option<&NamedPartitions>,
-    ) -> Result<Vec<ListedOffset>, ErrorCode> {
-        if let (Some(Group::Consumer(group)), Some((member, epoch))) =
-            (self.groups.get(group), member)
-            && epoch >= 0
-        {
-            group.check_commit(member, epoch)?;
-        }
-        let listed = self.offsets.listed(group, wanted).into_iter();
-        let listed = listed.map(|(topic, partition, offset)| (topic, partition, Ok(offset)));
-        Ok(listed.collect())
-    }
-
-    /// Deletes offsets of topics that the group does not read now.
-    pub fn delete_offsets(
-        &mut self,
-        group: &Name,
-        wanted: &NamedPartitions,
-        effects: &mut Effects,
-    ) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
-        let is_used = |topic: &str| match self.groups.get(group) {
-            Some(Group::Classic(group)) => !group.is_empty(),
-            Some(Group::Consumer(group)) => group.is_subscribed(topic),
-            None => false,
-        };
-        if !self.groups.contains_key(group) && self.offsets.of(group).is_none() {
-            return Err(ErrorCode::GroupIdNotFound);
-        }
-        let mut results = Vec::new();
-        let mut unused = Vec::new();
-        for (topic, partitions) in wanted {
-            let result = match is_used(topic) {
-                true => Err(ErrorCode::GroupSubscribedToTopic),
-                false => Ok(()),
-            };
-            results.extend(partitions.iter().map(|_| result));
-            if result.is_ok() {
-                unused.push((topic, partitions));
-            }
-        }
-        for (topic, partitions) in unused {
-            for partition in partitions {
-                let known = self
-                    .offsets
-                    .of(group)
-                    .and_then(|it| it.get(topic)?.get(partition));
-                if known.is_some() {
-                    self.write_offset(group, topic, *partition, None, effects);
-                }
-            }
-        }
-        Ok(results)
-    }
-
-    /// Deletes a group without members, and its offsets.
-    pub fn delete(&mut self, group: &Name, effects: &mut Effects) -> Result<(), ErrorCode> {
-        let is_empty = match self.groups.get(group) {
-            Some(Group::Classic(group)) => group.is_empty(),
-            Some(Group::Consumer(group)) => group.is_empty(),
-            None if self.offsets.of(group).is_none() => return Err(ErrorCode::GroupIdNotFound),
-            None => true,
-        };
-        if !is_empty {
-            return Err(ErrorCode::NonEmptyGroup);
-        }
-        self.delete_group(group, effects);
-        Ok(())
-    }
-
-    fn delete_group(&mut self, group: &Name, effects: &mut Effects) {
-        for (topic, partition, _) in self.offsets.listed(group, None) {
-            self.write_offset(group, &topic, partition, None, effects);
-        }
-        self.histories.delete(group, effects);
-        self.write_end(group, effects);
-        self.set_deadline(group);
     }
 
     /// Ends a step: what it noted becomes part of the histories, and is recorded.
@@ -560,5 +379,6 @@ impl Groups {
 /// An id for a new member: its name for people, and a random part.
 fn member_id(join: &Join, random: u128) -> Name {
     let name = join.instance.as_ref().unwrap_or(&join.client.id);
+    let name = &name[..name.floor_char_boundary(MEMBER_PREFIX_BYTES_MAX)];
     Name::from(format!("{name}-{random:032x}"))
 }

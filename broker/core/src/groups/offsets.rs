@@ -52,6 +52,17 @@ impl Offsets {
         self.0.iter()
     }
 
+    /// Each offset with its group, topic and partition.
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = (&Name, &Name, i32, &mut CommittedOffset)> {
+        self.0.iter_mut().flat_map(|(group, topics)| {
+            topics.iter_mut().flat_map(move |(topic, partitions)| {
+                partitions
+                    .iter_mut()
+                    .map(move |(partition, value)| (group, topic, *partition, value))
+            })
+        })
+    }
+
     /// The offsets of these partitions, or of all that have one.
     pub fn listed(
         &self,

@@ -81,13 +81,26 @@ pub struct CommittedOffset {
     pub leader_epoch: i32,
     pub metadata: Name,
     pub committed_at: TimestampMs,
+    /// `None` in records from before feature level 3.
+    pub topic_id: Option<TopicId>,
 }
 
-/// A group of the classic protocol between two rebalances.
+/// How far the rebalance of a classic group is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum ClassicPhase {
+    /// The group is stable or empty.
+    #[default]
+    Complete,
+    Joining,
+    Syncing,
+}
+
+/// A group of the classic protocol when its phase began.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClassicValue {
     pub protocol_type: Name,
     pub generation: i32,
+    pub phase: ClassicPhase,
     pub protocol: Option<Name>,
     pub leader: Option<Name>,
     /// When the group became empty or stable.
@@ -103,8 +116,20 @@ pub struct ClassicMemberValue {
     pub host: Name,
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
-    pub subscription: Bytes,
+    /// Names and subscriptions, the preferred one first.
+    pub protocols: Vec<(Name, Bytes)>,
     pub assignment: Bytes,
+}
+
+impl ClassicMemberValue {
+    /// The subscription for the group's protocol.
+    pub fn subscription(&self, protocol: Option<&Name>) -> Bytes {
+        let found = self
+            .protocols
+            .iter()
+            .find(|(name, _)| Some(name) == protocol);
+        found.map(|(_, it)| it.clone()).unwrap_or_default()
+    }
 }
 
 /// What a member of a group whose partitions the coordinator assigns says of itself.
@@ -117,6 +142,9 @@ pub struct MemberValue {
     pub topics: BTreeSet<Name>,
     /// A regular expression of topics.
     pub regex: Option<Name>,
+    /// The topics that match `regex` and that the member's ACLs let it describe. `None` without
+    /// `regex`, and in records from before feature level 3.
+    pub matched: Option<BTreeSet<Name>>,
     pub rebalance_timeout_ms: i32,
     pub assignor: Option<Name>,
     /// Present for a member of the classic protocol.
@@ -134,9 +162,22 @@ pub struct ClassicSession {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CurrentValue {
+    /// -2 while a static member is away.
     pub epoch: i32,
     pub previous_epoch: i32,
     pub assigned: Partitions,
     /// Partitions that the member still has to give up.
     pub revoking: Partitions,
+    /// The member epoch in which each partition was assigned, if that is not `epoch`.
+    pub assignment_epochs: BTreeMap<(TopicId, i32), i32>,
+}
+
+impl CurrentValue {
+    /// The member epoch since which the member has one of its partitions.
+    pub fn assignment_epoch(&self, topic: TopicId, partition: i32) -> i32 {
+        self.assignment_epochs
+            .get(&(topic, partition))
+            .copied()
+            .unwrap_or(self.epoch)
+    }
 }

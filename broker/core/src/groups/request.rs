@@ -269,7 +269,8 @@ pub trait Topics {
     /// The id and the number of partitions.
     fn by_name(&self, name: &str) -> Option<(ottla_model::TopicId, i32)>;
 
-    /// The names that match a regular expression as a whole, or why it is invalid.
+    /// The names that match a regular expression as a whole, or why it is invalid. During a
+    /// heartbeat, these are only the topics that its sender may describe.
     fn matching(&self, regex: &str) -> Result<Vec<Name>, String>;
 
     fn name_of(&self, id: ottla_model::TopicId) -> Option<Name>;

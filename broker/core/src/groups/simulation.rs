@@ -13,10 +13,10 @@ use super::tests::{Coordinator, name};
 use super::*;
 
 /// A small generator of numbers, so that a seed repeats a run.
-struct Dice(u64);
+pub struct Dice(pub u64);
 
 impl Dice {
-    fn roll(&mut self, sides: u64) -> u64 {
+    pub fn roll(&mut self, sides: u64) -> u64 {
         self.0 = self
             .0
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -99,6 +99,24 @@ impl World {
         }
     }
 
+    /// A new coordinator would answer the classic members as this one does, in every phase.
+    fn check_reload(&mut self, seed: u64) {
+        self.coordinator.compact();
+        let (mut running, mut reloaded) = (self.coordinator.clone(), self.coordinator.clone());
+        reloaded.fail_over();
+        for client in self
+            .classic
+            .values()
+            .filter(|it| it.generation >= 0 && it.joining.is_none())
+        {
+            let ask = |it: &mut Coordinator| {
+                let at = Coordinator::at(&client.id, client.generation);
+                (it.beats(&client.id, client.generation), it.commit(at, 0))
+            };
+            assert_eq!(ask(&mut reloaded), ask(&mut running), "seed {seed}");
+        }
+    }
+
     fn owned(&self) -> Vec<(TopicId, i32)> {
         let clients = self.clients.values().map(|client| &client.owned);
         let all = clients.chain(self.classic.values().map(|client| &client.owned));
@@ -139,6 +157,9 @@ fn run(seed: u64) {
         world.coordinator.tick_after(Duration::from_millis(pause));
         world.happen(round);
         world.act(round);
+        if round % 8 == 0 {
+            world.check_reload(seed);
+        }
         // Silent members may still use their partitions until their session ends, so only those
         // that are heard are compared.
         let owned = world.owned();

@@ -8,9 +8,13 @@ use ottla_model::{ErrorCode, Instant, ProducerId, TimestampMs, TopicId};
 
 use super::*;
 
-/// Topics by name, with their partitions.
-#[derive(Default)]
-pub struct FakeTopics(pub BTreeMap<String, i32>);
+mod members;
+mod offsets;
+mod reload;
+
+/// Topics by name, with their partitions; and those that patterns do not match for now.
+#[derive(Default, Clone)]
+pub struct FakeTopics(pub BTreeMap<String, i32>, pub Vec<&'static str>);
 
 pub fn topic_id(name: &str) -> TopicId {
     let number = name
@@ -26,7 +30,10 @@ impl Topics for FakeTopics {
 
     fn matching(&self, regex: &str) -> Result<Vec<Name>, String> {
         let prefix = regex.strip_suffix(".*").ok_or("only prefixes")?;
-        let names = self.0.keys().filter(|name| name.starts_with(prefix));
+        let names = self
+            .0
+            .keys()
+            .filter(|name| name.starts_with(prefix) && !self.1.contains(&name.as_str()));
         Ok(names.map(|name| Name::from(name.as_str())).collect())
     }
 
@@ -70,6 +77,7 @@ impl ConsumerFormat for FakeTopics {
 }
 
 /// A coordinator with a clock of its own.
+#[derive(Clone)]
 pub struct Coordinator {
     pub groups: Groups,
     pub topics: FakeTopics,
@@ -93,7 +101,7 @@ impl Coordinator {
         groups.take_over(Instant::ZERO);
         Coordinator {
             groups,
-            topics: FakeTopics(topics.collect()),
+            topics: FakeTopics(topics.collect(), Vec::new()),
             now: Instant::ZERO,
             log: Vec::new(),
             replies: BTreeMap::new(),
@@ -119,6 +127,8 @@ impl Coordinator {
             format: &self.topics,
         };
         let mut effects = Effects::at(context.wall);
+        self.groups
+            .delete_offsets_of_deleted_topics(&self.topics, &mut effects);
         let result = step(&mut self.groups, &context, id, &mut effects);
         self.take(effects);
         (id, result)
@@ -133,9 +143,7 @@ impl Coordinator {
 
     pub fn tick_after(&mut self, time: Duration) {
         self.now = self.now + time;
-        let mut effects = Effects::at(self.wall());
-        self.groups.tick(self.now, &mut effects);
-        self.take(effects);
+        self.step(|groups, context, _, effects| groups.tick(context, effects));
     }
 
     /// Another broker takes over, with what was written.
@@ -218,16 +226,7 @@ impl Coordinator {
     }
 
     pub fn commit(&mut self, at: MemberRef, offset: i64) -> Result<(), ErrorCode> {
-        let commit = Commit {
-            at,
-            offsets: vec![NewOffset {
-                topic: name("t"),
-                partition: 0,
-                offset,
-                leader_epoch: -1,
-                metadata: name(""),
-            }],
-        };
+        let commit = commit_of(at, offset);
         let step =
             self.step(|groups, context, _, effects| groups.commit(context, &commit, effects));
         step.1[0]
@@ -238,6 +237,19 @@ impl Coordinator {
         listed
             .first()
             .and_then(|(_, _, value)| Some(value.as_ref().ok()?.as_ref()?.offset))
+    }
+}
+
+fn commit_of(at: MemberRef, offset: i64) -> Commit {
+    Commit {
+        at,
+        offsets: vec![NewOffset {
+            topic: name("t"),
+            partition: 0,
+            offset,
+            leader_epoch: -1,
+            metadata: name(""),
+        }],
     }
 }
 

@@ -1,6 +1,6 @@
 //! Offsets that are committed with a producer's transaction. They count once that is committed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_model::batch::{Ending, Marker};
 use ottla_model::{ErrorCode, ProducerEpoch, ProducerId};
@@ -28,19 +28,76 @@ pub struct TransactionPart {
     pub confirmed: Option<Confirmed>,
 }
 
-/// The offsets of open transactions.
+/// A group, a topic and a partition.
+type Key = (Name, Name, i32);
+
+/// The offsets of open transactions. Of two commits for a partition, the later one in the log holds,
+/// whichever transaction ends last: that is the one that compaction keeps.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Unstable(BTreeMap<ProducerId, BTreeMap<(Name, Name, i32), CommittedOffset>>);
+pub(super) struct Unstable {
+    /// In the order of the log, and all later than the committed offset. No list is empty.
+    offsets: BTreeMap<Key, Vec<(ProducerId, CommittedOffset)>>,
+    keys: BTreeMap<ProducerId, BTreeSet<Key>>,
+}
 
 impl Unstable {
-    fn has(&self, group: &str, topic: &str, partition: i32) -> bool {
-        let mut all = self.0.values().flat_map(BTreeMap::keys);
-        all.any(|(of, name, index)| (&**of, &**name, *index) == (group, topic, partition))
+    pub(super) fn has(&self, group: &Name, topic: &Name, partition: i32) -> bool {
+        self.offsets
+            .contains_key(&(group.clone(), topic.clone(), partition))
     }
 
-    fn of_group(&self, group: &str) -> bool {
-        let mut all = self.0.values().flat_map(BTreeMap::keys);
-        all.any(|(of, ..)| &**of == group)
+    /// The topics and partitions of a group.
+    pub(super) fn of(&self, group: &Name) -> impl Iterator<Item = (Name, i32)> {
+        let from = self
+            .offsets
+            .range((group.clone(), Name::default(), i32::MIN)..);
+        from.take_while(move |((of, ..), _)| of == group)
+            .map(|((_, topic, partition), _)| (topic.clone(), *partition))
+    }
+
+    /// Each offset with its group, topic and partition.
+    pub(super) fn iter_mut(
+        &mut self,
+    ) -> impl Iterator<Item = (&Name, &Name, i32, &mut CommittedOffset)> {
+        self.offsets
+            .iter_mut()
+            .flat_map(|((group, topic, partition), pending)| {
+                pending
+                    .iter_mut()
+                    .map(move |(_, value)| (group, topic, *partition, value))
+            })
+    }
+
+    /// An offset was committed or deleted outside of a transaction.
+    pub(super) fn supersede(&mut self, group: &Name, topic: &Name, partition: i32) {
+        self.offsets
+            .remove(&(group.clone(), topic.clone(), partition));
+    }
+
+    fn add(&mut self, producer: ProducerId, key: Key, value: CommittedOffset) {
+        let pending = self.offsets.entry(key.clone()).or_default();
+        pending.retain(|(of, _)| *of != producer);
+        pending.push((producer, value));
+        self.keys.entry(producer).or_default().insert(key);
+    }
+
+    /// Ends a transaction, and returns the offsets that hold from now on.
+    fn end(&mut self, producer: ProducerId, ending: Ending) -> Vec<(Key, CommittedOffset)> {
+        let mut committed = Vec::new();
+        for key in self.keys.remove(&producer).unwrap_or_default() {
+            let mut pending = self.offsets.remove(&key).unwrap_or_default();
+            if let Some(at) = pending.iter().position(|(of, _)| *of == producer) {
+                let (_, value) = pending.remove(at);
+                if ending == Ending::Committed {
+                    pending.drain(..at);
+                    committed.push((key.clone(), value));
+                }
+            }
+            if !pending.is_empty() {
+                self.offsets.insert(key, pending);
+            }
+        }
+        committed
     }
 }
 
@@ -56,15 +113,12 @@ impl Groups {
                 value,
             } => {
                 let key = (group.clone(), topic.clone(), *partition);
-                let offsets = self.unstable.0.entry(*producer).or_default();
-                offsets.insert(key, value.clone());
+                self.committed_topics
+                    .insert((topic.clone(), value.topic_id));
+                self.unstable.add(*producer, key, value.clone());
             }
             Record::Ended { producer, ending } => {
-                let offsets = self.unstable.0.remove(producer).unwrap_or_default();
-                let committed = offsets.into_iter();
-                for ((group, topic, partition), value) in
-                    committed.filter(|_| *ending == Ending::Committed)
-                {
+                for ((group, topic, partition), value) in self.unstable.end(*producer, *ending) {
                     self.offsets.set(&group, &topic, partition, Some(value));
                 }
             }
@@ -80,13 +134,7 @@ impl Groups {
         commit: &Commit,
         effects: &mut Effects,
     ) -> Vec<Result<(), ErrorCode>> {
-        // Older clients do not say which member they are.
-        let is_anonymous = commit.at.generation < 0 && commit.at.member.is_empty();
-        let checked = match is_anonymous && !commit.at.group.is_empty() {
-            true => Ok(()),
-            false => self.check_commit(context, commit),
-        };
-        if let Err(code) = checked {
+        if let Err(code) = self.check_commit(context, commit, true) {
             return vec![Err(code); commit.offsets.len()];
         }
         effects.in_transaction = Some(InTransaction::Offsets(part));
@@ -129,7 +177,8 @@ impl Groups {
         member: Option<(&Name, i32)>,
         wanted: Option<&NamedPartitions>,
     ) -> Result<Vec<ListedOffset>, ErrorCode> {
-        if wanted.is_none() && self.unstable.of_group(group) {
+        let group = &Name::from(group);
+        if wanted.is_none() && self.unstable.of(group).next().is_some() {
             return Err(ErrorCode::UnstableOffsetCommit);
         }
         let mut listed = self.offsets(group, member, wanted)?;

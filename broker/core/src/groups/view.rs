@@ -138,7 +138,11 @@ impl Groups {
                 epoch: group.generation,
                 assignment_epoch: group.generation,
                 protocol: group.protocol.clone().unwrap_or_else(|| Name::from("")),
-                members: group.members().into_iter().map(described).collect(),
+                members: group
+                    .members()
+                    .into_iter()
+                    .map(|it| described(it, group.protocol.as_ref()))
+                    .collect(),
                 history: self.histories.of(name),
             },
             None => GroupDescription {
@@ -161,15 +165,15 @@ impl Groups {
     }
 }
 
-fn described(member: ClassicMemberValue) -> MemberDescription {
+fn described(member: ClassicMemberValue, protocol: Option<&Name>) -> MemberDescription {
     MemberDescription {
+        subscription: member.subscription(protocol),
         id: member.id,
         instance: member.instance,
         client: ClientName {
             id: member.client,
             host: member.host,
         },
-        subscription: member.subscription,
         assignment: member.assignment,
         is_classic: true,
         ..MemberDescription::default()

@@ -189,9 +189,9 @@ impl ProduceFault {
             ProduceFault::ControlBatch | ProduceFault::DeleteHorizonClaimed => {
                 ErrorCode::InvalidRecord
             }
-            ProduceFault::NotInTransaction { .. } | ProduceFault::OutsideTransaction { .. } => {
-                ErrorCode::InvalidTxnState
-            }
+            // A new leader epoch or a marker voided the confirmation. A retry asks the coordinator again.
+            ProduceFault::NotInTransaction { .. } => ErrorCode::ConcurrentTransactions,
+            ProduceFault::OutsideTransaction { .. } => ErrorCode::InvalidTxnState,
             ProduceFault::TooManyTransactions => ErrorCode::PolicyViolation,
             ProduceFault::AppendTimeClaimed => ErrorCode::InvalidTimestamp,
             ProduceFault::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,

@@ -45,7 +45,7 @@ pub enum Fault {
 }
 
 /// A small generator of numbers, so that a seed repeats a run.
-pub struct Dice(u64);
+pub struct Dice(pub u64);
 
 impl Dice {
     pub fn roll(&mut self, sides: u64) -> u64 {

@@ -11,6 +11,7 @@ use super::*;
 
 mod administrators;
 mod one;
+mod reload;
 mod stories;
 mod two;
 

@@ -177,7 +177,7 @@ impl Member {
                     let image = broker.image.current();
                     let beat = beat(&image, &self.caller, &request);
                     let beat = beat.map_err(|error| to_status(&error))?;
-                    let leaves = beat.epoch == LEAVES;
+                    let leaves = beat.epoch <= LEAVES;
                     let beaten = self.beat(&beat, true).await?;
                     if leaves {
                         return Ok(());
@@ -373,7 +373,13 @@ impl GroupService for GroupRpc {
         let found =
             groups::describe(broker, &caller, &group).map_err(|code| refused(&group, code))?;
         let found = found.ok_or_else(|| refused(&group, ErrorCode::GroupIdNotFound))?;
-        Ok(Response::new(description(&broker.image.current(), found)))
+        let mut described = description(&broker.image.current(), found);
+        for member in &mut described.members {
+            for topics in [&mut member.assignment, &mut member.target] {
+                topics.retain(|it| groups::may_describe_topic(broker, &caller, &it.topic));
+            }
+        }
+        Ok(Response::new(described))
     }
 
     async fn delete_group(
@@ -422,11 +428,12 @@ impl GroupService for GroupRpc {
         &self,
         request: Request<v1::ListLagsRequest>,
     ) -> Result<Response<v1::ListLagsResponse>, Status> {
+        let caller = caller(&request, Listener::Client);
         let most = match usize::try_from(request.into_inner().limit) {
             Ok(limit) if limit > 0 => limit.min(LAGS_MAX),
             _ => LAGS_MAX,
         };
-        let behind = lag::behind(self.broker()?, most).await;
+        let behind = lag::behind(self.broker()?, caller, most).await;
         let behind = behind.map_err(|error| to_status(&error))?;
         let lags = behind.into_iter().map(group_lag).collect();
         Ok(Response::new(v1::ListLagsResponse { lags }))

@@ -34,6 +34,12 @@ fn kind_name(kind: GroupKind) -> &'static str {
 }
 
 pub async fn list(call: Call, request: ListGroupsRequest) -> Answer {
+    if groups::is_loading(&call.broker) {
+        return call.answer(&ListGroupsResponse {
+            error_code: number(ErrorCode::CoordinatorLoadInProgress),
+            ..ListGroupsResponse::default()
+        });
+    }
     let is_wanted = |filter: &[Text], value: &str| {
         filter.is_empty()
             || filter
@@ -194,7 +200,17 @@ pub async fn describe_consumers(call: Call, request: ConsumerGroupDescribeReques
         };
         let error_code = match groups::describe(&call.broker, &call.caller, &name(&group_id)) {
             Ok(Some(found)) if found.summary.kind == GroupKind::Consumer => {
-                return consumers(&image, group, found);
+                let assigned = found
+                    .members
+                    .iter()
+                    .flat_map(|it| it.assigned.keys().chain(it.target.keys()));
+                let mut topics = assigned.filter_map(|id| image.topic(*id));
+                if topics.all(|it| {
+                    groups::may_describe_topic(&call.broker, &call.caller, it.name.as_str())
+                }) {
+                    return consumers(&image, group, found);
+                }
+                number(ErrorCode::TopicAuthorizationFailed)
             }
             Ok(_) => number(ErrorCode::GroupIdNotFound),
             Err(code) => number(code),

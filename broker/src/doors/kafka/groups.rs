@@ -17,6 +17,7 @@ use ottla_model::error::ApiError;
 use super::apis::{Answer, Call};
 use super::errors::{self, message, number};
 use super::metadata::text;
+use super::retriable::Expects;
 use crate::service::groups::{self, coordinator};
 use crate::service::transactions;
 
@@ -207,7 +208,7 @@ pub async fn sync(call: Call, request: SyncGroupRequest) -> Answer {
             ..SyncGroupResponse::default()
         },
         Err(code) => SyncGroupResponse {
-            error_code: number(code),
+            error_code: Expects::ClassicMember.number(code),
             ..SyncGroupResponse::default()
         },
     };
@@ -220,7 +221,7 @@ pub async fn heartbeat(call: Call, request: HeartbeatRequest) -> Answer {
     let at = member(group, id, instance, request.generation_id);
     let beaten = groups::heartbeat(&call.broker, &call.caller, at).await;
     call.answer(&HeartbeatResponse {
-        error_code: outcome(beaten),
+        error_code: outcome(beaten.map_err(|it| Expects::ClassicMember.code(it))),
         ..HeartbeatResponse::default()
     })
 }

@@ -23,6 +23,7 @@ mod pause;
 mod produce;
 mod quotas;
 mod reassignments;
+mod retriable;
 mod scram;
 mod sessions;
 mod throttles;

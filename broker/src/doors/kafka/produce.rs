@@ -15,9 +15,10 @@ use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 
 use super::apis::{Answer, Answering, Call};
-use super::errors::{self, Leaders, message, number};
+use super::errors::{self, Leaders, message};
 use super::groups::name;
 use super::metadata::{partition_ref, topic_ref};
+use super::retriable::Expects;
 use super::transactions::{self, number_in};
 use crate::service::joining::InTransaction;
 use crate::service::lookup::PartitionError;
@@ -164,7 +165,12 @@ fn partition_response(
         },
         Err(refused) => ProducePartitionResponse {
             // The epoch alone tells clients of this API that their producer is fenced.
-            error_code: number_in(version, refused.error.code, i16::MAX, ABORTABLE_SINCE),
+            error_code: number_in(
+                version,
+                Expects::Produce.code(refused.error.code),
+                i16::MAX,
+                ABORTABLE_SINCE,
+            ),
             base_offset: -1,
             error_message: message(&refused.error),
             current_leader: leaders.of(&refused),
@@ -192,7 +198,7 @@ pub async fn init_producer_id(call: Call, request: InitProducerIdRequest) -> Ans
             ..InitProducerIdResponse::default()
         },
         Err(error) => InitProducerIdResponse {
-            error_code: number(error.code),
+            error_code: Expects::Transaction.number(error.code),
             ..InitProducerIdResponse::default()
         },
     })
@@ -200,6 +206,7 @@ pub async fn init_producer_id(call: Call, request: InitProducerIdRequest) -> Ans
 
 #[cfg(test)]
 mod tests {
+    use super::super::errors::number;
     use super::*;
 
     #[test]
@@ -240,5 +247,12 @@ mod tests {
         assert_eq!(code_in(11, abortable), number(abortable));
         let state = number(ErrorCode::InvalidTxnState);
         assert_eq!(code_in(10, abortable), state);
+    }
+
+    #[test]
+    fn overload_gets_a_code_that_librdkafka_retries() {
+        let refused = ApiError::new(ErrorCode::ThrottlingQuotaExceeded, "").into();
+        let response = partition_response(10, Err(refused), &mut Leaders::default());
+        assert_eq!(response.error_code, number(ErrorCode::NotEnoughReplicas));
     }
 }

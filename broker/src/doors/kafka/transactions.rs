@@ -23,6 +23,7 @@ use super::apis::{Answer, Call};
 use super::errors::{self, number};
 use super::groups::{name, names};
 use super::metadata::text;
+use super::retriable::Expects;
 use crate::service::joining::InTransaction;
 use crate::service::lookup::{TopicRef, topic};
 use crate::service::{groups, transactions};
@@ -51,7 +52,12 @@ pub(super) fn number_in(version: i16, code: ErrorCode, fenced: i16, abortable: i
 fn outcome<T>(result: &Result<T, ApiError>, version: i16, fenced: i16, abortable: i16) -> i16 {
     let error = result.as_ref().err();
     error.map_or(errors::NONE, |error| {
-        number_in(version, error.code, fenced, abortable)
+        number_in(
+            version,
+            Expects::Transaction.code(error.code),
+            fenced,
+            abortable,
+        )
     })
 }
 
@@ -84,6 +90,9 @@ pub async fn add_partitions(call: Call, request: AddPartitionsToTxnRequest) -> A
         for index in &wanted.partitions {
             let partition = PartitionIndex(*index);
             match &known {
+                Ok(topic) if topic.name.is_internal() => {
+                    refused.insert((at, *index), number(ErrorCode::TopicAuthorizationFailed));
+                }
                 Ok(topic) if topic.partition(partition).is_some() => {
                     partitions.insert(TopicIdPartition::new(topic.id, partition));
                 }
@@ -182,8 +191,10 @@ pub async fn commit_offsets(call: Call, request: TxnOffsetCommitRequest) -> Answ
         .await
         .unwrap_or_else(|code| vec![Err(code); count]);
     let mut results = results.into_iter().map(|result| {
-        let code = result.err();
-        code.map_or(errors::NONE, |code| number_in(call.version, code, 0, 4))
+        let code = result.err().map(|it| Expects::TxnOffsetCommit.code(it));
+        code.map_or(errors::NONE, |code| {
+            number_in(call.version, code, i16::MAX, 4)
+        })
     });
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(&mut results);
@@ -272,6 +283,12 @@ pub async fn describe(call: Call, request: DescribeTransactionsRequest) -> Answe
 }
 
 pub async fn list(call: Call, request: ListTransactionsRequest) -> Answer {
+    if transactions::is_loading(&call.broker) {
+        return call.answer(&ListTransactionsResponse {
+            error_code: number(ErrorCode::CoordinatorLoadInProgress),
+            ..ListTransactionsResponse::default()
+        });
+    }
     let wanted = |text: &str| State::ALL.iter().find(|state| state.name() == text);
     let (known, unknown): (Vec<_>, Vec<_>) = request
         .state_filters

@@ -397,6 +397,11 @@ impl Replica {
         self.waiters.add(waiter);
     }
 
+    /// Whether the leader epoch is one in which this process may write.
+    pub fn is_writable(&self) -> bool {
+        self.writable.load(Ordering::Acquire)
+    }
+
     /// The followers' streams that the effects concern.
     fn links_to_wake(&self, inner: &Inner, effects: &[Effect]) -> Vec<Arc<FollowerLink>> {
         let concerns_all = effects.iter().any(|effect| {

@@ -10,8 +10,10 @@ use ottla_model::error::ApiError;
 use tokio::time::timeout;
 
 use super::{Lag, Progress, committed, uncommitted};
+use crate::base::Caller;
 use crate::base::blocking::read_blocking;
 use crate::service::Broker;
+use crate::service::groups::{may_describe_topic, may_list};
 
 /// How long the first question may wait for the ends of logs that other brokers lead.
 const FIRST_LOOK_MAX: Duration = Duration::from_millis(500);
@@ -30,8 +32,13 @@ pub struct Behind {
     pub offset: Offset,
 }
 
-/// The groups of this broker that are behind, at most so many.
-pub async fn behind(broker: &Arc<Broker>, most: usize) -> Result<Vec<Behind>, ApiError> {
+/// The groups of this broker that are behind, at most so many. Only groups and topics count that the
+/// caller may see.
+pub async fn behind(
+    broker: &Arc<Broker>,
+    caller: Caller,
+    most: usize,
+) -> Result<Vec<Behind>, ApiError> {
     let ends = &broker.log_ends;
     ends.ask(broker.clock.now());
     let mut noted = ends.noted.subscribe();
@@ -41,6 +48,9 @@ pub async fn behind(broker: &Arc<Broker>, most: usize) -> Result<Vec<Behind>, Ap
     let look = move || {
         let mut read = committed(&broker);
         read.extend(uncommitted(&broker));
+        read.retain(|it| {
+            may_list(&broker, &caller, &it.group) && may_describe_topic(&broker, &caller, &it.topic)
+        });
         worst(&read, most)
     };
     // It looks at many partitions.

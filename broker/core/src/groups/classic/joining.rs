@@ -4,19 +4,22 @@ use bytes::Bytes;
 use ottla_model::{ErrorCode, Instant};
 
 use super::{ClassicGroup, GATHERING, GATHERING_MAX, Member, Phase, because, refuse_waiting};
+use crate::groups::Context;
 use crate::groups::effects::Effects;
+use crate::groups::limits::{MEMBERS_MAX, RECORD_BYTES_MAX, member_bytes};
 use crate::groups::record::Name;
 use crate::groups::request::{Join, JoinRefused, Joined, JoinedMember, Reply, ReplyId};
 
 impl ClassicGroup {
     pub fn join(
         &mut self,
-        now: Instant,
+        context: &Context<'_>,
         id: ReplyId,
         join: Join,
         new_id: Name,
         effects: &mut Effects,
     ) {
+        let now = context.now;
         let refuse = |code, member: &Name| {
             let member = member.clone();
             Reply::Joined(Err(JoinRefused { code, member }))
@@ -32,9 +35,13 @@ impl ClassicGroup {
             .instance
             .as_ref()
             .and_then(|name| self.static_member(name));
+        if !self.has_capacity(known_as.as_ref().unwrap_or(&join.member), &new_id, &join) {
+            effects.reply(id, refuse(ErrorCode::GroupMaxSizeReached, &join.member));
+            return;
+        }
         if join.member.is_empty() {
             match known_as {
-                Some(before) => self.replace_static(now, id, before, new_id, join, effects),
+                Some(before) => self.replace_static(context, id, before, new_id, join, effects),
                 None if join.needs_id && join.instance.is_none() => {
                     self.promised
                         .insert(new_id.clone(), now + join.session_timeout);
@@ -59,6 +66,25 @@ impl ClassicGroup {
         } else {
             effects.reply(id, refuse(ErrorCode::UnknownMemberId, &join.member));
         }
+    }
+
+    /// Whether the group stays within its limits if this request adds or replaces `member`.
+    fn has_capacity(&self, member: &Name, new_id: &Name, join: &Join) -> bool {
+        let known = self.members.get(member);
+        let is_counted = known.is_some() || self.promised.contains_key(member);
+        let id = if join.member.is_empty() {
+            new_id
+        } else {
+            &join.member
+        };
+        let names = join
+            .instance
+            .iter()
+            .chain([id, &join.client.id, &join.client.host]);
+        let replaced = known.map_or(0, |it| it.bytes(member) - it.assignment.len());
+        let bytes = self.bytes() - replaced + member_bytes(names, &join.protocols);
+        bytes <= RECORD_BYTES_MAX
+            && (is_counted || self.members.len() + self.promised.len() < MEMBERS_MAX)
     }
 
     /// Whether the members have a protocol in common with a further one.
@@ -158,7 +184,7 @@ impl ClassicGroup {
     /// A static member started again. It keeps its assignment if nothing else changed.
     fn replace_static(
         &mut self,
-        now: Instant,
+        context: &Context<'_>,
         id: ReplyId,
         before: Name,
         name: Name,
@@ -169,20 +195,21 @@ impl ClassicGroup {
             return;
         };
         refuse_waiting(&before, &mut member, ErrorCode::FencedInstanceId, effects);
-        let protocol = self.protocol.clone().unwrap_or_else(|| Name::from(""));
-        let subscription = member.subscription(&protocol);
+        let now = context.now;
+        // The rest of a subscription, such as the owned partitions, differs after every restart.
+        let topics = member.topics(context.format);
         member.protocols = join.protocols;
         member.client = join.client;
         member.session_timeout = join.session_timeout;
         member.rebalance_timeout = join.rebalance_timeout;
         member.session_end = now + join.session_timeout;
-        let is_same = member.subscription(&protocol) == subscription;
+        let is_same = member.topics(context.format) == topics;
         let was_leader = self.leader.as_ref() == Some(&before);
         if was_leader {
             self.leader = Some(name.clone());
         }
         self.members.insert(name.clone(), member);
-        if self.phase == Phase::Stable && is_same {
+        if self.is_stable() && is_same && self.keeps_protocol() {
             effects.classic(self);
             let mut joined = self.joined(&name);
             if was_leader && join.can_skip {
@@ -203,6 +230,11 @@ impl ClassicGroup {
         self.try_to_begin(now, effects);
     }
 
+    /// Whether a rebalance would choose the group's protocol again.
+    fn keeps_protocol(&self) -> bool {
+        self.choose_protocol() == self.protocol
+    }
+
     /// Begins a rebalance, unless one has begun.
     pub(super) fn rebalance(&mut self, now: Instant, why: String, effects: &mut Effects) {
         let was_empty = self.phase == Phase::Empty;
@@ -218,6 +250,14 @@ impl ClassicGroup {
             }
         }
         self.phase = self.gather(now, was_empty.then(|| now + GATHERING));
+        effects.classic(self);
+    }
+
+    pub(super) fn syncing(&self, now: Instant) -> Phase {
+        let timeout = self.members.values().map(|it| it.rebalance_timeout).max();
+        Phase::Syncing {
+            until: now + timeout.unwrap_or_default(),
+        }
     }
 
     pub(super) fn gather(&self, now: Instant, gathering: Option<Instant>) -> Phase {
@@ -271,10 +311,7 @@ impl ClassicGroup {
         if !self.leader.as_ref().is_some_and(leads) {
             self.leader = self.members.keys().next().cloned();
         }
-        let timeout = self.members.values().map(|it| it.rebalance_timeout).max();
-        self.phase = Phase::Syncing {
-            until: now + timeout.unwrap_or_default(),
-        };
+        self.phase = self.syncing(now);
         let names: Vec<_> = self.members.keys().cloned().collect();
         for name in names {
             let joined = self.joined(&name);
@@ -287,6 +324,7 @@ impl ClassicGroup {
                 effects.reply(id, Reply::Joined(Ok(joined)));
             }
         }
+        effects.classic(self);
     }
 
     /// The protocol that all members have and most of them prefer.

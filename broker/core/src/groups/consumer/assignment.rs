@@ -1,48 +1,27 @@
 //! Who is to have which partition, and how a member gets there.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use ottla_model::{Instant, TopicId};
+use ottla_model::Instant;
 
-use super::{ConsumerGroup, subscription};
+use super::ConsumerGroup;
+use super::subscription::subscription;
 use crate::groups::assignor::{Assignor, Subscriber};
 use crate::groups::effects::Effects;
-use crate::groups::partitions::{common, filtered, without};
+use crate::groups::partitions::{common, contains, filtered, iter, without};
 use crate::groups::record::{CurrentValue, Partitions, Record};
 use crate::groups::request::{Beat, Topics};
 
 impl ConsumerGroup {
-    /// Whether the target assignments have all partitions of these topics, and no others of them.
-    /// So it is under a new coordinator, which looks the topics up for the first time.
-    pub(super) fn covers(&self, topics: &BTreeMap<TopicId, i32>) -> bool {
-        let mut found: BTreeMap<TopicId, usize> = BTreeMap::new();
-        for member in self.members.values() {
-            for (topic, partitions) in &member.target {
-                *found.entry(*topic).or_default() += partitions.len();
-            }
-        }
-        let is_whole = |(topic, all): (&TopicId, &i32)| {
-            found.get(topic).copied().unwrap_or(0) == usize::try_from(*all).unwrap_or(0)
-        };
-        self.members
-            .values()
-            .all(|member| member.topics.is_empty() || member.topics == *topics)
-            && topics.iter().all(is_whole)
-            && found.keys().all(|topic| topics.contains_key(topic))
-    }
-
     /// Computes the target assignments for the group's epoch.
     pub(super) fn retarget(&mut self, topics: &dyn Topics, effects: &mut Effects) {
         let mut all = BTreeMap::new();
         let mut subscribers = BTreeMap::new();
-        for (name, member) in &mut self.members {
-            if let Ok(current) = subscription(topics, &member.value) {
-                member.topics = current;
-            }
-            all.extend(member.topics.iter().map(|(topic, count)| (*topic, *count)));
+        for (name, member) in &self.members {
+            let subscribed = subscription(topics, &member.value);
+            all.extend(subscribed.clone());
             let subscriber = Subscriber {
-                topics: member.topics.keys().copied().collect(),
+                topics: subscribed.keys().copied().collect(),
                 before: member.target.clone(),
             };
             subscribers.insert(name.clone(), subscriber);
@@ -96,12 +75,13 @@ impl ConsumerGroup {
         }
         let given_up = without(&current.assigned, &member.target);
         let kept = common(&current.assigned, &member.target);
-        let next = if still_has(&given_up) {
+        let mut next = if still_has(&given_up) {
             CurrentValue {
                 epoch: current.epoch,
                 previous_epoch: current.previous_epoch,
                 assigned: kept,
                 revoking: given_up,
+                assignment_epochs: BTreeMap::new(),
             }
         } else {
             let name = &beat.member;
@@ -118,15 +98,19 @@ impl ConsumerGroup {
                 },
                 assigned: free,
                 revoking: Partitions::new(),
+                assignment_epochs: BTreeMap::new(),
             }
         };
+        // A member that joins again has lost its partitions meanwhile.
+        if beat.epoch != 0 {
+            let held = iter(&next.assigned).chain(iter(&next.revoking));
+            let kept = held.filter(|(topic, it)| contains(&current.assigned, *topic, *it));
+            let epochs = kept.map(|it| (it, current.assignment_epoch(it.0, it.1)));
+            next.assignment_epochs = epochs.filter(|(_, it)| *it != next.epoch).collect();
+        }
         if next == *current {
             return;
         }
-        let timeout = Duration::from_millis(
-            u64::try_from(member.value.rebalance_timeout_ms).unwrap_or_default(),
-        );
-        let revoke_until = (!next.revoking.is_empty()).then(|| now + timeout);
         let (group, member) = (effects.group(), beat.member.clone());
         let value = Some(next);
         self.write(
@@ -137,6 +121,6 @@ impl ConsumerGroup {
             },
             effects,
         );
-        self.member(&beat.member).revoke_until = revoke_until;
+        self.member(&beat.member).await_revocation(now);
     }
 }

@@ -10,6 +10,7 @@ use super::{ConsumerGroup, Member, SESSION_TIMEOUT};
 use crate::groups::Context;
 use crate::groups::classic::{CONSUMERS, MovedMember};
 use crate::groups::effects::Effects;
+use crate::groups::limits::RECORD_BYTES_MAX;
 use crate::groups::record::{ClassicSession, Name};
 use crate::groups::request::{
     Beat, ClientName, Join, JoinRefused, Joined, Leaving, MemberRef, Reply, ReplyId, Sync, Synced,
@@ -24,7 +25,7 @@ impl Member {
     }
 }
 
-fn millis(time: i32) -> Duration {
+pub(super) fn millis(time: i32) -> Duration {
     Duration::from_millis(u64::try_from(time).unwrap_or(0))
 }
 
@@ -153,11 +154,14 @@ impl ConsumerGroup {
     }
 
     /// Takes the heartbeat of a classic member, which is refused when it has to join again.
-    pub fn heartbeat(&mut self, now: Instant, at: &MemberRef) -> Result<(), ErrorCode> {
-        let epoch = self.epoch;
+    pub fn heartbeat(&mut self, context: &Context<'_>, at: &MemberRef) -> Result<(), ErrorCode> {
+        let (now, epoch) = (context.now, self.epoch);
         let current = &self.classic(now, at)?.current;
         let is_behind = current.epoch < epoch || !current.revoking.is_empty();
-        if !is_behind && !self.has_news(&at.member) {
+        if !is_behind
+            && !self.has_news(&at.member)
+            && !self.is_target_outdated(context.topics, &at.member)
+        {
             return Ok(());
         }
         if let Some(member) = self.members.get_mut(&at.member) {
@@ -195,10 +199,13 @@ impl ConsumerGroup {
         results
     }
 
-    /// Whether there are members, and all of them use the classic protocol.
-    pub fn has_only_classic_members(&self) -> bool {
+    /// Whether there are members, all of them use the classic protocol, and one record holds them.
+    pub fn can_become_classic(&self) -> bool {
+        let bytes = self.members.iter().map(|(id, it)| it.value.bytes(id));
         let mut members = self.members.values();
-        !self.members.is_empty() && members.all(|member| member.value.classic.is_some())
+        !self.members.is_empty()
+            && members.all(|member| member.value.classic.is_some())
+            && bytes.sum::<usize>() <= RECORD_BYTES_MAX
     }
 
     /// Removes all members, and returns them for a group of the classic protocol.

@@ -5,6 +5,7 @@ use super::super::{Beat, Beaten, Partitions};
 use super::*;
 
 /// A client that does what the coordinator says.
+#[derive(Clone)]
 pub struct Client {
     pub id: String,
     pub epoch: i32,
@@ -50,12 +51,12 @@ impl Client {
         self.send(coordinator, |_| {}).unwrap();
     }
 
-    fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         count(&self.owned)
     }
 }
 
-fn settle(coordinator: &mut Coordinator, clients: &mut [&mut Client]) {
+pub fn settle(coordinator: &mut Coordinator, clients: &mut [&mut Client]) {
     for _ in 0..4 {
         for client in clients.iter_mut() {
             client.beat(coordinator);

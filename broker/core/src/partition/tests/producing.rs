@@ -164,7 +164,7 @@ fn a_batch_that_the_topic_cannot_take_is_refused() {
     };
     assert_eq!(refused(0, 1_001), ErrorCode::MessageTooLarge);
     assert_eq!(refused(1 << 3, 70), ErrorCode::InvalidTimestamp);
-    assert_eq!(refused(1 << 4, 70), ErrorCode::InvalidTxnState);
+    assert_eq!(refused(1 << 4, 70), ErrorCode::ConcurrentTransactions);
     assert_eq!(refused(1 << 5, 70), ErrorCode::InvalidRecord);
 }
 

@@ -63,7 +63,7 @@ fn appends(effects: &[Effect]) -> bool {
 #[test]
 fn a_transaction_begins_here_only_once_its_coordinator_has_confirmed_it() {
     let mut leader = Replica::leader_with_followers();
-    let refused = Some(ErrorCode::InvalidTxnState);
+    let refused = Some(ErrorCode::ConcurrentTransactions);
     assert_eq!(write(&mut leader, part(0, 0, 2), None), refused);
     let ticket = confirm(&mut leader, &part(0, 0, 2));
     assert!(ticket.is_some());
@@ -105,7 +105,7 @@ fn a_confirmation_is_void_once_the_transaction_ended() {
     let mut leader = Replica::leader_with_followers();
     let ticket = confirm(&mut leader, &part(0, 0, 2));
     end(&mut leader, 0, 1, Ending::Aborted);
-    let refused = Some(ErrorCode::InvalidTxnState);
+    let refused = Some(ErrorCode::ConcurrentTransactions);
     assert_eq!(write(&mut leader, part(0, 0, 2), ticket), refused);
     let next = confirm(&mut leader, &part(0, 0, 2));
     assert_ne!(next, ticket);
