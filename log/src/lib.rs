@@ -28,6 +28,7 @@ mod segment;
 mod shared;
 pub mod store;
 mod swap;
+mod syncs;
 pub mod verify;
 pub mod wal;
 

@@ -19,6 +19,7 @@ use crate::handles::Handles;
 use crate::partition::PartitionLog;
 use crate::queue::Queue;
 use crate::store::StoreConfig;
+use crate::syncs::Syncs;
 use crate::wal::WalPosition;
 
 /// A change on its way to the journal and then to the segments.
@@ -153,6 +154,7 @@ pub(crate) struct Shared {
     pub journal: Queue<Queued>,
     pub lane: Queue<Group>,
     pub handles: Handles,
+    pub syncs: Syncs,
     pub dirty: Mutex<Dirty>,
     /// Files and directories in `discarded` that are to be removed.
     pub discards: Mutex<Vec<PathBuf>>,
@@ -239,6 +241,7 @@ impl Shared {
             journal: Queue::new(),
             lane: Queue::new(),
             handles,
+            syncs: Syncs::default(),
             dirty: Mutex::default(),
             discards: Mutex::default(),
             catalog: Mutex::default(),
@@ -318,6 +321,11 @@ impl Shared {
                 .or_log("write", path),
             None => Ok(()),
         }
+    }
+
+    /// Syncs a directory that another thread may sync, too.
+    pub fn sync_dir(&self, dir: &Path) -> Result<(), LogError> {
+        self.syncs.run(dir, || self.disk.sync_dir(dir))
     }
 
     pub fn mark_dir(&self, dir: &Path) {

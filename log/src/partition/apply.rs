@@ -352,18 +352,17 @@ impl PartitionLog {
             let path = log_path(&self.dir, segment.base);
             let handles = &self.shared.handles;
             match handles.file(segment.serial, &path, OpenMode::Existing) {
-                Ok(file) => file.sync_data().or_log("sync", &path)?,
+                Ok(file) => self.shared.syncs.run(&path, || file.sync_data())?,
                 Err(error) if error.is_not_found() => {}
                 Err(error) => return Err(error),
             }
         }
         self.forget_segments();
         let _files = self.index_files.lock();
-        let disk = &self.shared.disk;
-        disk.sync_dir(&self.dir).or_log("sync", &self.dir)?;
+        self.shared.sync_dir(&self.dir)?;
         self.shared.move_away(&self.dir, target)?;
         for dir in [self.dir.parent(), target.parent()].into_iter().flatten() {
-            disk.sync_dir(dir).or_log("sync", dir)?;
+            self.shared.sync_dir(dir)?;
         }
         Ok(())
     }

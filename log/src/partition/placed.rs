@@ -8,7 +8,7 @@ use ottla_model::Offset;
 
 use super::PartitionLog;
 use crate::disk::{DiskFile, OpenMode};
-use crate::error::{IoContext as _, LogError};
+use crate::error::LogError;
 use crate::segment::log_path;
 
 /// A file, and its path for errors.
@@ -43,8 +43,7 @@ impl PartitionLog {
     /// Makes the names of segments durable that were begun since the last call.
     pub(crate) fn sync_new_names(&self) -> Result<(), LogError> {
         if self.has_new_names.swap(false, Ordering::AcqRel) {
-            let disk = &self.shared.disk;
-            disk.sync_dir(&self.dir).or_log("sync", &self.dir)?;
+            self.shared.sync_dir(&self.dir)?;
         }
         Ok(())
     }

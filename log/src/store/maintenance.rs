@@ -152,7 +152,7 @@ fn make_durable(shared: &Shared, dirty: &Dirty) -> Result<(), LogError> {
     }
     by_portions(shared, &dirty.files, |file| file.sync_data())?;
     for dir in &dirty.dirs {
-        match shared.disk.sync_dir(dir).or_log("sync", dir) {
+        match shared.sync_dir(dir) {
             Err(error) if !error.is_not_found() => return Err(error),
             _ => {}
         }
@@ -184,7 +184,7 @@ fn by_portions(
             }
         }
         for (file, path) in portion {
-            wait(&*file).or_log("sync", path)?;
+            shared.syncs.run(path, || wait(&*file))?;
         }
     }
     Ok(())

@@ -57,8 +57,9 @@ pub(super) fn choose(shared: &Shared, items: &[Queued]) -> BTreeMap<TopicIdParti
 }
 
 /// Each sync of a file makes the disk flush its cache. Flushes that wait at the same time are one.
-fn sync_all(files: &[NamedFile], threads: usize) -> Result<(), LogError> {
-    let sync = |(path, file): &NamedFile| file.sync_data().or_log("sync", path);
+fn sync_all(shared: &Shared, files: &[NamedFile]) -> Result<(), LogError> {
+    let sync = |(path, file): &NamedFile| shared.syncs.run(path, || file.sync_data());
+    let threads = shared.config.sync_threads;
     let portion = files.len().div_ceil(threads.max(1)).max(FILES_PER_THREAD);
     thread::scope(|scope| {
         let mut portions = files.chunks(portion);
@@ -92,7 +93,7 @@ pub(super) fn sync<'a>(
     for (path, file) in &files {
         file.start_write_back(0, 0).or_log("write", path)?;
     }
-    sync_all(&files, shared.config.sync_threads)?;
+    sync_all(shared, &files)?;
     for (log, _) in placed {
         log.sync_new_names()?;
     }

@@ -1,7 +1,7 @@
 //! Large appends that go straight to their segment.
 
 use super::*;
-use crate::disk::Call;
+use crate::disk::{Call, Fault};
 
 fn placing_from(bytes: usize) -> StoreConfig {
     StoreConfig {
@@ -64,4 +64,34 @@ fn a_torn_append_leaves_nothing_although_a_checkpoint_has_a_part_of_it() {
     disk.crash();
     let log = open(&disk).get(id(1)).unwrap();
     assert_eq!(read_all(&log).unwrap(), [first]);
+}
+
+#[test]
+fn an_append_is_not_reported_if_the_checkpoint_gets_its_write_error() {
+    // Either thread may get the error.
+    for _ in 0..20 {
+        let disk = SimDisk::new();
+        let store = try_open(&disk, placing_from(1_000)).unwrap();
+        let log = store.get_or_create(id(1), settings()).unwrap();
+        log.append(1, batch(0, 1, 100)).unwrap();
+        wait_until_on_disk(&log);
+        while !log.may_place() {
+            store.request_checkpoint();
+            std::thread::yield_now();
+        }
+        let hold = disk.hold(Call::Sync, "0000.log");
+        log.append(2, batch(1, 1, 100)).unwrap();
+        while !hold.is_reached() {
+            store.request_checkpoint();
+            std::thread::yield_now();
+        }
+        log.append(3, batch(2, 1, 2_000)).unwrap();
+        wait_until_on_disk(&log);
+        disk.inject(Fault::new(Call::Sync).of("0000.log"));
+        hold.release();
+        store.told.wait_for_failure();
+        let told = store.told.clone();
+        drop(store);
+        assert!(told.ticket(id(1)) < Some(3));
+    }
 }
