@@ -140,20 +140,25 @@ impl TrafficBook {
         Arc::clone(topics.entry(topic).or_default())
     }
 
-    /// The counters of each topic, and those that further topics share, if there are any. Removes
-    /// topics that `exists` does not know and of which no replica is left.
-    pub fn counts(
-        &self,
-        exists: impl Fn(TopicId) -> bool,
-    ) -> (Vec<(TopicId, TrafficCounts)>, Option<TrafficCounts>) {
-        let mut topics = self.topics.lock();
-        topics.retain(|topic, traffic| {
+    /// Removes topics that `exists` does not know and of which no replica is left.
+    pub fn remove_deleted(&self, exists: impl Fn(TopicId) -> bool) {
+        self.topics.lock().retain(|topic, traffic| {
             let is_kept = Arc::strong_count(traffic) > 1 || exists(*topic);
             if !is_kept {
                 *self.deleted.lock() += traffic.counts();
             }
             is_kept
         });
+    }
+
+    /// The counters of each topic but deleted ones, and those that further topics share, if there
+    /// are any.
+    pub fn counts(
+        &self,
+        exists: impl Fn(TopicId) -> bool,
+    ) -> (Vec<(TopicId, TrafficCounts)>, Option<TrafficCounts>) {
+        self.remove_deleted(exists);
+        let topics = self.topics.lock();
         let counts = topics.iter().map(|(id, traffic)| (*id, traffic.counts()));
         let others = self.others.counts();
         let has_others = others != TrafficCounts::default();

@@ -36,6 +36,9 @@ pub async fn note_throughput(measures: Arc<Measures>, clock: Clock, image: Arc<I
                 .topic(id)
                 .is_some_and(|topic| topic.name.is_internal())
         };
+        measures
+            .traffic
+            .remove_deleted(|id| image.topic(id).is_some());
         let total = measures.traffic.total(is_internal);
         measures.throughput.note(clock.now(), total);
     }

@@ -23,6 +23,9 @@ use crate::wal::WalPosition;
 
 type Appends = Vec<(Bytes, Vec<BatchMeta>)>;
 
+/// A deleted log takes about as much memory as this many entries of the eviction queue.
+const ENTRIES_PER_LOG: usize = 128;
+
 /// Groups that are in the segments, and whose placed appends are not synced.
 #[derive(Default)]
 struct Written {
@@ -58,6 +61,8 @@ pub(super) struct Lane {
     /// The logs in the order in which their batches reached segments, each with the offset they
     /// reached. Memory is freed in this order.
     oldest: VecDeque<(Arc<PartitionLog>, Offset)>,
+    /// The length of `oldest` from which on its stale entries are removed.
+    prune_at: usize,
 }
 
 impl Lane {
@@ -68,6 +73,7 @@ impl Lane {
             observers,
             written: Written::default(),
             oldest: VecDeque::new(),
+            prune_at: 0,
         }
     }
 
@@ -131,6 +137,7 @@ impl Lane {
             self.bell.ring();
         }
         self.evict();
+        self.prune();
         Ok(())
     }
 
@@ -216,15 +223,30 @@ impl Lane {
             Op::Swap { swap, index } => log.apply_swap(&swap, &index, position)?,
             Op::Skip(to) => log.apply_skip(to, position),
             Op::Delete => {
-                self.shared.catalog.lock().remove(&log.id());
+                self.forget(log);
                 log.apply_delete()?;
             }
             Op::SetAside(kept) => {
-                self.shared.catalog.lock().remove(&log.id());
+                self.forget(log);
                 log.apply_set_aside(&self.shared.dirs.root.join(kept))?;
             }
         }
         Ok(())
+    }
+
+    fn forget(&mut self, log: &PartitionLog) {
+        self.shared.catalog.lock().remove(&log.id());
+        self.prune_at = self.prune_at.saturating_sub(ENTRIES_PER_LOG);
+    }
+
+    /// Removes the entries whose batches left the cache by deletion, retention or compaction. While
+    /// the cache is not full, eviction never reaches them. Takes amortized constant time.
+    fn prune(&mut self) {
+        if self.oldest.len() >= self.prune_at {
+            self.oldest
+                .retain(|(log, to)| log.lock().tail.start().is_some_and(|start| start < *to));
+            self.prune_at = 2 * self.oldest.len();
+        }
     }
 
     fn evict(&mut self) {

@@ -480,3 +480,17 @@ fn a_log_that_starts_without_records_is_cut_there_and_survives_a_crash() {
     let log = open(&disk).get(id(1)).unwrap();
     assert_eq!((log.log_start(), log.log_end()), (Offset(31), Offset(36)));
 }
+
+#[test]
+fn a_deleted_log_is_freed_although_the_cache_is_not_full() {
+    let store = open(&SimDisk::new());
+    let log = store.get_or_create(id(1), settings()).unwrap();
+    log.append(1, batch(0, 1, 100)).unwrap();
+    wait_until_on_disk(&log);
+    store.delete(id(1)).unwrap();
+    let deadline = Instant::now() + PATIENCE;
+    while Arc::strong_count(&log) > 1 {
+        assert!(Instant::now() < deadline, "the store still holds the log");
+        std::thread::yield_now();
+    }
+}
