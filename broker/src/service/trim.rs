@@ -5,11 +5,11 @@ use std::time::Duration;
 use ottla_access::Operation;
 use ottla_broker_core::partition::Partition;
 use ottla_model::error::ApiError;
-use ottla_model::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
+use ottla_model::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition, TopicName};
 
 use super::Broker;
 use super::audit::audit;
-use super::lookup::{PartitionError, PartitionRef, not_leader, shown};
+use super::lookup::{PartitionError, PartitionRef, not_leader, shown, topic};
 use crate::base::Caller;
 
 /// What to delete of one partition.
@@ -33,6 +33,7 @@ pub async fn trim(
     let image = broker.image.current();
     let begun = parts.iter().map(|part| {
         broker.permit_topic(caller, Operation::Delete, part.at.topic)?;
+        check_not_internal(&topic(&image, part.at.topic)?.name)?;
         let replica = broker.replica(&image, part.at)?;
         let partition = shown(&image, replica.id);
         let before = part.before.map(|offset| offset.0);
@@ -57,6 +58,15 @@ pub async fn trim(
         }));
     }
     results
+}
+
+/// Coordinators need the whole log of an internal topic to load their state.
+fn check_not_internal(name: &TopicName) -> Result<(), ApiError> {
+    if !name.is_internal() {
+        return Ok(());
+    }
+    let message = format!("{name} is an internal topic: its records cannot be deleted");
+    Err(ApiError::new(ErrorCode::InvalidTopic, message))
 }
 
 fn explain(broker: &Broker, code: ErrorCode, id: TopicIdPartition, part: &TrimPart<'_>) -> String {
@@ -89,5 +99,43 @@ fn explain(broker: &Broker, code: ErrorCode, id: TopicIdPartition, part: &TrimPa
             format!("too many requests to delete records of {partition} are already waiting")
         }
         _ => not_leader(&partition, part.leader_epoch),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use ottla_metadata::{MetadataDelta, TopicCreated};
+    use ottla_model::{PartitionIndex, TopicId};
+
+    use super::*;
+    use crate::cluster::image::ImageChange;
+    use crate::fixture::{LoneBroker, caller};
+    use crate::service::lookup::TopicRef;
+
+    #[tokio::test]
+    async fn internal_topics_cannot_be_trimmed() {
+        let lone = LoneBroker::start().await;
+        let mut delta = MetadataDelta::new(lone.broker.image.current());
+        let topic = TopicId::from_random(7);
+        let name = TopicName::new("__consumer_offsets").unwrap();
+        delta.replay(&TopicCreated { topic, name }.into()).unwrap();
+        let image = Arc::new(delta.apply());
+        lone.broker
+            .image
+            .publish(ImageChange { image, delta: None });
+        let partition = PartitionIndex(0);
+        let parts = [TopicRef::Id(topic), TopicRef::Name("t")].map(|topic| TrimPart {
+            at: PartitionRef { topic, partition },
+            before: None,
+            leader_epoch: None,
+        });
+        let results = trim(&lone.broker, &caller(), &parts, Duration::from_secs(20)).await;
+        assert_eq!(
+            results[0].as_ref().unwrap_err().error.code,
+            ErrorCode::InvalidTopic
+        );
+        assert_eq!(results[1], Ok(Offset::ZERO));
     }
 }
