@@ -7,7 +7,8 @@ mod topic;
 mod typed;
 
 pub use cluster::{
-    CLUSTER_CONFIGS, ClusterConfig, ClusterConfigError, REFILL_RATE, check_cluster_config,
+    CLUSTER_CONFIGS, ClusterConfig, ClusterConfigError, REFILL_RATE, TRANSACTION_MIN_ISR,
+    check_cluster_config,
 };
 pub use key::{ConfigKey, ConfigType};
 pub use topic::{

@@ -2,10 +2,12 @@
 //! in, a verdict out.
 
 mod clocks;
+mod internal_topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use ottla_model::config::ClusterConfig;
 use ottla_proto::convert::endpoint_text;
 use ottla_proto::v1::{ClusterView, PartitionView};
 use serde::Serialize;
@@ -37,6 +39,8 @@ pub struct Observed {
     /// The fewest brokers and controllers that a healthy cluster has; 0 if unknown.
     pub expected_brokers: usize,
     pub expected_controllers: usize,
+    /// The settings of the cluster; the defaults if they are unknown.
+    pub config: ClusterConfig,
 }
 
 /// A problem of the cluster.
@@ -70,6 +74,8 @@ pub enum FindingKind {
     NotLedYet,
     UnderMinIsr,
     UnderReplicated,
+    /// An internal topic has fewer replicas than its target. Only a warning.
+    LowReplicationFactor,
 }
 
 impl FindingKind {
@@ -103,6 +109,8 @@ impl FindingKind {
 pub struct Verdict {
     pub healthy: bool,
     pub findings: Vec<Finding>,
+    /// Risks that do not make the cluster unhealthy.
+    pub warnings: Vec<Finding>,
     pub cluster_id: String,
     pub active_controller: Option<i32>,
     pub controllers: Vec<i32>,
@@ -188,6 +196,7 @@ pub fn verdict(view: &ClusterView, observed: &Observed) -> Verdict {
     Verdict {
         healthy: findings.is_empty(),
         findings,
+        warnings: internal_topics::warnings(view, &observed.config),
         cluster_id: view.cluster_id.clone(),
         active_controller: active_controller(view, observed),
         controllers: view.controllers.iter().map(|c| c.node_id).collect(),
@@ -409,6 +418,9 @@ impl fmt::Display for Verdict {
         writeln!(f, "{:<20}{state}", "cluster")?;
         for finding in &self.findings {
             writeln!(f, "{:<20}{}", "  because", finding.text)?;
+        }
+        for warning in &self.warnings {
+            writeln!(f, "{:<20}{}", "  warning", warning.text)?;
         }
         let active = match self.active_controller {
             Some(id) => id.to_string(),
@@ -676,5 +688,26 @@ mod tests {
         assert_eq!((verdict.leaderless, verdict.not_led_yet), (0, 1));
         let said = "1 partition has a leader that does not serve clients yet: orders-0";
         assert_eq!(verdict.findings[0].text, said);
+    }
+
+    #[test]
+    fn an_internal_topic_below_its_replication_factor_is_a_warning() {
+        let growing = PartitionView {
+            adding: vec![2, 3],
+            min_insync_replicas: 1,
+            ..partition(0, Some(1), &[1])
+        };
+        let mut view = view(vec![growing]);
+        assert_eq!(verdict(&view, &Observed::default()).warnings, []);
+        view.topics[0].name = "__consumer_offsets".to_owned();
+        let low = verdict(&view, &Observed::default());
+        assert!(low.healthy);
+        let text = "__consumer_offsets has replication factor 1 instead of 3";
+        assert!(low.to_string().contains(text), "{low}");
+        let observed = Observed {
+            config: ClusterConfig::resolve([("offsets.topic.replication.factor", "1")]),
+            ..Observed::default()
+        };
+        assert_eq!(verdict(&view, &observed).warnings, []);
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use ottla_client::v1::{ClusterView, DescribeQuorumResponse};
 use ottla_client::{Client, ClientError};
 use ottla_model::ErrorCode;
+use ottla_model::config::ClusterConfig;
 use tokio::time::timeout;
 
 use crate::health::{self, Observed, Verdict};
@@ -48,7 +49,11 @@ pub async fn view(client: &Client) -> Result<ClusterView, ClientError> {
 /// for a user who may not know the state of the cluster.
 pub async fn look(client: &Client, expected: Expected) -> Result<Look, ClientError> {
     let mut view = self::view(client).await?;
-    let (brokers, quorum) = tokio::join!(brokers::ask(client, &view), ask_quorum(client));
+    let (brokers, quorum, config) = tokio::join!(
+        brokers::ask(client, &view),
+        ask_quorum(client),
+        cluster_config(client, &view)
+    );
     let quorum = quorum?;
     let is_confirmed = |view: &ClusterView| {
         let leader = quorum.as_ref().and_then(|it| confirmed_leader(view, it));
@@ -79,6 +84,7 @@ pub async fn look(client: &Client, expected: Expected) -> Result<Look, ClientErr
         voteless_controllers: about_quorum(voteless),
         expected_brokers: expected.brokers,
         expected_controllers: expected.controllers,
+        config: config.unwrap_or_default(),
     };
     let verdict = health::verdict(&view, &observed);
     Ok(Look {
@@ -86,6 +92,15 @@ pub async fn look(client: &Client, expected: Expected) -> Result<Look, ClientErr
         verdict,
         throughput: brokers::throughput(&brokers),
     })
+}
+
+/// The settings of the cluster, if the verdict needs them and the user may read them.
+async fn cluster_config(client: &Client, view: &ClusterView) -> Option<ClusterConfig> {
+    view.topics.iter().find(|topic| topic.internal)?;
+    let configs = timeout(BROKER_PATIENCE, client.admin().cluster_configs()).await;
+    let configs = configs.ok()?.ok()?;
+    let pairs = configs.iter().map(|it| (&*it.name, &*it.value));
+    Some(ClusterConfig::resolve(pairs))
 }
 
 /// The quorum as one controller describes it; `None` if no controller answers.

@@ -1,10 +1,10 @@
 //! Plans where replicas and leaders should be: none on brokers that leave, and as many on each
 //! other broker.
 //!
-//! First, replicas leave the brokers that are drained. Then they move from the broker with the
-//! highest load to the one with the lowest, as long as that evens the load. Last, preferred leaders
-//! are spread, which copies nothing. No step lowers the number of racks that a partition is on. The
-//! same input gives the same plan.
+//! First, replicas leave the brokers that are drained, and internal topics get the replicas that
+//! they lack. Then replicas move from the broker with the highest load to the one with the lowest,
+//! as long as that evens the load. Last, preferred leaders are spread, which copies nothing. No step
+//! lowers the number of racks that a partition is on. The same input gives the same plan.
 
 mod pace;
 
@@ -15,6 +15,8 @@ use ottla_metadata::{MetadataImage, PartitionImage};
 use ottla_model::{NodeId, TopicId, TopicIdPartition};
 
 pub use pace::{Pace, next_moves, room};
+
+use crate::internal_topic::replication_factor;
 
 /// The load of all replicas together: half of it is their number, the other half their size.
 const WHOLE: u128 = 1 << 60;
@@ -59,6 +61,7 @@ pub struct Move {
 pub fn plan(image: &MetadataImage, wanted: &Wanted<'_>) -> Planned {
     let mut plan = Plan::new(image, wanted);
     plan.empty_leaving();
+    plan.grow_internal(image);
     if wanted.evens && plan.is_complete() {
         plan.even_load();
         plan.even_leaders();
@@ -110,6 +113,8 @@ struct Placed {
     to: Vec<NodeId>,
     bytes: u64,
     weight: u128,
+    /// The number of replicas that it should have, if its topic is internal.
+    internal_factor: Option<usize>,
     /// A partition moves once in a plan, and not while it is being reassigned.
     is_fixed: bool,
     is_chosen: bool,
@@ -158,6 +163,9 @@ impl<'a> Plan<'a> {
                 to,
                 bytes: (wanted.bytes_of)(id),
                 weight: 0,
+                internal_factor: image
+                    .topic(id.topic)
+                    .and_then(|it| replication_factor(image, &it.name)),
                 is_chosen: false,
             });
         }
@@ -242,10 +250,10 @@ impl<'a> Plan<'a> {
         self.choose(at);
     }
 
-    /// The racks that a partition is on if `new` replaces `old`.
+    /// The racks that a partition is on without `old` and with `new`.
     fn racks(&self, at: usize, old: NodeId, new: NodeId) -> usize {
         let nodes = self.partitions[at].to.iter();
-        let nodes = nodes.map(|node| if *node == old { new } else { *node });
+        let nodes = nodes.copied().filter(|node| *node != old).chain([new]);
         let racks = nodes.filter_map(|node| self.sites.get(&node).map(|site| site.rack));
         racks.collect::<BTreeSet<_>>().len()
     }
@@ -253,26 +261,65 @@ impl<'a> Plan<'a> {
     fn empty_leaving(&mut self) {
         let leaving = self.sites.iter().filter(|(_, site)| site.leaves);
         let leaving: Vec<NodeId> = leaving.map(|(node, _)| *node).collect();
+        let staying = self.sites.len() - leaving.len();
         for old in leaving {
             let holds: Vec<usize> = self.sites[&old].holds.iter().copied().collect();
             for at in holds {
                 if !self.may_move(at) {
                     continue;
                 }
-                let topic = self.partitions[at].id.topic;
-                let free = self
-                    .sites
-                    .iter()
-                    .filter(|(node, site)| site.takes && !self.partitions[at].to.contains(node));
-                let best = free.min_by_key(|(node, site)| {
-                    let of_topic = self.of_topic.get(&(topic, **node)).copied();
-                    let racks = self.racks(at, old, **node);
-                    (Reverse(racks), of_topic.unwrap_or(0), site.load, **node)
-                });
-                match best.map(|(node, _)| *node) {
+                let partition = &self.partitions[at];
+                // An internal topic has no more replicas than there are brokers that stay.
+                let shrinks = partition.internal_factor.is_some()
+                    && self.is_complete()
+                    && (1..partition.to.len()).contains(&staying);
+                match self.best_site(at, Some(old)) {
                     Some(new) => self.replace(at, old, new),
-                    None => self.stuck.push(self.partitions[at].id),
+                    None if shrinks => self.remove(at, old),
+                    None => self.stuck.push(partition.id),
                 }
+            }
+        }
+    }
+
+    /// The best broker for a new replica, which may replace an old one.
+    fn best_site(&self, at: usize, old: Option<NodeId>) -> Option<NodeId> {
+        let Placed { id, to, .. } = &self.partitions[at];
+        let free = self
+            .sites
+            .iter()
+            .filter(|(node, site)| site.takes && !to.contains(node));
+        let best = free.min_by_key(|(node, site)| {
+            let of_topic = self.of_topic.get(&(id.topic, **node)).copied();
+            let racks = self.racks(at, old.unwrap_or(**node), **node);
+            (Reverse(racks), of_topic.unwrap_or(0), site.load, **node)
+        });
+        best.map(|(node, _)| *node)
+    }
+
+    fn remove(&mut self, at: usize, old: NodeId) {
+        self.lead(at, -1);
+        self.take(at, old);
+        self.partitions[at].to.retain(|node| *node != old);
+        self.lead(at, 1);
+        self.choose(at);
+    }
+
+    /// Adds the replicas that internal topics lack. A partition waits until its replicas are in
+    /// sync, because its reassignment could not end before.
+    fn grow_internal(&mut self, image: &MetadataImage) {
+        let is_ready = |it: &PartitionImage| it.leader.is_some() && !it.is_under_replicated();
+        for at in 0..self.partitions.len() {
+            while Some(self.partitions[at].to.len()) < self.partitions[at].internal_factor
+                && self.may_move(at)
+                && image
+                    .partition(self.partitions[at].id)
+                    .is_some_and(is_ready)
+                && let Some(new) = self.best_site(at, None)
+            {
+                self.partitions[at].to.push(new);
+                self.put(at, new);
+                self.choose(at);
             }
         }
     }

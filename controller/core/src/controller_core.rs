@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ottla_metadata::{BrokerRegistration, Cause, MetadataImage, MetadataRecord};
 use ottla_model::error::ApiError;
@@ -26,10 +25,6 @@ use crate::{
 
 #[cfg(test)]
 mod tests;
-
-/// How long a broker runs until leadership returns to it by itself. Clients that lost it wait up to
-/// ten seconds before they connect to it again (`reconnect.backoff.max.ms` of librdkafka).
-const SETTLING: Duration = Duration::from_secs(15);
 
 /// Decides for the cluster while this node is the active controller.
 #[derive(Debug, Default)]
@@ -374,7 +369,9 @@ impl Active {
                 plain(internal_topic::create(draft, random, &name))
             }
             Request::AlterTopic(request) => plain(topic_config::alter_topic(draft, gone, request)),
-            Request::AlterCluster(request) => plain(cluster_config::alter_cluster(draft, request)),
+            Request::AlterCluster(request) => {
+                plain(cluster_config::alter_cluster(draft, gone, request))
+            }
             Request::AlterAccess(changes) => plain(access::alter(draft, random, changes)),
             Request::Authored { principal, change } => {
                 let answer = self.answer(now, random, *change, draft)?;
@@ -430,10 +427,7 @@ impl Active {
     fn after(&mut self, now: Instant, answer: &Answer) {
         match answer.note {
             Note::Nothing => {}
-            Note::Registered(broker, epoch) => {
-                let settled = now + SETTLING;
-                self.sessions.begin(now, broker, epoch, settled);
-            }
+            Note::Registered(broker, epoch) => self.sessions.begin(now, broker, epoch),
             Note::ShuttingDown(broker) => {
                 let end = self.scratch.offset;
                 self.sessions.set_shutdown_offset(broker, end);
@@ -458,10 +452,11 @@ impl Active {
     fn pass(&mut self, now: Instant, count: usize, out: &mut Vec<MetadataRecord>) -> bool {
         let gone = self.sessions.expired(now, &self.scratch);
         let leaderless: Vec<_> = self.scratch.leaderless_partitions().collect();
+        let delay = self.scratch.cluster_config().leader_rebalance_delay;
         let is_due = |id: &TopicIdPartition| {
             let partition = self.scratch.partition(*id);
             let preferred = partition.and_then(|it| it.replicas.first().copied());
-            preferred.is_some_and(|broker| self.sessions.is_settled(now, broker))
+            preferred.is_some_and(|broker| self.sessions.is_settled(now, broker, delay))
         };
         let imbalanced: Vec<_> = self
             .scratch

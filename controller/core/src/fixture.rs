@@ -85,6 +85,14 @@ impl Fixture {
         self.decide(request).expect_err("must be refused")
     }
 
+    pub fn set_config(&mut self, name: &str, value: &str) {
+        self.must(Request::AlterCluster(ottla_model::admin::AlterCluster {
+            set: vec![(name.to_owned(), value.to_owned())],
+            unset: Vec::new(),
+            validate_only: false,
+        }));
+    }
+
     pub fn tick(&mut self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         self.core.on_tick(self.now, &mut records);

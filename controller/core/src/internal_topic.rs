@@ -1,15 +1,24 @@
-//! Topics for the brokers' own records. Brokers request them when they are first needed.
+//! Topics for the brokers' own records. Brokers request them when they are first needed. They
+//! begin with the brokers that there are, and the balancer adds replicas as more join.
 
-use ottla_metadata::LEVEL_0_2;
+use std::collections::BTreeSet;
+
+use ottla_metadata::{LEVEL_0_2, MetadataImage, TopicImage};
+use ottla_model::admin::AlterTopic;
+use ottla_model::config::{TRANSACTION_MIN_ISR, TopicConfig};
 use ottla_model::error::ApiError;
 use ottla_model::name::TopicName;
-use ottla_model::{ErrorCode, TopicId};
+use ottla_model::{ErrorCode, NodeId, TopicId};
 
 use crate::draft::Draft;
 use crate::placement::place;
 use crate::release::check_level;
 use crate::request::Reply;
 use crate::topic::{check_replication_factor, seed, write_topic};
+use crate::topic_config::alter_topic;
+
+const TRANSACTIONS: &str = "__transaction_state";
+const MIN_ISR: &str = "min.insync.replicas";
 
 /// An internal topic.
 struct InternalTopic {
@@ -34,7 +43,7 @@ const INTERNAL_TOPICS: &[InternalTopic] = &[
         configs: OF_COORDINATORS,
     },
     InternalTopic {
-        name: "__transaction_state",
+        name: TRANSACTIONS,
         keeps: "transactions",
         partitions: 50,
         configs: OF_COORDINATORS,
@@ -54,9 +63,7 @@ pub(crate) fn create(draft: &mut Draft, random: u128, name: &TopicName) -> Resul
         return Err(ApiError::new(ErrorCode::TopicAlreadyExists, message).in_field("name"));
     }
     check_level(image, LEVEL_0_2, wanted.keeps)?;
-    let factor = image
-        .cluster_config()
-        .replication_factor_for(image.brokers.len());
+    let factor = replication_factor(image, name).unwrap_or(1);
     check_replication_factor(image, factor)?;
     let assignments = place(image, None, wanted.partitions, factor, seed(random));
     let topic = TopicId::from_random(random);
@@ -66,15 +73,67 @@ pub(crate) fn create(draft: &mut Draft, random: u128, name: &TopicName) -> Resul
         replication_factor: i16::try_from(factor).unwrap_or(i16::MAX),
     };
     let own = |(name, value): &(&str, &str)| (String::from(*name), String::from(*value));
-    let configs = wanted.configs.iter().map(own).collect();
+    let mut configs: Vec<_> = wanted.configs.iter().map(own).collect();
+    if let (TRANSACTIONS, Some(value)) = (wanted.name, image.configs.get(TRANSACTION_MIN_ISR)) {
+        configs.push((MIN_ISR.to_owned(), value.clone()));
+    }
     write_topic(draft, topic, name.clone(), configs, assignments)?;
     Ok(reply)
 }
 
+/// The number of replicas that an internal topic should have with the current brokers; `None` for
+/// other topics.
+pub(crate) fn replication_factor(image: &MetadataImage, name: &TopicName) -> Option<usize> {
+    if !name.is_internal() {
+        return None;
+    }
+    let target = image
+        .cluster_config()
+        .target_replication_factor(name.as_str())?;
+    let brokers = image.brokers.values().filter(|it| !it.draining);
+    Some(target.min(brokers.count()).max(1))
+}
+
+/// Passes a changed setting of the cluster on to the internal topic that it concerns, if any.
+pub(crate) fn apply_cluster_setting(
+    draft: &mut Draft,
+    gone: &BTreeSet<NodeId>,
+    name: &str,
+    value: Option<&str>,
+) -> Result<(), ApiError> {
+    let (TRANSACTION_MIN_ISR, Some(topic)) = (name, draft.image().topic_by_name(TRANSACTIONS))
+    else {
+        return Ok(());
+    };
+    let request = AlterTopic {
+        name: topic.name.clone(),
+        set: Vec::from_iter(value.map(|value| (MIN_ISR.to_owned(), value.to_owned()))),
+        unset: Vec::from_iter(value.is_none().then(|| MIN_ISR.to_owned())),
+        validate_only: false,
+    };
+    alter_topic(draft, gone, request).map(drop)
+}
+
+/// Refuses new settings under which retention would delete the records of an internal topic.
+pub(crate) fn check_config(topic: &TopicImage, new: &TopicConfig) -> Result<(), ApiError> {
+    if !topic.name.is_internal() || !new.cleanup.delete || topic.config.cleanup.delete {
+        return Ok(());
+    }
+    let message = format!(
+        "the cleanup.policy of the internal topic {} must stay compact: retention would delete \
+         the state of its coordinators",
+        topic.name
+    );
+    Err(ApiError::new(ErrorCode::InvalidConfig, message).in_field("configs[cleanup.policy]"))
+}
+
 #[cfg(test)]
 mod tests {
+    use ottla_model::admin::{DrainBroker, Reassign};
+
     use super::*;
     use crate::Request;
+    use crate::balance::next_moves;
     use crate::fixture::Fixture;
 
     #[test]
@@ -98,5 +157,79 @@ mod tests {
         let name = TopicName::new("__mine").unwrap();
         let refused = fixture.refused(Request::CreateInternalTopic(name));
         assert_eq!(refused.code, ErrorCode::InvalidTopic);
+    }
+
+    fn create_transactions(fixture: &mut Fixture) -> TopicId {
+        fixture.must(Request::CreateInternalTopic(
+            TopicName::new(TRANSACTIONS).unwrap(),
+        ));
+        fixture.image().topic_by_name(TRANSACTIONS).unwrap().id
+    }
+
+    /// Carries out the balancer's move of the first partition. Returns the number of its replicas
+    /// and its `min.insync.replicas`.
+    fn balanced(fixture: &mut Fixture, topic: TopicId) -> (usize, usize) {
+        let moves = next_moves(fixture.image(), false, &|_| 0).unwrap_or_default();
+        if let Some(it) = moves.into_iter().find(|it| it.id.partition.0 == 0) {
+            let isr: Vec<_> = it.to.iter().map(|node| node.0).collect();
+            let (id, replicas) = (it.id, Some(it.to));
+            fixture.must(Request::Reassign(vec![Reassign { id, replicas }]));
+            if fixture.partition(topic).is_reassigning() {
+                let result = fixture.alter(topic, &isr);
+                assert!(!fixture.partition(topic).is_reassigning(), "{result:?}");
+            }
+        }
+        let (image, partition) = (fixture.image(), fixture.partition(topic));
+        let min_isr = image.min_insync_replicas(image.topic(topic).unwrap(), partition);
+        (partition.replicas.len(), min_isr)
+    }
+
+    #[test]
+    fn replicas_follow_the_brokers_up_to_the_target() {
+        let mut fixture = Fixture::with_brokers(1);
+        let topic = create_transactions(&mut fixture);
+        assert_eq!(balanced(&mut fixture, topic), (1, 1));
+        for (broker, expected) in [(2, (2, 2)), (3, (3, 2)), (4, (3, 2))] {
+            fixture.start(broker, 1);
+            assert_eq!(balanced(&mut fixture, topic), expected);
+        }
+        fixture.set_config("transaction.state.log.replication.factor", "4");
+        assert_eq!(balanced(&mut fixture, topic), (4, 3));
+        for (drains, expected) in [(true, (3, 2)), (false, (4, 3))] {
+            let broker = NodeId(4);
+            fixture.must(Request::Drain(DrainBroker { broker, drains }));
+            assert_eq!(balanced(&mut fixture, topic), expected);
+        }
+    }
+
+    #[test]
+    fn only_the_settings_for_internal_topics_apply() {
+        let mut fixture = Fixture::with_brokers(3);
+        fixture.set_config("default.replication.factor", "1");
+        fixture.set_config(TRANSACTION_MIN_ISR, "3");
+        let topic = create_transactions(&mut fixture);
+        assert_eq!(fixture.partition(topic).replicas.len(), 3);
+        assert_eq!(balanced(&mut fixture, topic), (3, 3));
+        fixture.set_config(TRANSACTION_MIN_ISR, "1");
+        assert_eq!(balanced(&mut fixture, topic), (3, 1));
+    }
+
+    #[test]
+    fn retention_cannot_be_turned_on() {
+        let mut fixture = Fixture::with_brokers(1);
+        create_transactions(&mut fixture);
+        let policy = || "cleanup.policy".to_owned();
+        for (set, unset) in [
+            (vec![(policy(), "compact,delete".to_owned())], vec![]),
+            (vec![], vec![policy()]),
+        ] {
+            let refused = fixture.refused(Request::AlterTopic(AlterTopic {
+                name: TopicName::new(TRANSACTIONS).unwrap(),
+                set,
+                unset,
+                validate_only: false,
+            }));
+            assert_eq!(refused.code, ErrorCode::InvalidConfig);
+        }
     }
 }

@@ -37,8 +37,8 @@ pub(crate) struct Session {
     applied: MetadataOffset,
     /// Where every broker must have arrived before this one may stop.
     shutdown_offset: Option<MetadataOffset>,
-    /// When the broker gets leaderships back that it had before it restarted.
-    settled: Instant,
+    /// When the broker registered, or this controller became active if that was later.
+    began: Instant,
 }
 
 /// Why a new incarnation must wait for an old one.
@@ -93,7 +93,7 @@ impl Sessions {
     /// A fresh session for every registration that has none.
     pub(crate) fn seed(&mut self, now: Instant, image: &MetadataImage) {
         for broker in image.brokers.values() {
-            self.begin(now, broker.broker, broker.epoch, now);
+            self.begin(now, broker.broker, broker.epoch);
             if broker.in_controlled_shutdown {
                 self.set_shutdown_offset(broker.broker, image.offset);
             }
@@ -101,13 +101,7 @@ impl Sessions {
     }
 
     /// Begins the session of a registration, unless it has one.
-    pub(crate) fn begin(
-        &mut self,
-        now: Instant,
-        broker: NodeId,
-        epoch: BrokerEpoch,
-        settled: Instant,
-    ) {
+    pub(crate) fn begin(&mut self, now: Instant, broker: NodeId, epoch: BrokerEpoch) {
         let current = self.by_broker.get(&broker);
         if current.is_some_and(|session| session.epoch == epoch) {
             return;
@@ -118,15 +112,15 @@ impl Sessions {
             link: Link::Unseen,
             applied: MetadataOffset::ZERO,
             shutdown_offset: None,
-            settled,
+            began: now,
         };
         self.by_broker.insert(broker, session);
     }
 
     /// Whether a broker has run for long enough to get its leaderships back.
-    pub(crate) fn is_settled(&self, now: Instant, broker: NodeId) -> bool {
+    pub(crate) fn is_settled(&self, now: Instant, broker: NodeId, delay: Duration) -> bool {
         let session = self.by_broker.get(&broker);
-        session.is_some_and(|session| session.settled <= now)
+        session.is_some_and(|session| now.since(session.began) >= delay)
     }
 
     pub(crate) fn beat(

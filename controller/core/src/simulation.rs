@@ -66,6 +66,12 @@ impl World {
         world.request(Request::Found {
             cluster_id: CLUSTER,
         });
+        // Short enough for leadership to return within a run.
+        world.request(Request::AlterCluster(ottla_model::admin::AlterCluster {
+            set: vec![("auto.leader.rebalance.delay.ms".into(), "5000".into())],
+            unset: Vec::new(),
+            validate_only: false,
+        }));
         (1..=BROKERS).for_each(|id| world.start(id));
         world
     }

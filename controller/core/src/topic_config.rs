@@ -13,6 +13,7 @@ use ottla_model::{ErrorCode, NodeId, TopicIdPartition};
 
 use crate::draft::Draft;
 use crate::election::elect_leaderless;
+use crate::internal_topic;
 use crate::request::Reply;
 use crate::topic::find_topic;
 
@@ -39,6 +40,7 @@ pub(crate) fn alter_topic(
             None => map.without(&change.name),
         });
     let config = draft.image().resolve_config(&overrides);
+    internal_topic::check_config(topic, &config)?;
     let emptied = emptied_elrs(topic, &config);
     let records = changes.len() + emptied.len();
     if records > METADATA_RECORDS_PER_REQUEST_MAX {
@@ -133,7 +135,7 @@ fn changes_of(topic: &TopicImage, request: &AlterTopic) -> Vec<ConfigChanged> {
 /// The partitions whose ISR is large enough under the new settings although they have an ELR.
 fn emptied_elrs(topic: &TopicImage, config: &TopicConfig) -> Vec<PartitionChanged> {
     let partitions = topic.iter().filter(|(_, partition)| {
-        let fewest = config.min_insync_replicas_for(partition.replicas.len());
+        let fewest = config.min_insync_replicas_for(partition.replica_count());
         !partition.elr.is_empty() && partition.isr.len() >= fewest
     });
     partitions

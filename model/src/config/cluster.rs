@@ -8,6 +8,9 @@ use crate::limits::{PARTITIONS_PER_TOPIC_MAX, REPLICATION_FACTOR_MAX};
 /// The limit of refills and reassignments.
 pub const REFILL_RATE: &str = "leader.replication.throttled.rate";
 
+/// The `min.insync.replicas` of `__transaction_state`.
+pub const TRANSACTION_MIN_ISR: &str = "transaction.state.log.min.isr";
+
 /// All settings of the cluster.
 pub const CLUSTER_CONFIGS: &[ConfigKey] = &[
     ConfigKey {
@@ -15,6 +18,16 @@ pub const CLUSTER_CONFIGS: &[ConfigKey] = &[
         default: "false",
         doc: "Whether a Kafka client creates a topic by producing to it or reading from it.",
         kind: Kind::Boolean,
+    },
+    ConfigKey {
+        name: "auto.leader.rebalance.delay.ms",
+        default: "45000",
+        doc: "How long a restarted broker runs before leadership returns to it. Longer than DNS \
+              caches keep its old address, plus the reconnect backoff of clients.",
+        kind: Kind::Integer {
+            min: 0,
+            max: i64::MAX,
+        },
     },
     ConfigKey {
         name: "balancer.delay.ms",
@@ -60,6 +73,36 @@ pub const CLUSTER_CONFIGS: &[ConfigKey] = &[
         kind: Kind::Integer {
             min: 1,
             max: PARTITIONS_PER_TOPIC_MAX as i64,
+        },
+    },
+    ConfigKey {
+        name: "offsets.topic.replication.factor",
+        default: "3",
+        doc: "The replication factor of `__consumer_offsets`. With fewer brokers it has a replica \
+              on each, and grows as brokers join.",
+        kind: Kind::Integer {
+            min: 1,
+            max: REPLICATION_FACTOR_MAX as i64,
+        },
+    },
+    ConfigKey {
+        name: TRANSACTION_MIN_ISR,
+        default: "2",
+        doc: "Sets `min.insync.replicas` of `__transaction_state`. If it is not set, that is a \
+              majority of the replicas: 2 of 3.",
+        kind: Kind::Integer {
+            min: 1,
+            max: REPLICATION_FACTOR_MAX as i64,
+        },
+    },
+    ConfigKey {
+        name: "transaction.state.log.replication.factor",
+        default: "3",
+        doc: "The replication factor of `__transaction_state`. With fewer brokers it has a replica \
+              on each, and grows as brokers join.",
+        kind: Kind::Integer {
+            min: 1,
+            max: REPLICATION_FACTOR_MAX as i64,
         },
     },
 ];
@@ -118,6 +161,10 @@ pub struct ClusterConfig {
     pub balance_delay: Duration,
     /// How many bytes a second each broker sends for refills and reassignments. `None`: no limit.
     pub refill_rate: Option<u64>,
+    /// How long a broker runs before leadership returns to it.
+    pub leader_rebalance_delay: Duration,
+    pub offsets_replication_factor: usize,
+    pub transactions_replication_factor: usize,
 }
 
 impl Default for ClusterConfig {
@@ -129,6 +176,10 @@ impl Default for ClusterConfig {
             balances: true,
             balance_delay: Duration::from_secs(60),
             refill_rate: None,
+            // CoreDNS caches for 30 s, and librdkafka waits up to 10 s before it reconnects.
+            leader_rebalance_delay: Duration::from_secs(45),
+            offsets_replication_factor: REPLICATION_FACTOR_DEFAULT,
+            transactions_replication_factor: REPLICATION_FACTOR_DEFAULT,
         }
     }
 }
@@ -152,10 +203,29 @@ impl ClusterConfig {
                     config.refill_rate = rate.and_then(|rate| u64::try_from(rate).ok());
                 }
                 "num.partitions" => config.partitions = value.parse().unwrap_or(1),
+                "auto.leader.rebalance.delay.ms" => {
+                    config.leader_rebalance_delay =
+                        Duration::from_millis(value.parse().unwrap_or(0));
+                }
+                "offsets.topic.replication.factor" => {
+                    config.offsets_replication_factor = value.parse().unwrap_or(1);
+                }
+                "transaction.state.log.replication.factor" => {
+                    config.transactions_replication_factor = value.parse().unwrap_or(1);
+                }
                 _ => {}
             }
         }
         config
+    }
+
+    /// The replication factor to which an internal topic grows; `None` for other topics.
+    pub fn target_replication_factor(&self, topic: &str) -> Option<usize> {
+        match topic {
+            "__consumer_offsets" => Some(self.offsets_replication_factor),
+            "__transaction_state" => Some(self.transactions_replication_factor),
+            _ => None,
+        }
     }
 
     /// The replication factor of a new topic in a cluster with this many brokers.

@@ -35,7 +35,7 @@ pub const TOPIC_CONFIGS: &[ConfigKey] = &[
         name: "delete.retention.ms",
         default: "86400000",
         doc: "How long compaction keeps a tombstone after it has first seen it, in milliseconds. \
-              Longer than any consumer or replica stays away.",
+              Longer than any consumer stays away.",
         kind: Kind::Integer {
             min: 0,
             max: i64::MAX,

@@ -10,6 +10,7 @@ use ottla_metadata::{MetadataImage, PartitionImage};
 use ottla_model::{Instant, MetadataOffset, NodeId, TopicIdPartition};
 
 use super::{Move, Wanted, plan};
+use crate::internal_topic::replication_factor;
 
 /// The most partitions that move at the same time.
 const MOVES_MAX: usize = 16;
@@ -73,15 +74,19 @@ pub fn room(image: &MetadataImage) -> usize {
     MOVES_MAX.saturating_sub(moving(image).count())
 }
 
-/// The moves that begin now: to empty the brokers that are drained and, if `evens`, to even the
-/// others. None may be able to begin yet; `None` if there is nothing to do.
+/// The moves that begin now: to empty the brokers that are drained, to grow internal topics and,
+/// if `evens`, to even the brokers. None may be able to begin yet; `None` if there is nothing to do.
 pub fn next_moves(
     image: &MetadataImage,
     evens: bool,
     bytes_of: &dyn Fn(TopicIdPartition) -> u64,
 ) -> Option<Vec<Move>> {
     let leaves = image.brokers.values().any(|broker| broker.draining);
-    if !evens && !leaves {
+    let grows = image.topics.iter().any(|topic| {
+        let factor = replication_factor(image, &topic.name);
+        factor.is_some_and(|factor| topic.iter().any(|(_, it)| it.replica_count() < factor))
+    });
+    if !evens && !leaves && !grows {
         return None;
     }
     let wanted = Wanted {

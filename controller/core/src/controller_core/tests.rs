@@ -603,6 +603,7 @@ fn preferred_leaders_return_by_themselves_a_few_at_a_time() {
     let image = Arc::new(fixture.image().clone());
     fixture.core = ControllerCore::new(config.clone());
     fixture.core.activate(fixture.now, image);
+    fixture.set_config("auto.leader.rebalance.delay.ms", "0");
     let topics: Vec<_> = (0..5)
         .map(|n| fixture.topic(&format!("t{n}"), &[1, 2], &[]))
         .collect();
@@ -628,8 +629,8 @@ fn preferred_leaders_return_by_themselves_a_few_at_a_time() {
     assert_eq!(lagging, "isr [2] elr [1] leader 2");
 }
 
-#[test]
-fn a_broker_that_restarted_gets_its_leaderships_back_when_clients_reach_it_again() {
+/// The seconds until a restarted broker leads again, if `meanwhile` follows its start.
+fn leadership_returns_after(meanwhile: impl FnOnce(&mut Fixture)) -> u64 {
     let mut fixture = Fixture::with_brokers(2);
     let topic = fixture.topic("t", &[1, 2], &[]);
     fixture.disconnect(1);
@@ -637,14 +638,24 @@ fn a_broker_that_restarted_gets_its_leaderships_back_when_clients_reach_it_again
     fixture.start(1, 9);
     fixture.alter(topic, &[2, 1]).unwrap();
     let restarted = fixture.now;
+    meanwhile(&mut fixture);
     while !fixture.state(topic).ends_with("leader 1") {
         fixture.now = fixture.now.max(fixture.core.next_deadline().unwrap());
         fixture.beat(1);
         fixture.beat(2);
         fixture.tick();
-        assert!(fixture.now.since(restarted) < Duration::from_secs(30));
+        assert!(fixture.now.since(restarted) < Duration::from_secs(60));
     }
-    assert!(fixture.now.since(restarted) >= SETTLING);
+    fixture.now.since(restarted).as_secs()
+}
+
+#[test]
+fn a_broker_that_restarted_gets_its_leaderships_back_when_clients_reach_it_again() {
+    assert_eq!(leadership_returns_after(|_| {}), 45);
+    let failover = |it: &mut Fixture| it.core.activate(it.now, Arc::new(it.image().clone()));
+    assert_eq!(leadership_returns_after(failover), 45);
+    let sooner = |it: &mut Fixture| it.set_config("auto.leader.rebalance.delay.ms", "10000");
+    assert_eq!(leadership_returns_after(sooner), 10);
 }
 
 #[test]
