@@ -15,11 +15,15 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
 use crate::base::blocking::{read_blocking, read_failed};
-use crate::partitions::replica::Replica;
+use crate::base::traffic::records_in;
+use crate::partitions::replica::{Replica, end_of};
 
 /// Reads from the disk at once: enough to keep one busy, and few enough that the threads that may
 /// block are there for others.
 const READS_MAX: usize = 4;
+
+/// The most segments without records that one fetch reads of a partition.
+const EMPTY_READS_MAX: usize = 64;
 
 /// The most bytes of a batch that is unpacked to find a record.
 const UNPACKED_BYTES_MAX: usize = 4 * BATCH_BYTES_MAX;
@@ -59,6 +63,30 @@ impl DiskReads {
         let read = move || reader.checked(reader.log.read_blocking(from, limit, max_bytes));
         let read = self.run(&replica.log, read).await?;
         read.map_err(|error| read_failed(&error))
+    }
+
+    /// Like [`DiskReads::read`], but continues in later segments while compaction has left only
+    /// batches without records. Some clients do not advance past a response without records.
+    pub async fn read_records(
+        &self,
+        replica: &Arc<Replica>,
+        mut from: Offset,
+        limit: Offset,
+        mut max_bytes: usize,
+    ) -> Result<Vec<Bytes>, ApiError> {
+        let mut batches = Vec::new();
+        for _ in 0..EMPTY_READS_MAX {
+            let read = self.read(replica, from, limit, max_bytes).await?;
+            let is_empty = read.iter().all(|it| records_in(it) == 0);
+            max_bytes = max_bytes.saturating_sub(read.iter().map(Bytes::len).sum());
+            let next = (is_empty && max_bytes > 0).then(|| end_of(&read));
+            batches.extend(read);
+            match next.flatten() {
+                Some(next) => from = next,
+                None => break,
+            }
+        }
+        Ok(batches)
     }
 
     /// The first record below `limit` that is not older than `time`.

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_kafka::Records;
 use ottla_kafka::messages::fetch::{
     AbortedTransaction, FetchPartitionResponse, FetchRequest, FetchResponse, FetchTopicResponse,
 };
+use ottla_model::batch::next_batch;
 use ottla_model::error::ApiError;
 use ottla_model::{LeaderEpoch, Offset};
 
@@ -138,7 +140,53 @@ fn partition(key: &Key, part: FetchedPart, leaders: &mut Leaders) -> FetchPartit
         log_start_offset: start,
         current_leader: error.map(|refused| leaders.of(refused)).unwrap_or_default(),
         preferred_read_replica: part.nearer.map_or(-1, |nearer| nearer.0),
-        records: Records(part.batches),
+        records: Records(without_empty_batches(part.batches)),
         ..FetchPartitionResponse::default()
+    }
+}
+
+/// Leaves gaps for batches without records, as Kafka's compaction does: kafka-go panics at two in a
+/// row. The last batch stays, because it tells the consumer where to continue.
+fn without_empty_batches(pieces: Vec<Bytes>) -> Vec<Bytes> {
+    let mut kept = Vec::with_capacity(pieces.len());
+    let mut left: usize = pieces.iter().map(Bytes::len).sum();
+    for mut piece in pieces {
+        let mut at = 0;
+        while let Ok((header, ..)) = next_batch(&piece[at..]) {
+            left -= header.size;
+            if header.record_count == 0 && left > 0 {
+                kept.push(piece.slice(..at));
+                (piece, at) = (piece.slice(at + header.size..), 0);
+            } else {
+                at += header.size;
+            }
+        }
+        kept.push(piece);
+    }
+    kept.retain(|piece| !piece.is_empty());
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_model::batch::{BatchBuilder, NewRecord, empty_batches};
+    use ottla_model::compression::Compression;
+
+    use super::*;
+
+    #[test]
+    fn only_the_last_batch_of_a_response_may_be_empty() {
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.push(&NewRecord::default()).unwrap();
+        let full = builder.build().unwrap().to_vec();
+        let empty = |at| empty_batches(Offset(at), Offset(at + 1), LeaderEpoch(0));
+        let pieces = vec![
+            [empty(0), full.clone(), empty(2), empty(3)].concat().into(),
+            [full.clone(), empty(5), empty(6)].concat().into(),
+        ];
+        assert_eq!(
+            without_empty_batches(pieces),
+            [full.clone(), full, empty(6)]
+        );
     }
 }
