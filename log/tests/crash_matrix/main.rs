@@ -22,6 +22,7 @@ use std::time::Instant;
 use matrix::{Crash, Point, Run};
 use model::Random;
 use ottla_log::SimDisk;
+use ottla_log::disk::Call;
 use parking_lot::Mutex;
 use scripts::SCRIPTS;
 
@@ -168,13 +169,16 @@ fn random_work_survives_a_cut_at_each_operation() {
 #[test]
 fn the_same_even_seed_leads_to_the_same_operations() {
     for seed in [0, 2, 4, 6, 8, 10] {
-        // Discarded files are removed at some time after a checkpoint.
+        // Discarded files are removed at some time after a checkpoint, so their order is free.
         let is_discarded = |path: &Path| path.components().any(|it| it.as_os_str() == "discarded");
         let operations = || {
             let tried = random_run(seed, 0).check(SimDisk::new());
             let operations = tried.unwrap_or_else(|what| panic!("{what}")).operations;
-            let lasting = operations.into_iter().filter(|it| !is_discarded(&it.path));
-            lasting.map(|it| (it.call, it.path)).collect::<Vec<_>>()
+            let all = operations.into_iter().map(|it| (it.call, it.path));
+            let (mut removals, ordered): (Vec<_>, Vec<_>) =
+                all.partition(|(call, path)| *call == Call::Unlink && is_discarded(path));
+            removals.sort();
+            [ordered, removals].concat()
         };
         let (one, other) = (operations(), operations());
         let differs = one.iter().zip(&other).position(|(one, other)| one != other);
