@@ -1,29 +1,40 @@
 //! What consumers of committed records do not see: the records of aborted transactions.
 
 use bytes::Bytes;
+use ottla_broker_core::partition::FetchBounds;
 use ottla_broker_core::producers::Aborted;
 use ottla_model::Offset;
 use ottla_model::batch::{BatchHeader, empty_batches, next_batch};
 
 use super::fetch::FetchedPart;
-use crate::partitions::replica::Replica;
+use crate::base::Isolation;
+use crate::partitions::replica::{Replica, end_of};
 
-/// The aborted transactions with records in these batches, which were read from an offset on.
-pub fn aborted_in(replica: &Replica, from: Offset, batches: &[Bytes]) -> Vec<Aborted> {
-    let Some(end) = batches.last().and_then(end_of) else {
-        return Vec::new();
+/// The aborted transactions that a consumer must skip in these batches, which were read from an
+/// offset on within `bounds`. `None` if the log has changed so that they must not be returned.
+pub fn aborted_in(
+    replica: &Replica,
+    bounds: &FetchBounds,
+    isolation: Isolation,
+    from: Offset,
+    batches: &[Bytes],
+) -> Option<Vec<Aborted>> {
+    let end = match isolation {
+        Isolation::Committed => end_of(batches),
+        Isolation::Uncommitted => None,
     };
-    let mut aborted = replica.with_core(|core| {
-        let producers = core.producers();
-        producers.map_or_else(Vec::new, |it| it.aborted_in(from, end))
-    });
+    let mut aborted = replica.with_core(|core| match end {
+        _ if !core.is_read_valid(bounds, from) => None,
+        Some(end) => Some(core.producers()?.aborted_in(from, end)),
+        None => Some(Vec::new()),
+    })?;
     if !aborted.is_empty() {
         // Compaction may have removed a transaction with its marker. A client that were told of it
         // would wait for the marker, and drop the producer's next records.
         let here = headers(batches);
         aborted.retain(|it| here.iter().any(|header| is_part(header, it)));
     }
-    aborted
+    Some(aborted)
 }
 
 fn headers(batches: &[Bytes]) -> Vec<BatchHeader> {
@@ -43,17 +54,6 @@ fn is_part(header: &BatchHeader, of: &Aborted) -> bool {
     let is_data = header.attributes.is_transactional() && !header.attributes.is_control();
     let at = header.base_offset;
     is_data && header.producer_id == of.producer && of.first <= at && at < of.last
-}
-
-/// The offset after one or more batches.
-fn end_of(batches: &Bytes) -> Option<Offset> {
-    let mut rest: &[u8] = batches;
-    let mut end = None;
-    while let Ok((header, _, behind)) = next_batch(rest) {
-        end = Some(header.next_offset());
-        rest = behind;
-    }
-    end
 }
 
 impl FetchedPart {
@@ -81,5 +81,27 @@ impl FetchedPart {
             }
         }
         self.batches = shown;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::fixture::LoneBroker;
+
+    #[tokio::test]
+    async fn batches_that_were_trimmed_during_their_read_are_not_returned() {
+        let lone = LoneBroker::start().await;
+        lone.write(1).await;
+        let (replica, from) = (lone.replica(), Offset::ZERO);
+        let bounds = replica.fetch_bounds(None).unwrap();
+        let batches = replica.log.read_blocking(from, bounds.limit, 1).unwrap();
+        let aborted = || aborted_in(&replica, &bounds, Isolation::Committed, from, &batches);
+        assert_eq!(aborted(), Some(Vec::new()));
+        let trimmed = replica.trim(None, None, Duration::from_secs(20));
+        assert_eq!(trimmed.await, Ok(Ok(Offset(1))));
+        assert_eq!(aborted(), None);
     }
 }

@@ -227,7 +227,7 @@ async fn read(
             return broker.explained(replica.id, error).into();
         }
     };
-    let readable = FetchedPart {
+    let mut readable = FetchedPart {
         readable: Some(bounds.log_start..bounds.limit),
         stable: bounds.stable,
         ..FetchedPart::default()
@@ -241,10 +241,8 @@ async fn read(
             bounds.log_end
         );
         let error = ApiError::new(ErrorCode::OffsetOutOfRange, message);
-        return FetchedPart {
-            error: Some(error.into()),
-            ..readable
-        };
+        readable.error = Some(error.into());
+        return readable;
     }
     if let Some(nearer) = rack.and_then(|rack| nearer(broker, replica.id, rack)) {
         return FetchedPart {
@@ -268,19 +266,18 @@ async fn read(
         return readable;
     }
     let reads = &broker.disk_reads;
-    let read = reads.read(replica, part.offset, limit, max_bytes);
-    match read.await {
-        Ok(batches) => FetchedPart {
-            aborted: match request.isolation {
-                Isolation::Committed => aborted_in(replica, part.offset, &batches),
-                Isolation::Uncommitted => Vec::new(),
-            },
-            batches,
-            ..readable
-        },
-        Err(error) => FetchedPart {
-            error: Some(error.into()),
-            ..readable
-        },
+    match reads
+        .read_records(replica, part.offset, limit, max_bytes)
+        .await
+    {
+        Ok(batches) => {
+            // A change that invalidates the read also wakes the fetch, which reads again.
+            let aborted = aborted_in(replica, &bounds, request.isolation, part.offset, &batches);
+            if let Some(aborted) = aborted {
+                (readable.aborted, readable.batches) = (aborted, batches);
+            }
+        }
+        Err(error) => readable.error = Some(error.into()),
     }
+    readable
 }

@@ -1,7 +1,6 @@
 //! Finds offsets: the earliest, the latest, one by time, or that of the next record.
 
 use ottla_access::Operation;
-use ottla_broker_core::partition::Partition;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, LeaderEpoch, Offset, TimestampMs};
 
@@ -30,12 +29,15 @@ pub fn end_of_epoch(
 ) -> Result<Option<(LeaderEpoch, Offset)>, PartitionError> {
     broker.permit_topic(caller, Operation::Describe, at.topic)?;
     let replica = broker.replica(&broker.image.current(), at)?;
-    replica.fetch_bounds(leader_epoch).map_err(|code| {
+    let end = replica.with_core(|core| {
+        core.fetch_bounds(leader_epoch)?;
+        Ok(core.end_offset_for_epoch(epoch))
+    });
+    end.map_err(|code| {
         let partition = shown(&broker.image.current(), replica.id);
         let error = ApiError::new(code, not_leader(&partition, leader_epoch));
         broker.explained(replica.id, error)
-    })?;
-    Ok(replica.with_core(|core| core.end_offset_for_epoch(epoch)))
+    })
 }
 
 /// Finds the offset of a position in a partition that this broker leads.
@@ -59,8 +61,9 @@ pub async fn find_offset(
         };
         broker.explained(replica.id, ApiError::new(code, message))
     };
-    let bounds = replica.fetch_bounds(leader_epoch).map_err(refuse)?;
-    let epoch = replica.with_core(Partition::leader_epoch);
+    let (bounds, latest) =
+        replica.with_core(|core| (core.fetch_bounds(leader_epoch), core.latest_offset()));
+    let bounds = bounds.map_err(refuse)?;
     let limit = match (isolation, bounds.stable) {
         (Isolation::Uncommitted, _) => bounds.limit,
         (Isolation::Committed, Some(stable)) => stable,
@@ -68,10 +71,7 @@ pub async fn find_offset(
     };
     let (offset, timestamp) = match position {
         OffsetAt::Earliest => (Some(bounds.log_start), None),
-        OffsetAt::Latest => {
-            let latest = replica.with_core(Partition::latest_offset);
-            (Some(latest.map_err(refuse)?.min(limit)), None)
-        }
+        OffsetAt::Latest => (Some(latest.map_err(refuse)?.min(limit)), None),
         OffsetAt::MaxTimestamp => {
             let found = broker.disk_reads.find_max_timestamp(&replica).await?;
             found.filter(|(offset, _)| *offset < limit).unzip()
@@ -87,9 +87,12 @@ pub async fn find_offset(
             found.unzip()
         }
     };
+    // A replica that lost the leadership during the search may have truncated its log.
+    let still_leads = replica.fetch_bounds(Some(bounds.leader_epoch));
+    still_leads.map_err(|_| refuse(ErrorCode::NotLeaderOrFollower))?;
     Ok(FoundOffset {
         offset,
         timestamp,
-        leader_epoch: epoch,
+        leader_epoch: bounds.leader_epoch,
     })
 }

@@ -101,6 +101,7 @@ impl CompactionThread {
                 let producers = KnownProducers {
                     remembered,
                     aborted: aborted.collect(),
+                    others_compacted_to: replica.with_core(Partition::others_compacted_to),
                 };
                 self.compactor.compact(&replica.log, now, bound, &producers)
             }

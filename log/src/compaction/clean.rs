@@ -248,6 +248,9 @@ impl Pass<'_> {
             return Fate::Unchanged;
         }
         let must_stay = must_stay || self.begins_epoch(header) || self.is_remembered(header);
+        // Any record that earlier passes saw may have replaced those of the transaction.
+        let is_obsolete =
+            self.is_compacted_everywhere(header.next_offset().max(self.seen.dirty_from));
         match header.delete_horizon() {
             None => {
                 let horizon = self.now.0.saturating_add(self.delete_retention_ms);
@@ -256,7 +259,7 @@ impl Pass<'_> {
                     .and_then(|it| it.retain(Some(TimestampMs(horizon)), &mut |_| true).ok());
                 marked.map_or(Fate::Unchanged, Fate::Changed)
             }
-            Some(horizon) if horizon <= self.now && !must_stay => {
+            Some(horizon) if horizon <= self.now && is_obsolete && !must_stay => {
                 done.markers.push(header.base_offset);
                 Fate::Gone
             }
@@ -278,7 +281,16 @@ impl Pass<'_> {
         if self.keys.last(key).is_some_and(|last| last > record.offset) {
             return false;
         }
-        !record.is_tombstone || horizon.is_none_or(|horizon| self.now < horizon)
+        !record.is_tombstone
+            || horizon.is_none_or(|horizon| self.now < horizon)
+            || !self.is_compacted_everywhere(record.offset.next())
+    }
+
+    /// Whether all replicas, this one included, had compacted their logs up to `end` before this
+    /// pass.
+    fn is_compacted_everywhere(&self, end: Offset) -> bool {
+        let others = self.producers.others_compacted_to;
+        end <= self.seen.dirty_from && others.is_none_or(|others| end <= others)
     }
 
     fn begins_epoch(&self, header: &BatchHeader) -> bool {

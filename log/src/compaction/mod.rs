@@ -13,7 +13,8 @@
 //! - a batch that cannot be unpacked;
 //! - the marker of a transaction of which a record stays, and any other for `delete.retention.ms`.
 //!
-//! Records of aborted transactions go.
+//! Records of aborted transactions go. Tombstones and markers also stay while another replica may
+//! still hold the records that they refer to.
 //!
 //! This module knows nothing of high watermarks or topics. The caller gives the offset below which
 //! everything is committed.
@@ -69,7 +70,7 @@ pub struct Compacted {
     pub is_cancelled: bool,
 }
 
-/// What the caller knows of the log's producers.
+/// What the caller knows of the log's producers, and of its other replicas.
 #[derive(Debug, Clone, Default)]
 pub struct KnownProducers {
     /// The last offsets of the batches that must stay because of their producers, ascending.
@@ -77,6 +78,8 @@ pub struct KnownProducers {
     /// The aborted transactions: producer and first record, with the marker. Those of one producer
     /// do not overlap.
     pub aborted: BTreeMap<(ProducerId, Offset), Offset>,
+    /// The other replicas have compacted their logs below this offset. `None` if there are none.
+    pub others_compacted_to: Option<Offset>,
 }
 
 impl KnownProducers {
@@ -193,13 +196,14 @@ impl Compactor {
             in_transaction: BTreeSet::new(),
         };
         let mut done = Compacted::default();
-        self.learn_keys(&mut pass)?;
-        done.is_complete = pass.known_to >= pass.seen.end;
-        for group in self.groups(&pass) {
-            if !self.clean_group(&mut pass, group, &mut done)? {
-                done.is_cancelled = true;
-                return Ok(Some(done));
-            }
+        done.is_cancelled = match self.rewrite(&mut pass, &mut done) {
+            Ok(is_finished) => !is_finished,
+            // Its files were removed or truncated during the pass, which is no failure.
+            Err(_) if log.has_changed(&pass.seen)? => true,
+            Err(error) => return Err(error),
+        };
+        if done.is_cancelled {
+            return Ok(Some(done));
         }
         log.note_cleaned(&pass.seen, pass.known_to);
         let counters = &self.shared.counters;
@@ -209,6 +213,18 @@ impl Compactor {
             .compacted_away_bytes
             .fetch_add(saved, Ordering::Relaxed);
         Ok(Some(done))
+    }
+
+    /// Rewrites the segments of a pass; false if the log has changed and the pass ended early.
+    fn rewrite(&mut self, pass: &mut Pass<'_>, done: &mut Compacted) -> Result<bool, LogError> {
+        self.learn_keys(pass)?;
+        done.is_complete = pass.known_to >= pass.seen.end;
+        for group in self.groups(pass) {
+            if !self.clean_group(pass, group, done)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Collects the last offset of each key in the records that were not compacted yet, until the

@@ -22,12 +22,26 @@ impl PartitionLog {
         timestamp: TimestampMs,
         limit: Offset,
     ) -> Result<Option<(Offset, TimestampMs)>, ReadError> {
+        self.find_timestamp(timestamp, limit, false)
+    }
+
+    fn find_timestamp(
+        &self,
+        timestamp: TimestampMs,
+        limit: Offset,
+        with_markers: bool,
+    ) -> Result<Found, ReadError> {
         loop {
             let (places, cached, log_start) = self.candidates(timestamp, limit)?;
+            let wanted = Wanted {
+                timestamp,
+                log_start,
+                with_markers,
+            };
             let mut found = Ok(None);
             let mut current = true;
             for place in &places {
-                found = self.find_in_segment(place, timestamp, log_start);
+                found = self.find_in_segment(place, wanted);
                 current = self.is_current(place)?;
                 if !current || !matches!(found, Ok(None)) {
                     break;
@@ -40,7 +54,7 @@ impl PartitionLog {
                 return Ok(Some(found).filter(|(offset, _)| *offset < limit));
             }
             for batch in cached {
-                if let Some(found) = find_in_batch(&batch, timestamp, log_start) {
+                if let Some(found) = find_in_batch(&batch, wanted) {
                     return Ok(Some(found).filter(|(offset, _)| *offset < limit));
                 }
             }
@@ -49,7 +63,7 @@ impl PartitionLog {
     }
 
     /// The first of the records with the largest timestamp; `None` for a log without records.
-    /// Blocks.
+    /// Transaction markers count, as in Kafka. Blocks.
     pub fn max_timestamp(&self) -> Result<Option<(Offset, TimestampMs)>, ReadError> {
         let most = {
             let state = self.state.lock();
@@ -66,7 +80,7 @@ impl PartitionLog {
             in_tail.chain(in_segments).max()
         };
         match most {
-            Some(most) => self.offset_for_timestamp(most, Offset(i64::MAX)),
+            Some(most) => self.find_timestamp(most, Offset(i64::MAX), true),
             None => Ok(None),
         }
     }
@@ -103,15 +117,10 @@ impl PartitionLog {
     fn find_in_segment(
         &self,
         place: &Place,
-        timestamp: TimestampMs,
-        log_start: Offset,
+        wanted: Wanted,
     ) -> Result<Option<(Offset, TimestampMs)>, ReadError> {
         let (file, path) = self.open_place(place)?;
         let file = &*file;
-        let wanted = Wanted {
-            timestamp,
-            log_start,
-        };
         let index = self.index(file, place)?;
         if let Lookup::Done(found) = wanted.find(file, &path, place, &index)? {
             return Ok(found);
@@ -137,9 +146,11 @@ enum Lookup {
 }
 
 /// The record to find: the first with this timestamp or a later one, not below the log start.
+#[derive(Clone, Copy)]
 struct Wanted {
     timestamp: TimestampMs,
     log_start: Offset,
+    with_markers: bool,
 }
 
 impl Wanted {
@@ -176,7 +187,7 @@ impl Wanted {
             }
             let range = at..place.bytes;
             let batch = read_batches(file, path, range, header.base_offset, place.limit, 0)?;
-            let found = find_in_batch(&batch, self.timestamp, self.log_start);
+            let found = find_in_batch(&batch, *self);
             if found.is_some() {
                 return Ok(Lookup::Done(found));
             }
@@ -188,12 +199,13 @@ impl Wanted {
     }
 }
 
-fn find_in_batch(
-    batch: &Bytes,
-    timestamp: TimestampMs,
-    log_start: Offset,
-) -> Option<(Offset, TimestampMs)> {
+fn find_in_batch(batch: &Bytes, wanted: Wanted) -> Found {
+    let (timestamp, log_start) = (wanted.timestamp, wanted.log_start);
     let header = BatchHeader::decode(batch)?;
+    if wanted.with_markers && header.attributes.is_control() {
+        let matches = header.max_timestamp >= timestamp && header.base_offset >= log_start;
+        return matches.then_some((header.base_offset, header.max_timestamp));
+    }
     match decode_records(batch, UNPACKED_BYTES_MAX) {
         Ok(records) => records
             .into_iter()

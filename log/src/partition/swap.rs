@@ -36,6 +36,16 @@ impl Cleanable {
 }
 
 impl PartitionLog {
+    /// Everything below this offset is compacted or deleted.
+    pub fn compacted_to(&self) -> Offset {
+        compacted_to(&self.lock())
+    }
+
+    /// Whether the log was truncated or its start moved since `seen`. Fails if it was deleted.
+    pub(crate) fn has_changed(&self, seen: &Cleanable) -> Result<bool, LogError> {
+        Ok(!is_unchanged(&*self.lock_present()?, seen))
+    }
+
     /// The segments that may be compacted: sealed, below `bound`, and without records that are
     /// younger than the settings allow. With `checkpointed`, only those that the last checkpoint
     /// contains.
@@ -69,7 +79,7 @@ impl PartitionLog {
                 Some(last) => physical.end_of(last),
                 None => state.log_start,
             },
-            dirty_from: physical.cleaned_to.max(state.log_start),
+            dirty_from: compacted_to(&state),
             log_start: state.log_start,
             cuts: state.cuts,
         };
@@ -172,6 +182,10 @@ impl PartitionLog {
             state.is_anchored = state.pending_cuts == 0;
         }
     }
+}
+
+fn compacted_to(state: &State) -> Offset {
+    state.physical.cleaned_to.max(state.log_start)
 }
 
 fn is_unchanged(state: &State, seen: &Cleanable) -> bool {

@@ -39,6 +39,8 @@ pub(super) struct Following {
     refusals: u32,
     /// The highest log start that the leader reported in this epoch.
     leader_log_start: Offset,
+    /// How far all replicas have compacted their logs, as the leader last reported.
+    pub(super) compacted_to: Offset,
 }
 
 impl Following {
@@ -85,6 +87,7 @@ impl Partition {
             phase: Phase::Disconnected,
             refusals: 0,
             leader_log_start: Offset::ZERO,
+            compacted_to: Offset::ZERO,
         });
         if self.streams.contains(&leader) {
             self.state_position(Phase::Stated, effects);
@@ -177,6 +180,7 @@ impl Partition {
         };
         let realigning = matches!(following.phase, Phase::Realigning { .. });
         following.leader_log_start = following.leader_log_start.max(data.log_start);
+        following.compacted_to = data.compacted_to;
         let mut fit = self.fit(data);
         if let Fit::RestartAt(offset) = fit {
             self.log.restart_at(offset, effects);

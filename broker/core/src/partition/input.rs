@@ -211,6 +211,8 @@ pub struct FollowerAck {
     pub durable_end: Offset,
     /// Where its log starts, durably.
     pub log_start: Offset,
+    /// It has compacted its log below this offset.
+    pub compacted_to: Offset,
 }
 
 /// What a leader pushes.
@@ -226,4 +228,6 @@ pub struct LeaderData {
     pub batches: Bytes,
     pub high_watermark: Offset,
     pub log_start: Offset,
+    /// All replicas have compacted their logs below this offset.
+    pub compacted_to: Offset,
 }

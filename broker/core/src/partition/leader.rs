@@ -183,6 +183,7 @@ impl Partition {
         }
         progress.acked(now, ack.durable_end, log_end);
         progress.starts_at(ack.log_start);
+        progress.compacted_to = Some(ack.compacted_to.min(ack.durable_end));
         self.advance(now, effects);
     }
 

@@ -44,6 +44,8 @@ pub(super) struct LocalLog {
     pub(super) epochs: LeaderEpochs,
     producers: Producers,
     loading: Loading,
+    /// Counts truncations, restarts, and removals of markers by compaction.
+    pub(super) generation: u64,
 }
 
 impl LocalLog {
@@ -58,6 +60,7 @@ impl LocalLog {
             epochs: LeaderEpochs::new(state.epochs),
             producers: state.producers,
             loading: Loading::Done,
+            generation: 0,
         }
     }
 
@@ -91,6 +94,7 @@ impl LocalLog {
     }
 
     pub(super) fn forget_aborted(&mut self, markers: &[Offset]) {
+        self.generation += 1;
         self.producers.forget_aborted(markers);
     }
 
@@ -175,6 +179,7 @@ impl LocalLog {
             floor = floor.max(append.end);
             counts
         });
+        self.generation += 1;
         effects.push(Effect::Truncate { to });
         let must_reload = self.producers.truncate(to);
         self.loading = match self.loading {
@@ -195,6 +200,7 @@ impl LocalLog {
 
     /// Deletes everything and continues at `offset`.
     pub(super) fn restart_at(&mut self, offset: Offset, effects: &mut Vec<Effect>) {
+        self.generation += 1;
         self.start = offset;
         self.end = offset;
         self.durable_end = offset;

@@ -74,6 +74,7 @@ pub struct FetchBounds {
     /// of leader, it may have read beyond the new leader's high watermark.
     pub log_end: Offset,
     pub leader_epoch: LeaderEpoch,
+    generation: u64,
 }
 
 #[derive(Debug)]
@@ -317,8 +318,16 @@ impl Partition {
                 stable: self.stable_offset(),
                 log_end: self.log.end(),
                 leader_epoch,
+                generation: self.log.generation,
             }),
         }
+    }
+
+    /// Whether this replica still describes what was read from `from` on within these bounds. If
+    /// not, the result must be discarded: it may be deleted, uncommitted, or part of an aborted
+    /// transaction that is no longer known.
+    pub fn is_read_valid(&self, bounds: &FetchBounds, from: Offset) -> bool {
+        bounds.generation == self.log.generation && from >= self.log.start()
     }
 
     /// The offset after the last committed record. Fails with `OffsetNotAvailable` while a new
@@ -342,6 +351,21 @@ impl Partition {
                 .stable_end(self.high_watermark)
                 .max(self.log.start()),
         )
+    }
+
+    /// The offset below which all other replicas, in sync or not, are known to have compacted their
+    /// logs. `None` if there are no others.
+    pub fn others_compacted_to(&self) -> Option<Offset> {
+        match &self.state {
+            State::Idle => Some(Offset::ZERO),
+            State::Following(following) => Some(following.compacted_to),
+            State::Leading(leading) => {
+                let followers = leading.followers.values();
+                followers
+                    .map(|it| it.compacted_to.unwrap_or(Offset::ZERO))
+                    .min()
+            }
+        }
     }
 
     /// The producer state at the log's end; `None` while it is being read from the log.

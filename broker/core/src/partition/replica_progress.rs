@@ -22,6 +22,8 @@ pub(super) struct ReplicaProgress {
     durable_end: Option<Offset>,
     /// Where its log starts, durably; known from its first statement on.
     log_start: Option<Offset>,
+    /// How far it has compacted its log; known from its first acknowledgement on.
+    pub(super) compacted_to: Option<Offset>,
     /// The last time at which it surely held everything the leader held.
     last_caught_up: Option<Instant>,
     /// An earlier end of the leader's log, and when it was the end. A follower that gets there was
@@ -81,6 +83,7 @@ impl ReplicaProgress {
     pub(super) fn parted(&mut self, broker_epoch: BrokerEpoch) {
         self.broker_epoch = Some(broker_epoch);
         self.durable_end = None;
+        self.compacted_to = None;
         self.mark = None;
         self.matched_at = None;
         self.joins_until = None;
@@ -98,6 +101,7 @@ impl ReplicaProgress {
         self.broker_epoch = Some(broker_epoch);
         self.durable_end = Some(durable_end);
         self.mark = None;
+        self.compacted_to = None;
         self.matched_at = Some(now);
         self.joins_until = None;
         self.connected = true;

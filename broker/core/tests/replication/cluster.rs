@@ -354,6 +354,7 @@ impl Cluster {
                     leader_epoch,
                     durable_end,
                     log_start,
+                    compacted_to: log_start,
                 };
                 self.send_up(id, leader, Input::FollowerAck(ack));
             }
@@ -431,6 +432,7 @@ impl Cluster {
                     batches,
                     high_watermark: positions.0,
                     log_start: positions.1,
+                    compacted_to: Offset::ZERO,
                 }));
             }
         }

@@ -405,6 +405,7 @@ fn hand_over(
                 leader_epoch: LeaderEpoch(ack.leader_epoch),
                 durable_end: Offset(ack.durable_end),
                 log_start: Offset(ack.log_start_offset),
+                compacted_to: Offset(ack.compacted_offset),
             }));
         }
     }

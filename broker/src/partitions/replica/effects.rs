@@ -233,6 +233,7 @@ impl Replica {
                     leader_epoch,
                     end: durable_end,
                     log_start,
+                    compacted_to: self.log.compacted_to(),
                 };
                 links.send_ack(leader, self.id, durable);
             }

@@ -380,6 +380,8 @@ impl Replica {
     pub fn forget_aborted(&self, markers: &[Offset]) {
         if !markers.is_empty() {
             self.inner.lock().core.forget_aborted(markers);
+            // Reads in progress are invalid now, and begin again.
+            self.waiters.wake();
         }
     }
 

@@ -37,6 +37,13 @@ impl Replica {
         Some(core.high_watermark()).filter(|end| is_outside && next < *end)
     }
 
+    /// The offset below which all replicas are known to have compacted their logs.
+    pub fn all_compacted_to(&self) -> Offset {
+        let own = self.log.compacted_to();
+        let others = self.inner.lock().core.others_compacted_to();
+        others.map_or(own, |others| others.min(own))
+    }
+
     /// Reads for a follower at `from`, only while this broker leads in `epoch`: records of a later
     /// leader must not be sent under an earlier epoch.
     pub fn read_for_follower(

@@ -356,6 +356,7 @@ impl FollowerLink {
         }
         self.sent_bytes.fetch_add(bytes as u64, Ordering::AcqRel);
         self.measures.replicated_out.inc_by(bytes as u64);
+        let compacted_offset = replica.all_compacted_to().0;
         let mut room = 0;
         for portion in portions(batches, from, next) {
             room += portion.batches.len() + ITEM_OVERHEAD;
@@ -364,6 +365,7 @@ impl FollowerLink {
                 log_start_offset: log_start.0,
                 from_offset: Some(portion.from.0),
                 to_offset: Some(portion.to.0),
+                compacted_offset,
                 batches: portion.batches,
                 ..item(id, cursor.epoch)
             });

@@ -52,6 +52,7 @@ pub struct Durable {
     pub leader_epoch: LeaderEpoch,
     pub end: Offset,
     pub log_start: Offset,
+    pub compacted_to: Offset,
 }
 
 /// The messages that wait to be sent; bounded by the number of partitions.
@@ -379,6 +380,7 @@ impl LeaderLink {
                 batches: data.batches,
                 high_watermark: Offset(data.high_watermark),
                 log_start: Offset(data.log_start_offset),
+                compacted_to: Offset(data.compacted_offset),
             })),
             Err(error) => {
                 // Damaged in transit or on the leader's disk. It is not appended, and this replica
@@ -441,6 +443,7 @@ fn ack_message(id: TopicIdPartition, durable: Durable) -> v1::ReplicaAck {
         leader_epoch: durable.leader_epoch.0,
         durable_end: durable.end.0,
         log_start_offset: durable.log_start.0,
+        compacted_offset: durable.compacted_to.0,
     }
 }
 

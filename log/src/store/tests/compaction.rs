@@ -920,3 +920,21 @@ fn a_batch_that_says_that_it_is_elsewhere_is_not_compacted() {
     assert_eq!(values(&log), before);
     compact(&store, &log, 5_000, &[]);
 }
+
+#[test]
+fn a_log_that_is_deleted_during_a_pass_is_gone_and_not_unreadable() {
+    let disk = SimDisk::new();
+    let store = try_open(&disk, quick()).unwrap();
+    let log = filled(&store);
+    let hold = disk.hold(Call::Open, "compacting/");
+    let (now, known) = (TimestampMs(5_000), KnownProducers::default());
+    std::thread::scope(|scope| {
+        let pass = scope.spawn(|| store.compactor().compact(&log, now, Offset(60), &known));
+        assert!(hold.wait_until_reached());
+        store.delete(id(1)).unwrap();
+        wait_for_checkpoint(&store);
+        hold.release();
+        let result = pass.join().unwrap();
+        assert!(matches!(result, Err(LogError::Gone { .. })), "{result:?}");
+    });
+}

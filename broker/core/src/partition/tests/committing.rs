@@ -43,6 +43,7 @@ fn an_ack_of_an_earlier_leader_epoch_does_not_count() {
         leader_epoch: LeaderEpoch(0),
         durable_end: Offset(5),
         log_start: Offset(0),
+        compacted_to: Offset(0),
     };
     assert_eq!(leader.step(Input::FollowerAck(late)), vec![]);
     assert_eq!(leader.core.high_watermark(), Offset(0));
@@ -60,6 +61,7 @@ fn an_ack_of_an_earlier_incarnation_does_not_count() {
         leader_epoch: LeaderEpoch(1),
         durable_end: Offset(5),
         log_start: Offset(0),
+        compacted_to: Offset(0),
     };
     assert_eq!(leader.step(Input::FollowerAck(late)), vec![]);
 }

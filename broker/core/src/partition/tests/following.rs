@@ -420,3 +420,15 @@ fn a_follower_whose_disk_is_full_drops_what_retention_allows_below_its_high_wate
     });
     assert_eq!(dropped, Some(Offset(8)), "{effects:?}");
 }
+
+#[test]
+fn a_read_is_invalid_after_a_truncation() {
+    let mut follower = Replica::follower(&[(1, 0)], 10);
+    let bounds = follower.core.nearest_fetch_bounds(None).unwrap();
+    follower.step(Input::LeaderDiverged {
+        leader_epoch: LeaderEpoch(5),
+        epoch: LeaderEpoch(1),
+        end_offset: Offset(6),
+    });
+    assert!(!follower.core.is_read_valid(&bounds, Offset(0)));
+}

@@ -2,6 +2,7 @@
 //! list of effects.
 
 mod committing;
+mod compaction;
 mod following;
 mod in_sync;
 mod leading;
@@ -75,6 +76,7 @@ pub(super) fn push(leader_epoch: i32, batches: &[(i64, i32, i32)], hw: i64) -> L
         batches: batches.concat().into(),
         high_watermark: Offset(hw),
         log_start: Offset(0),
+        compacted_to: Offset(0),
     }
 }
 
@@ -185,6 +187,7 @@ impl Replica {
             leader_epoch: self.core.leader_epoch(),
             durable_end: Offset(durable_end),
             log_start: Offset(0),
+            compacted_to: Offset(0),
         }))
     }
 

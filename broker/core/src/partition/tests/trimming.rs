@@ -30,6 +30,7 @@ fn starts_at(leader: &mut Replica, follower: i32, log_start: i64) -> Vec<Effect>
         leader_epoch: leader.core.leader_epoch(),
         durable_end: Offset(10),
         log_start: Offset(log_start),
+        compacted_to: Offset(0),
     }))
 }
 
@@ -171,4 +172,15 @@ fn a_leader_takes_over_a_trim_that_only_a_follower_has() {
     let mut leader = leader();
     assert_eq!(starts_at(&mut leader, 2, 7), drops(2, 7));
     assert_eq!(leader.core.log_start(), Offset(7));
+}
+
+#[test]
+fn a_read_is_invalid_once_its_records_or_markers_are_deleted() {
+    let mut leader = leader();
+    let bounds = leader.core.fetch_bounds(None).unwrap();
+    trim(&mut leader, Some(4));
+    assert!(!leader.core.is_read_valid(&bounds, Offset(3)));
+    assert!(leader.core.is_read_valid(&bounds, Offset(4)));
+    leader.core.forget_aborted(&[Offset(7)]);
+    assert!(!leader.core.is_read_valid(&bounds, Offset(4)));
 }

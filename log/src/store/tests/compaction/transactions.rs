@@ -150,3 +150,38 @@ fn a_marker_stays_with_its_records_and_for_a_while_after_them() {
     assert_eq!(it.of("kept"), ["1"]);
     assert_eq!(it.of("replaced"), ["2"]);
 }
+
+#[test]
+fn markers_and_tombstones_stay_until_all_replicas_have_compacted_their_records() {
+    let mut it = Written::new();
+    let first = it.record(1, "aborted", "1");
+    let marker = it.end(1, Ending::Aborted);
+    it.ticket += 1;
+    put(&it.log, it.ticket, &[("deleted", None)]);
+    let mut pass = |now, others: i64| {
+        it.fill();
+        let known = KnownProducers {
+            aborted: BTreeMap::from([((ProducerId(1), first), marker)]),
+            others_compacted_to: Some(Offset(others)),
+            ..KnownProducers::default()
+        };
+        compact_with(&it.store, &it.log, now, &known);
+        let tombstones = records(&it.log).into_iter().filter(|it| it.value.is_none());
+        (it.markers().len(), tombstones.count())
+    };
+    assert_eq!(pass(5_000, 0), (1, 1));
+    assert_eq!(pass(9_000, 2), (1, 1), "their retention is over");
+    assert_eq!(pass(9_000, 3), (1, 0));
+    assert_eq!(pass(9_000, 100), (0, 0));
+}
+
+#[test]
+fn the_largest_timestamp_may_be_that_of_a_marker() {
+    let mut it = Written::new();
+    it.append_built(&batch_at(0, 0, 3, 30, 500));
+    let marker = it.end(1, Ending::Committed);
+    let found = it.log.max_timestamp().unwrap();
+    assert_eq!(found, Some((marker, TimestampMs(1_000))));
+    let by_time = it.log.offset_for_timestamp(TimestampMs(600), Offset(9));
+    assert_eq!(by_time.unwrap(), None, "only records are found by time");
+}
