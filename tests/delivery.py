@@ -193,4 +193,5 @@ def main():
         print(f"killed: {dict(killed)}")
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -8,6 +8,7 @@ Before a cluster is waited for to be healthy, it must have said that it is not.
     tests/faults.py [--ottla target/release/ottla] [STORY ...]"""
 
 import argparse
+import atexit
 import json
 import shutil
 import subprocess
@@ -27,21 +28,23 @@ UNHEALTHY = 3
 class Writer:
     """Numbered records, produced one after the other until told to stop."""
 
-    def __init__(self, cluster):
-        command = cluster.command("produce", TOPIC, "-f", "%k\\t%v\\n", "--linger", "1ms")
+    def __init__(self, cluster, topic=TOPIC, burst=100, interval=0.02):
+        command = cluster.command("produce", topic, "-f", "%k\\t%v\\n", "--linger", "1ms")
         self.producer = subprocess.Popen(command, stdin=subprocess.PIPE, text=True)
+        # A test that fails does not get to stop it.
+        atexit.register(self.producer.kill)
         self.sent = 0
         self.stopping = threading.Event()
-        self.thread = threading.Thread(target=self.write)
+        self.thread = threading.Thread(target=self.write, args=(burst, interval), daemon=True)
         self.thread.start()
 
-    def write(self):
+    def write(self, burst, interval):
         while not self.stopping.is_set():
-            for _ in range(100):
+            for _ in range(burst):
                 self.producer.stdin.write(f"k{self.sent % KEYS}\t{self.sent}\n")
                 self.sent += 1
             self.producer.stdin.flush()
-            time.sleep(0.02)
+            time.sleep(interval)
 
     def stop(self):
         self.stopping.set()

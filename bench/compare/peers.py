@@ -35,19 +35,25 @@ def run(*command, **options):
     return done.stdout
 
 
-def kafka(folder):
-    """Kafka's jars and the load generator over its client; returns the class path."""
-    libs, classes = folder / "libs", folder / "classes"
-    stamp = folder / f"fetched-{KAFKA}"
+def maven(folder: Path, release: str, jars: list[tuple[str, str, str]]) -> Path:
+    """Downloads jars with their dependencies, once for each release; returns their folder."""
+    libs = folder / "libs"
+    stamp = folder / f"fetched-{release}"
     if not stamp.exists():
         folder.mkdir(parents=True, exist_ok=True)
         dependencies = "\n".join(
             f"    <dependency><groupId>{group}</groupId><artifactId>{artifact}</artifactId>"
-            f"<version>{version}</version></dependency>" for group, artifact, version in JARS)
+            f"<version>{version}</version></dependency>" for group, artifact, version in jars)
         (folder / "pom.xml").write_text(POM.format(dependencies=dependencies))
         run("mvn", "-q", "-B", "dependency:copy-dependencies", f"-DoutputDirectory={libs}",
             cwd=folder)
         stamp.touch()
+    return libs
+
+
+def kafka(folder):
+    """Kafka's jars and the load generator over its client; returns the class path."""
+    libs, classes = maven(folder, KAFKA, JARS), folder / "classes"
     classes.mkdir(exist_ok=True)
     run("javac", "-cp", f"{libs}/*", "-d", classes, HERE / "KafkaLoad.java")
     return f"{classes}:{libs}/*"
