@@ -45,7 +45,7 @@ def python_client(name):
 def js_client(folder):
     target = folder / "js"
     target.mkdir(exist_ok=True)
-    for name in ("package.json", "tour.js"):
+    for name in ("package.json", "secured.js", "tour.js"):
         (target / name).write_text((HERE / "js" / name).read_text())
     if not (target / "node_modules").exists():
         subprocess.run(["npm", "install", "--silent", "--no-audit", "--no-fund"], cwd=target,
@@ -292,33 +292,49 @@ def share_through_failures(cluster, name, command, *protocol):
     audit_read(what, numbers, [number for member in members for number in member.stop()])
 
 
+def install(ottla, names):
+    """The commands of these clients, or of all."""
+    folder = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "clients"
+    folder.mkdir(parents=True, exist_ok=True)
+    os.environ["OTTLA"] = str(Path(ottla).resolve())
+    return {name: CLIENTS[name][0](folder) for name in names or CLIENTS}
+
+
+def tours(cluster, commands):
+    for name, command in commands.items():
+        if "tour" in CLIENTS[name][1]:
+            tour(cluster, name, command)
+
+
+def groups_and_failures(cluster, commands):
+    for name, command in commands.items():
+        _, _, protocols = CLIENTS[name]
+        share(cluster, name, command)
+        if "consumer" in protocols:
+            share(cluster, name, command, "consumer")
+            share(cluster, name, command, "cooperative")
+            change_protocol(cluster, name, command)
+            restart_static_member(cluster, name, command)
+    for name, command in commands.items():
+        _, modes, protocols = CLIENTS[name]
+        if "write" in modes:
+            survive(cluster, name, command)
+        for protocol in protocols:
+            share_through_failures(cluster, name, command, *filter(None, [protocol]))
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--ottla", default=ROOT / "target" / "release" / "ottla")
+    parser.add_argument("--install-only", action="store_true")
     parser.add_argument("clients", nargs="*", choices=[*CLIENTS, []])
     options = parser.parse_args()
-    folder = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "clients"
-    folder.mkdir(parents=True, exist_ok=True)
-    os.environ["OTTLA"] = str(Path(options.ottla).resolve())
-    names = options.clients or CLIENTS
-    commands = {name: CLIENTS[name][0](folder) for name in names}
+    commands = install(options.ottla, options.clients)
+    if options.install_only:
+        return
     with running_cluster(options.ottla, "ottla-clients-") as cluster:
-        for name, command in commands.items():
-            _, modes, protocols = CLIENTS[name]
-            if "tour" in modes:
-                tour(cluster, name, command)
-            share(cluster, name, command)
-            if "consumer" in protocols:
-                share(cluster, name, command, "consumer")
-                share(cluster, name, command, "cooperative")
-                change_protocol(cluster, name, command)
-                restart_static_member(cluster, name, command)
-        for name, command in commands.items():
-            _, modes, protocols = CLIENTS[name]
-            if "write" in modes:
-                survive(cluster, name, command)
-            for protocol in protocols:
-                share_through_failures(cluster, name, command, *filter(None, [protocol]))
+        tours(cluster, commands)
+        groups_and_failures(cluster, commands)
     print("clients: ok")
 
 

@@ -70,6 +70,17 @@ def properties(login, folder):
     return "".join(f"{name}={value}\n" for name, value in lines.items())
 
 
+def log_in_as_admin(cluster):
+    """Clients that are started from now on use SASL_SSL, as the cluster's super user."""
+    folder = cluster.data_dir
+    (folder / "password").write_text(PASSWORD)
+    cluster.run("user", "add", "admin", "--password-file", str(folder / "password"))
+    login = {"ca": str(folder / "certs" / "ca.crt"), "mechanism": "SCRAM-SHA-256", "user": "admin",
+             "password": PASSWORD}
+    (folder / "login.properties").write_text(properties(login, folder))
+    os.environ.update(LOGIN=json.dumps(login), LOGIN_PROPERTIES=str(folder / "login.properties"))
+
+
 class Logins:
     def __init__(self, cluster, folder):
         self.cluster, self.folder, self.commands = cluster, folder, commands(folder)
@@ -84,7 +95,7 @@ class Logins:
             done = subprocess.run(command, capture_output=True, text=True, env=environment,
                                   timeout=LOGIN_SECONDS_MAX)
         except subprocess.TimeoutExpired:
-            return "it did not end"
+            fail(f"{client} was neither served nor refused within {LOGIN_SECONDS_MAX} s")
         return None if done.returncode == 0 else (done.stdout + done.stderr)[-3000:]
 
     def serves(self, client, login):

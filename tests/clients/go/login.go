@@ -55,11 +55,10 @@ func encryption(proof proof) *tls.Config {
 	return config
 }
 
-func login(brokers []string, topic string) {
+// secure adds the settings for the environment's LOGIN.
+func secure(config *sarama.Config) {
 	var proof proof
 	must(json.Unmarshal([]byte(os.Getenv("LOGIN")), &proof))
-	config := config()
-	config.Metadata.Retry.Max = 1
 	config.Net.TLS.Enable = true
 	config.Net.TLS.Config = encryption(proof)
 	config.Net.SASL.Enable = proof.Mechanism != ""
@@ -72,6 +71,11 @@ func login(brokers []string, topic string) {
 		}
 		return &scramClient{hash: scram.SHA512}
 	}
+}
+
+func login(brokers []string, topic string) {
+	config := config()
+	config.Metadata.Retry.Max = 1
 	config.Producer.Partitioner = sarama.NewManualPartitioner
 	producer, err := sarama.NewSyncProducer(brokers, config)
 	must(err)

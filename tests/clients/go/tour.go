@@ -38,6 +38,9 @@ func config() *sarama.Config {
 	config.Version = sarama.V3_7_0_0
 	config.Producer.Return.Successes = true
 	config.Producer.RequiredAcks = sarama.WaitForAll
+	if os.Getenv("LOGIN") != "" {
+		secure(config)
+	}
 	return config
 }
 

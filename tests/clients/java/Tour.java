@@ -1,5 +1,6 @@
 // The tour of Apache's own client.
 
+import java.io.*;
 import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.*;
@@ -18,6 +19,20 @@ import org.apache.kafka.common.serialization.*;
 public class Tour {
     static final List<String> CODECS = List.of("none", "gzip", "snappy", "lz4", "zstd");
     static final int EACH = 300;
+    /** A file of properties that say how the user authenticates, or null. */
+    static final String LOGIN = System.getenv("LOGIN_PROPERTIES");
+
+    static Properties secured(Map<String, Object> config) {
+        var all = new Properties();
+        all.putAll(config);
+        if (LOGIN == null) return all;
+        try (var file = new FileReader(LOGIN)) {
+            all.load(file);
+        } catch (IOException error) {
+            throw new UncheckedIOException(error);
+        }
+        return all;
+    }
 
     static void check(boolean right, Object what) {
         if (!right) throw new AssertionError(what);
@@ -26,13 +41,13 @@ public class Tour {
     static Producer<String, String> producer(String bootstrap, Map<String, Object> more) {
         var config = new HashMap<String, Object>(more);
         config.put("bootstrap.servers", bootstrap);
-        return new KafkaProducer<>(config, new StringSerializer(), new StringSerializer());
+        return new KafkaProducer<>(secured(config), new StringSerializer(), new StringSerializer());
     }
 
     static Consumer<String, String> consumer(String bootstrap) {
         Map<String, Object> config = Map.of("bootstrap.servers", bootstrap,
             "enable.auto.commit", false, "auto.offset.reset", "none");
-        return new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
+        return new KafkaConsumer<>(secured(config), new StringDeserializer(), new StringDeserializer());
     }
 
     static List<ConsumerRecord<String, String>> read(Consumer<String, String> consumer, int count) {
@@ -54,7 +69,7 @@ public class Tour {
     }
 
     static void tour(String bootstrap, String topic) throws Exception {
-        var admin = Admin.create(Map.of("bootstrap.servers", bootstrap));
+        var admin = Admin.create(secured(Map.of("bootstrap.servers", bootstrap)));
         var cluster = admin.describeCluster();
         check(cluster.nodes().get().size() == 3, cluster.nodes().get());
         var wanted = new NewTopic(topic, 3, (short) 3).configs(Map.of("retention.ms", "3600000"));
@@ -165,7 +180,8 @@ public class Tour {
         check(admin.describeAcls(AclBindingFilter.ANY).values().get().isEmpty(), "rules");
         var quotas = admin.describeClientQuotas(ClientQuotaFilter.all()).entities();
         check(quotas.get().isEmpty(), "quotas");
-        check(admin.describeUserScramCredentials().all().get().isEmpty(), "users");
+        var users = admin.describeUserScramCredentials().all().get().keySet();
+        check(users.equals(LOGIN == null ? Set.of() : Set.of("admin")), users);
         admin.listTransactions().all().get();
     }
 
@@ -190,7 +206,7 @@ public class Tour {
                 "org.apache.kafka.clients.consumer.CooperativeStickyAssignor");
         else config.put("group.protocol", protocol);
         if (instance != null) config.put("group.instance.id", instance);
-        var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
+        var consumer = new KafkaConsumer<>(secured(config), new StringDeserializer(), new StringDeserializer());
         var main = Thread.currentThread();
         Runtime.getRuntime().addShutdownHook(new Thread(() -> {
             consumer.wakeup();

@@ -1,6 +1,7 @@
 // The tour of kafkajs.
 const assert = require("assert");
 const { CompressionCodecs, CompressionTypes, Kafka, logLevel } = require("kafkajs");
+const security = require("./secured");
 
 CompressionCodecs[CompressionTypes.Snappy] = require("kafkajs-snappy");
 
@@ -8,7 +9,7 @@ const CODECS = [CompressionTypes.None, CompressionTypes.GZIP, CompressionTypes.S
 const EACH = 200;
 
 async function tour(bootstrap, topic) {
-  const kafka = new Kafka({ brokers: bootstrap.split(","), logLevel: logLevel.ERROR });
+  const kafka = new Kafka({ ...security, brokers: bootstrap.split(","), logLevel: logLevel.ERROR });
   const admin = kafka.admin();
   await admin.connect();
   await admin.createTopics({ topics: [{ topic, numPartitions: 3, replicationFactor: 3 }] });
@@ -45,7 +46,7 @@ async function tour(bootstrap, topic) {
 }
 
 async function member(bootstrap, topic, groupId) {
-  const kafka = new Kafka({ brokers: bootstrap.split(","), logLevel: logLevel.ERROR });
+  const kafka = new Kafka({ ...security, brokers: bootstrap.split(","), logLevel: logLevel.ERROR });
   const consumer = kafka.consumer({ groupId, heartbeatInterval: 500 });
   await consumer.connect();
   await consumer.subscribe({ topic, fromBeginning: true });

@@ -8,6 +8,9 @@ import time
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 
+import secured
+
+SECURITY = secured.aiokafka()
 CODECS = [None, "gzip", "snappy", "lz4", "zstd"]
 EACH = 200
 
@@ -24,7 +27,7 @@ async def read(consumer, count):
 
 
 async def tour(bootstrap, topic):
-    admin = AIOKafkaAdminClient(bootstrap_servers=bootstrap)
+    admin = AIOKafkaAdminClient(bootstrap_servers=bootstrap, **SECURITY)
     await admin.start()
     await admin.create_topics([NewTopic(topic, 3, 3)])
     # Another broker may learn of it a moment later.
@@ -34,7 +37,7 @@ async def tour(bootstrap, topic):
         await asyncio.sleep(0.05)
     for codec in CODECS:
         for idempotent in (False, True):
-            producer = AIOKafkaProducer(bootstrap_servers=bootstrap, compression_type=codec,
+            producer = AIOKafkaProducer(bootstrap_servers=bootstrap, **SECURITY, compression_type=codec,
                                         enable_idempotence=idempotent)
             await producer.start()
             sent = [await producer.send(topic, f"{codec}-{idempotent}-{number}".encode(),
@@ -44,7 +47,7 @@ async def tour(bootstrap, topic):
             await producer.stop()
     count = EACH * len(CODECS) * 2
     partitions = [TopicPartition(topic, index) for index in range(3)]
-    consumer = AIOKafkaConsumer(bootstrap_servers=bootstrap, enable_auto_commit=False,
+    consumer = AIOKafkaConsumer(bootstrap_servers=bootstrap, **SECURITY, enable_auto_commit=False,
                                 auto_offset_reset="none")
     await consumer.start()
     consumer.assign(partitions)
@@ -68,7 +71,7 @@ async def tour(bootstrap, topic):
 async def member(bootstrap, topic, group):
     stopped = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopped.set)
-    consumer = AIOKafkaConsumer(topic, bootstrap_servers=bootstrap, group_id=group,
+    consumer = AIOKafkaConsumer(topic, bootstrap_servers=bootstrap, **SECURITY, group_id=group,
                                 auto_offset_reset="earliest", auto_commit_interval_ms=500)
     await consumer.start()
     while not stopped.is_set():

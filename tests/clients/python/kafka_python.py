@@ -7,12 +7,15 @@ import time
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import KafkaAdminClient, NewTopic
 
+import secured
+
+SECURITY = secured.kafka_python()
 CODECS = [None, "gzip", "snappy", "lz4", "zstd"]
 EACH = 200
 
 
 def read(bootstrap, partitions, seek, count):
-    consumer = KafkaConsumer(bootstrap_servers=bootstrap, auto_offset_reset="none",
+    consumer = KafkaConsumer(bootstrap_servers=bootstrap, **SECURITY, auto_offset_reset="none",
                              enable_auto_commit=False)
     consumer.assign(partitions)
     seek(consumer)
@@ -34,12 +37,12 @@ def wait_until_listed(admin, topic, is_listed):
 
 
 def tour(bootstrap, topic):
-    admin = KafkaAdminClient(bootstrap_servers=bootstrap)
+    admin = KafkaAdminClient(bootstrap_servers=bootstrap, **SECURITY)
     admin.create_topics([NewTopic(topic, 3, 3)])
     wait_until_listed(admin, topic, True)
     for codec in CODECS:
         for idempotent in (False, True):
-            producer = KafkaProducer(bootstrap_servers=bootstrap, compression_type=codec,
+            producer = KafkaProducer(bootstrap_servers=bootstrap, **SECURITY, compression_type=codec,
                                      enable_idempotence=idempotent)
             sent = [producer.send(topic, key=b"%d" % number, headers=[("h", b"1"), ("h", b"2")],
                                   value=f"{codec}-{idempotent}-{number}".encode())
@@ -54,7 +57,7 @@ def tour(bootstrap, topic):
     assert list(records[0].headers) == [("h", b"1"), ("h", b"2")]
 
     first = partitions[0]
-    consumer = KafkaConsumer(bootstrap_servers=bootstrap)
+    consumer = KafkaConsumer(bootstrap_servers=bootstrap, **SECURITY)
     end = consumer.end_offsets([first])[first]
     last = max(record.timestamp for record in records if record.partition == 0)
     found = consumer.offsets_for_times({first: last})[first]
@@ -70,7 +73,7 @@ def tour(bootstrap, topic):
 def member(bootstrap, topic, group):
     stopped = []
     signal.signal(signal.SIGTERM, lambda *_: stopped.append(True))
-    consumer = KafkaConsumer(topic, bootstrap_servers=bootstrap, group_id=group,
+    consumer = KafkaConsumer(topic, bootstrap_servers=bootstrap, **SECURITY, group_id=group,
                              auto_offset_reset="earliest", auto_commit_interval_ms=500)
     while not stopped:
         for records in consumer.poll(100).values():

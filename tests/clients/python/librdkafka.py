@@ -10,12 +10,15 @@ from confluent_kafka.admin import (AclBinding, AclBindingFilter, AclOperation, A
                                    ResourceType, ScramCredentialInfo, ScramMechanism,
                                    UserScramCredentialDeletion, UserScramCredentialUpsertion)
 
+import secured
+
+SECURITY = secured.librdkafka()
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 EACH = 300
 
 
 def produce(bootstrap, topic, codec, idempotent):
-    producer = Producer({"bootstrap.servers": bootstrap, "compression.type": codec,
+    producer = Producer({**SECURITY, "bootstrap.servers": bootstrap, "compression.type": codec,
                          "enable.idempotence": idempotent})
     errors = []
     for number in range(EACH):
@@ -26,7 +29,7 @@ def produce(bootstrap, topic, codec, idempotent):
 
 
 def read(bootstrap, positions, count):
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused",
+    consumer = Consumer({**SECURITY, "bootstrap.servers": bootstrap, "group.id": "unused",
                          "enable.auto.commit": False, "auto.offset.reset": "error"})
     consumer.assign(positions)
     records, deadline = [], time.monotonic() + 30
@@ -71,7 +74,7 @@ def permissions(admin, topic):
 
 
 def tour(bootstrap, topic):
-    admin = AdminClient({"bootstrap.servers": bootstrap})
+    admin = AdminClient({**SECURITY, "bootstrap.servers": bootstrap})
     new = NewTopic(topic, 3, 3, config={"retention.ms": "3600000"})
     admin.create_topics([new])[topic].result()
     described = admin.list_topics(topic, timeout=10)
@@ -89,7 +92,7 @@ def tour(bootstrap, topic):
     assert len({record.value() for record in records}) == count
     assert records[0].headers() == [("h", b"1"), ("h", b"2")]
 
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused"})
+    consumer = Consumer({**SECURITY, "bootstrap.servers": bootstrap, "group.id": "unused"})
     _, end = consumer.get_watermark_offsets(TopicPartition(topic, 0), timeout=10)
     last = max(r.timestamp()[1] for r in records if r.partition() == 0)
     [found] = consumer.offsets_for_times([TopicPartition(topic, 0, last)], timeout=10)
@@ -102,7 +105,7 @@ def tour(bootstrap, topic):
 
 
 def write(bootstrap, topic, seconds):
-    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True,
+    producer = Producer({**SECURITY, "bootstrap.servers": bootstrap, "enable.idempotence": True,
                          "linger.ms": 2, "delivery.timeout.ms": 60_000})
 
     def delivered(error, record):
@@ -124,7 +127,7 @@ def write(bootstrap, topic, seconds):
 def member(bootstrap, topic, group, protocol="classic", instance=None):
     stopped = []
     signal.signal(signal.SIGTERM, lambda *_: stopped.append(True))
-    config = {"bootstrap.servers": bootstrap, "group.id": group, "auto.offset.reset": "earliest",
+    config = {**SECURITY, "bootstrap.servers": bootstrap, "group.id": group, "auto.offset.reset": "earliest",
               "auto.commit.interval.ms": 500}
     if protocol == "cooperative":
         config["partition.assignment.strategy"] = "cooperative-sticky"

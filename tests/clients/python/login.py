@@ -1,29 +1,18 @@
 """Writes and reads one record as a user, with librdkafka or kafka-python. The environment's LOGIN says
 how the user proves its identity."""
 
-import json
-import os
 import sys
 import time
 
-LOGIN = json.loads(os.environ["LOGIN"])
+import secured
+
 PATIENCE = 15
 
 
 def librdkafka(bootstrap, topic):
     from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
-    config = {"bootstrap.servers": bootstrap, "ssl.ca.location": LOGIN["ca"],
-              "security.protocol": "SASL_SSL" if LOGIN.get("mechanism") else "SSL"}
-    if LOGIN.get("certificate"):
-        config |= {"ssl.certificate.location": LOGIN["certificate"],
-                   "ssl.key.location": LOGIN["key"]}
-    if LOGIN.get("mechanism"):
-        config["sasl.mechanisms"] = LOGIN["mechanism"]
-    if LOGIN.get("mechanism") == "OAUTHBEARER":
-        config["oauth_cb"] = lambda _: (LOGIN["token"], time.time() + 600)
-    elif LOGIN.get("mechanism"):
-        config |= {"sasl.username": LOGIN["user"], "sasl.password": LOGIN["password"]}
+    config = {"bootstrap.servers": bootstrap} | secured.librdkafka()
     errors = []
     producer = Producer(config | {"message.timeout.ms": PATIENCE * 1000,
                                   "error_cb": lambda error: errors.append(str(error))})
@@ -47,21 +36,8 @@ def librdkafka(bootstrap, topic):
 
 def kafka_python(bootstrap, topic):
     from kafka import KafkaConsumer, KafkaProducer, TopicPartition
-    from kafka.net.sasl.oauth import AbstractTokenProvider
 
-    class Token(AbstractTokenProvider):
-        def token(self):
-            return LOGIN["token"]
-
-    mechanism = LOGIN.get("mechanism")
-    config = {"bootstrap_servers": bootstrap, "ssl_cafile": LOGIN["ca"],
-              "ssl_certfile": LOGIN.get("certificate"), "ssl_keyfile": LOGIN.get("key"),
-              "security_protocol": "SASL_SSL" if mechanism else "SSL"}
-    if mechanism == "OAUTHBEARER":
-        config |= {"sasl_mechanism": mechanism, "sasl_oauth_token_provider": Token()}
-    elif mechanism:
-        config |= {"sasl_mechanism": mechanism, "sasl_plain_username": LOGIN["user"],
-                   "sasl_plain_password": LOGIN["password"]}
+    config = {"bootstrap_servers": bootstrap} | secured.kafka_python()
     producer = KafkaProducer(**config, max_block_ms=PATIENCE * 1000)
     sent = producer.send(topic, b"hello", partition=0).get(PATIENCE)
     producer.close()
