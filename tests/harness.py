@@ -139,6 +139,15 @@ class Cluster:
                 fail(f"broker {node['id']} does not serve under a new epoch: {known}")
             time.sleep(0.1)
 
+    def transactions_end(self, within=60):
+        """Waits until every transaction has its markers, which follow the response to a commit."""
+        deadline = time.monotonic() + within
+        while unfinished := [it for it in json.loads(self.run("txn", "list", "-o", "json"))
+                             if not it["state"].startswith(("Complete", "Empty"))]:
+            if time.monotonic() > deadline:
+                fail(f"transactions do not end: {unfinished}")
+            time.sleep(0.1)
+
     def topics(self):
         return [topic["name"] for topic in json.loads(self.run("topic", "list", "-o", "json"))]
 
