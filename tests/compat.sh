@@ -5,39 +5,31 @@
 #     tests/compat.sh [OTTLA]      default: target/release/ottla
 #
 # OTTLA_RELEASES is a folder with data and programs of released versions, and the checks that use
-# them. Where it is missing, nothing is checked. Needs zstd, which root gets from apt-get.
+# them. Needs zstd.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 ottla=${1:-target/release/ottla}
 releases=${OTTLA_RELEASES:-../shared/compat}
 
 [ -x "$ottla" ] || { echo "compat: there is no program $ottla; build it, or name another" >&2; exit 2; }
-if [ ! -d "$releases" ]; then
-    echo "compat: skipped, no data and programs of released versions in $releases (OTTLA_RELEASES)"
-    exit 0
+if ! compgen -G "$releases/*/ottla.zst" >/dev/null; then
+    echo "compat: there are no released versions in $releases (OTTLA_RELEASES)" >&2
+    exit 2
 fi
-if ! command -v zstd >/dev/null; then
-    if [ "$(id -u)" -ne 0 ] || ! command -v apt-get >/dev/null; then
-        echo "compat: zstd is missing; install it" >&2
-        exit 2
-    fi
-    apt-get install --yes --quiet zstd >/dev/null || {
-        apt-get update --quiet >/dev/null
-        apt-get install --yes --quiet zstd >/dev/null
-    }
-fi
+command -v zstd >/dev/null || { echo "compat: zstd is missing; install it" >&2; exit 2; }
 failed=()
-for check in opens clients rolls; do
+for check in opens clients rolls surface; do
     echo "compat: $check"
     "$releases/$check" "$ottla" || failed+=("$check")
 done
-echo "compat: upgrade"
 old=$(mktemp -d)
 trap 'rm -rf "$old"' EXIT
 for release in "$releases"/*/ottla.zst; do
+    check="upgrade from $(basename "$(dirname "$release")")"
+    echo "compat: $check"
     zstd -dcqf "$release" >"$old/ottla"
     chmod +x "$old/ottla"
-    python3 tests/upgrade.py --ottla "$ottla" --old "$old/ottla" || failed+=(upgrade)
+    python3 tests/upgrade.py --ottla "$ottla" --old "$old/ottla" || failed+=("$check")
 done
 if [ ${#failed[@]} -gt 0 ]; then
     echo "compat: failed: ${failed[*]}" >&2

@@ -1,18 +1,73 @@
 #!/usr/bin/env python3
 """A running cluster of a released version is upgraded node by node, goes back, is upgraded again, and
-then raised to the newest feature level, all under load. A node of the old version is refused
-afterwards. No record may be lost or doubled.
+then raised to the newest feature level, all under load. If that is above the old version's, an old node
+is refused afterwards. No record may be lost or doubled, and committed offsets and transactions survive.
 
     tests/upgrade.py --old PROGRAM [--ottla target/release/ottla]"""
 
 import argparse
+import atexit
 import json
 import subprocess
 import time
 from pathlib import Path
 
+from clients.run import wait_for
 from faults import TOPIC, Writer, audit, wait_for_load
 from harness import fail, is_running, running_cluster
+
+# The feature level that brought groups, transactions and drains.
+LEVEL_0_2 = 2
+
+
+class Coordinated:
+    """Committed offsets, and committed, aborted and open transactions, carried from step to step."""
+
+    def __init__(self, cluster):
+        self.cluster, self.committed = cluster, []
+        self.step, self.open = 0, None
+        cluster.run("topic", "create", "ledger", "--partitions", "1")
+
+    def read(self, *options):
+        return self.cluster.run("consume", "ledger", "--from-beginning", *options).split()
+
+    def begin(self, transactional_id):
+        """A producer with one record in a transaction, which it commits at the end of its input."""
+        value = f"{transactional_id}-{self.step}"
+        command = self.cluster.command("produce", "ledger", "--transactional-id", transactional_id,
+                                       "--transaction-timeout", "10m")
+        producer = subprocess.Popen(command, stdin=subprocess.PIPE, text=True)
+        atexit.register(producer.kill)
+        print(value, file=producer.stdin, flush=True)
+        wait_for(f"{value} is written", lambda: value in self.read("--until-end"))
+        return producer, value
+
+    def commit(self, producer, value):
+        producer.stdin.close()
+        if producer.wait(timeout=90) != 0:
+            fail(f"the commit of {value} ended with {producer.returncode}")
+        self.committed.append(value)
+
+    def expect_committed(self):
+        if (read := self.read("--until-end", "--read-committed")) != self.committed:
+            fail(f"committed {self.committed}, but read {read}")
+
+    def check(self):
+        """Checks what earlier steps left, and leaves the same for the next."""
+        if self.open:
+            self.expect_committed()
+            self.commit(*self.open)
+        self.begin("aborted")[0].kill()
+        self.cluster.run("txn", "abort", "aborted")
+        self.commit(*self.begin("committed"))
+        self.cluster.transactions_end()
+        self.expect_committed()
+        read = self.read("--group", "reader", "--read-committed", "--max-messages", "1",
+                         "--timeout", "30s")
+        if read != [self.committed[self.step]]:
+            fail(f"the group continues with {read}, not with {self.committed[self.step]}")
+        self.open = self.begin("open")
+        self.step += 1
 
 
 def roll(cluster, program):
@@ -44,35 +99,60 @@ def refused(cluster, node, program):
     return next(line for line in said.splitlines() if "feature level" in line)
 
 
+def upgrade(cluster, option):
+    return json.loads(cluster.run("cluster", "upgrade", option, "-o", "json"))
+
+
+def feature_level(program):
+    """The level at which a new cluster of this program begins."""
+    with running_cluster(program, "ottla-level-", "--nodes", "1") as cluster:
+        if "upgrade" not in cluster.local("cluster", "--help"):
+            return 1
+        return upgrade(cluster, "--dry-run")["level_before"]
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--ottla", default="target/release/ottla")
     parser.add_argument("--old", required=True)
     arguments = parser.parse_args()
     new, old = (str(Path(it).resolve()) for it in (arguments.ottla, arguments.old))
+    level, newest = feature_level(old), feature_level(new)
     with running_cluster(old, "ottla-upgrade-", "--nodes", "3") as cluster:
         cluster.ottla = new
         cluster.run("topic", "create", TOPIC, "--partitions", "12", "--replication-factor", "3")
         writer = Writer(cluster)
-        wait_for_load(writer, 1_000)
+        coordinated = Coordinated(cluster) if level >= LEVEL_0_2 else None
+
+        def check(state):
+            wait_for_load(writer, 1_000)
+            if coordinated:
+                coordinated.check()
+            print(state, flush=True)
+
+        check(f"the old version runs at feature level {level}")
         for program, name in [(new, "new"), (old, "old"), (new, "new")]:
             roll(cluster, program)
-            wait_for_load(writer, 1_000)
-            print(f"every node runs the {name} version", flush=True)
-        command = cluster.command("broker", "drain", "1", "--no-wait")
-        early = subprocess.run(command, capture_output=True, text=True)
-        if early.returncode == 0:
-            fail("a broker was drained before the upgrade was finished")
-        planned = json.loads(cluster.run("cluster", "upgrade", "--dry-run", "-o", "json"))
-        done = json.loads(cluster.run("cluster", "upgrade", "--yes", "-o", "json"))
-        if planned["upgraded"] or not done["upgraded"] or done["level"] <= done["level_before"]:
-            fail(f"planned {planned}, done {done}")
-        print(f"raised from feature level {done['level_before']} to {done['level']}", flush=True)
-        wait_for_load(writer, 1_000)
-        node = cluster.nodes[0]
-        print(refused(cluster, node, old))
-        cluster.restart(node)
-        cluster.healthy()
+            check(f"every node runs the {name} version")
+        if level < LEVEL_0_2:
+            command = cluster.command("broker", "drain", "1", "--no-wait")
+            early = subprocess.run(command, capture_output=True, text=True)
+            if early.returncode == 0 or "upgrade" not in early.stderr:
+                fail(f"a drain does not wait for the upgrade: {early.stderr}")
+        planned, done = upgrade(cluster, "--dry-run"), upgrade(cluster, "--yes")
+        if planned["upgraded"] or done["upgraded"] != (level < newest) \
+                or (done["level_before"], done["level"]) != (level, newest):
+            fail(f"from feature level {level} to {newest}: planned {planned}, done {done}")
+        coordinated = coordinated or Coordinated(cluster)
+        check(f"the feature level is {newest}")
+        if level < newest:
+            node = cluster.nodes[0]
+            print(refused(cluster, node, old))
+            cluster.restart(node)
+            cluster.healthy()
+        # The coordinators load what both versions wrote. At the same level, the way back stays open.
+        roll(cluster, new if level < newest else old)
+        check("every node has restarted")
         sent = writer.stop()
         audit(cluster, sent)
         print(f"{sent} records audited")
