@@ -1,52 +1,41 @@
 #!/usr/bin/env bash
-# Runs every script of a folder of cases: each starts a cluster, does what a user does, and exits
-# with 0 if the outcome is right. Two run at a time, each with ports of its own.
+# Runs cases: each is a script that starts a cluster, does what a user does, and exits with 0 if the
+# outcome is right. They run one at a time, because some wait for fixed times.
 #
-#     tests/cases.sh [OTTLA]       default: target/release/ottla
+#     tests/cases.sh [OTTLA [CASE…]]     default: target/release/ottla, and every file in OTTLA_CASES
 #
-# OTTLA_CASES is the folder; where it is missing, nothing is checked. PORT is the first port, 22000 by
-# default; each case has the next hundred.
+# PORT is the first port, 22000 by default; each case has the next hundred. PYTHON is a Python with
+# confluent-kafka, by default that of tests/clients.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-program=${1:-target/release/ottla}
-cases=${OTTLA_CASES:-../shared/cases}
-first=${PORT:-22000}
+root=$(cd "$(dirname "$0")/.." && pwd)
+program=${1:-$root/target/release/ottla}
+folder=${OTTLA_CASES:-$root/../shared/cases}
+port=${PORT:-22000}
 # No case takes longer, unless it hangs.
-limit=180
+limit=300
 
 [ -x "$program" ] || { echo "cases: there is no program $program; build it, or name another" >&2; exit 2; }
-if [ ! -d "$cases" ]; then
-    echo "cases: skipped, no cases in $cases (OTTLA_CASES)"
-    exit 0
+cases=("${@:2}")
+[ ${#cases[@]} -gt 0 ] || mapfile -t cases < <(find "$folder/" -maxdepth 1 -type f ! -name '*.md' | sort)
+[ ${#cases[@]} -gt 0 ] || { echo "cases: there are no cases in $folder (OTTLA_CASES)" >&2; exit 2; }
+if [ -z "${PYTHON:-}" ]; then
+    python3 "$root/tests/clients/run.py" --install-only librdkafka
+    PYTHON=${CARGO_TARGET_DIR:-$root/target}/clients/python/bin/python
 fi
 OTTLA=$(readlink -f "$program")
-export OTTLA limit
+export OTTLA PYTHON
 
-run_case() {
-    local script=$1 port=$2 output code=0
-    output=$(PORT=$port timeout "$limit" "$script" 2>&1 </dev/null) || code=$?
+failed=()
+for script in "${cases[@]}"; do
+    name=$(basename "$script") began=$SECONDS code=0
+    output=$(PORT=$port timeout "$limit" "$(realpath -m "$script")" 2>&1 </dev/null) || code=$?
     case $code in
-    0) echo "ok      $(basename "$script")" ;;
-    124) printf 'FAILED  %s: not done after %s s\n%s\n' "$(basename "$script")" "$limit" "$output" ;;
-    *) printf 'FAILED  %s (%s)\n%s\n' "$(basename "$script")" "$code" "$output" ;;
+    0) echo "ok      $name ($((SECONDS - began)) s)" ;;
+    124) printf 'FAILED  %s: not done after %s s\n%s\n' "$name" "$limit" "$output" ;;
+    *) printf 'FAILED  %s (%s)\n%s\n' "$name" "$code" "$output" ;;
     esac
-    [ "$code" = 0 ] || printf '%s\n%d\n' "$script" "$port" >>"$failed"
-}
-failed=$(mktemp)
-trap 'rm -f "$failed"' EXIT
-export failed
-export -f run_case
-
-find "$cases" -maxdepth 1 -type f -perm -u+x | sort |
-    awk -v port="$first" '{ printf "%s\n%d\n", $0, port + 100 * (NR - 1) }' |
-    xargs -d '\n' -r -n 2 -P 2 bash -c 'run_case "$@"' run_case
-
-# The cases wait for fixed times, which can be too short beside another one. Only a case that fails
-# alone, too, has found a fault.
-if [ -s "$failed" ]; then
-    again=$(cat "$failed")
-    : >"$failed"
-    xargs -d '\n' -r -n 2 bash -c 'run_case "$@"' run_case <<<"$again"
-fi
-[ ! -s "$failed" ] || { echo "cases: some failed" >&2; exit 1; }
-echo "cases: ok"
+    [ "$code" = 0 ] || failed+=("$name")
+    port=$((port + 100))
+done
+[ ${#failed[@]} = 0 ] || { echo "cases: failed: ${failed[*]}" >&2; exit 1; }
+echo "cases: ${#cases[@]} ok"

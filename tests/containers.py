@@ -2,7 +2,7 @@
 """The images and the Compose cluster on a Docker engine: every node becomes healthy, clients on this
 machine reach the brokers, and records survive a killed broker and a cluster that is made anew.
 
-Starts an engine of its own, in a network namespace, from Debian's `docker.io`. Says so and ends with 0
+Starts an engine of its own, in a network namespace, from Debian's `docker.io`. Says so and ends with 77
 where no engine can run.
 
     tests/containers.py [--ottla PROGRAM] [--operator PROGRAM]"""
@@ -121,13 +121,15 @@ def main():
     parser.add_argument("--operator", default=ROOT / "target/operator/debug/ottla-operator",
                         type=Path)
     arguments = parser.parse_args()
+    if not shutil.which("dockerd"):
+        fail("there is no dockerd: install Debian's package docker.io")
     directory = Path(tempfile.mkdtemp(prefix="ottla-containers-"))
     engine = Engine(directory)
     try:
         if not engine.starts():
             said = engine.log.read_text()[-500:]
-            print(f"SKIPPED: no Docker engine can run here\n{said}", file=sys.stderr)
-            return
+            print(f"no Docker engine can run here\n{said}", file=sys.stderr)
+            sys.exit(77)
         operator(engine, arguments.operator.resolve())
         story(engine, directory, arguments.ottla.resolve())
     finally:

@@ -54,7 +54,7 @@ def check_records(text):
 def audit(cluster, count):
     done = consume(cluster, TOPIC, count)
     seen = check_records(done.stdout)
-    if len(seen) != count:
+    if len(seen) != count or done.returncode != 0:
         fail(f"{count - len(seen)} of {count} records are missing; {done.stderr.strip()}")
 
 
@@ -265,7 +265,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--ottla", default="target/release/ottla")
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("stories", nargs="*", help=", ".join(s.__name__ for s in STORIES))
+    parser.add_argument("stories", nargs="*", choices=[*(s.__name__ for s in STORIES), []])
     arguments = parser.parse_args()
     for story in STORIES:
         if arguments.stories and story.__name__ not in arguments.stories:

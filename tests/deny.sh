@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks the licences and the sources of all dependencies (deny.toml), and that none has a known
-# vulnerability. The list of those is on GitHub; where that cannot be reached, it says so.
+# vulnerability. The list of those is on GitHub; where that cannot be reached, it exits with 77.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 tools=$PWD/target/deny
@@ -16,4 +16,5 @@ if timeout 20 git ls-remote --exit-code "$database" HEAD >/dev/null 2>&1; then
     cargo deny check advisories
 else
     echo "deny: $database cannot be reached; vulnerabilities are not checked" >&2
+    exit 77
 fi

@@ -57,9 +57,11 @@ class Writer:
 
 def audit(cluster, sent):
     """Every record must be there once, in order per key."""
-    command = cluster.command("consume", TOPIC, "--from-beginning", "--max-messages", str(sent),
+    command = cluster.command("consume", TOPIC, "--from-beginning", "--until-end",
                               "--timeout", "30s", "-f", "%k\\t%v\\n")
     done = subprocess.run(command, capture_output=True, text=True, timeout=120)
+    if done.returncode != 0:
+        fail(f"ottla consume ended with {done.returncode}: {done.stderr}")
     last = {}
     seen = set()
     for line in done.stdout.splitlines():
@@ -281,9 +283,8 @@ def controllers_restored(cluster):
     cluster.restart(away)
     come_back(cluster, [away])
     cluster.healthy(60)
-    command = cluster.command("consume", "kept", "--from-beginning", "--max-messages", "1000",
-                              "--timeout", "30s")
-    kept = subprocess.run(command, capture_output=True, text=True).stdout.splitlines()
+    kept = cluster.run("consume", "kept", "--from-beginning", "--max-messages", "1000",
+                       "--timeout", "30s").splitlines()
     if len(set(kept)) != 1_000:
         fail(f"{len(set(kept))} of 1000 records are left")
     cluster.run("topic", "create", "later-0")
@@ -322,7 +323,7 @@ STORIES = [all_nodes_killed, quorum_lost, controller_restarted,
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--ottla", default="target/release/ottla")
-    parser.add_argument("stories", nargs="*", help=", ".join(s.__name__ for s in STORIES))
+    parser.add_argument("stories", nargs="*", choices=[*(s.__name__ for s in STORIES), []])
     arguments = parser.parse_args()
     for story in STORIES:
         if arguments.stories and story.__name__ not in arguments.stories:

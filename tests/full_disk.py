@@ -5,7 +5,7 @@ nodes start on the full disk; and it resumes by itself when there is room.
 
     tests/full_disk.py [--ottla target/release/ottla]
 
-Needs to mount a tmpfs, and says so where it may not."""
+Needs the right to mount a tmpfs."""
 
 import argparse
 import json
@@ -148,8 +148,7 @@ def main():
                               str(directory)], capture_output=True, text=True)
     if mounted.returncode != 0:
         directory.rmdir()
-        print(f"SKIPPED: a tmpfs cannot be mounted here: {mounted.stderr.strip()}")
-        return
+        fail(f"a tmpfs cannot be mounted here: {mounted.stderr.strip()}")
     try:
         cluster = Cluster(ottla, directory)
         try:

@@ -4,7 +4,7 @@ compaction, and the indexes beside them.
 
     tests/kafka_dump.py [--ottla target/release/ottla] [--kafka FOLDER]
 
-Fetches Kafka's published jars through Maven into the folder, and says so where that cannot be."""
+Fetches Kafka's published jars through Maven into the folder."""
 
 import argparse
 import re
@@ -87,17 +87,8 @@ def main():
     parser.add_argument("--ottla", default="target/release/ottla")
     parser.add_argument("--kafka", default="target/kafka", help="where Kafka's jars are kept")
     arguments = parser.parse_args()
-    java = shutil.which("java")
-    try:
-        folder = Path(arguments.kafka).resolve()
-        folder.mkdir(parents=True, exist_ok=True)
-        classpath = str(peers.kafka(folder))
-    except (OSError, subprocess.SubprocessError, SystemExit) as error:
-        print(f"SKIPPED: Apache Kafka's jars cannot be fetched here: {error}")
-        return
-    if java is None:
-        print("SKIPPED: there is no Java here")
-        return
+    java = shutil.which("java") or fail("Java is not installed")
+    classpath = peers.kafka(Path(arguments.kafka).resolve())
     directory = Path(tempfile.mkdtemp(prefix="ottla-kafka-dump-"))
     cluster = Cluster(str(Path(arguments.ottla).resolve()), directory)
     try:

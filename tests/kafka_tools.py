@@ -4,7 +4,7 @@ cluster: both print the same and end with the same codes.
 
     tests/kafka_tools.py [--ottla target/release/ottla] [--kafka FOLDER] [--base-port PORT]
 
-Fetches Kafka's published jars through Maven into the folder, and says so where that cannot be."""
+Fetches Kafka's published jars through Maven into the folder."""
 
 import argparse
 import contextlib
@@ -428,15 +428,10 @@ def main():
     parser.add_argument("--kafka", default="target/kafka", help="where Kafka's jars are kept")
     parser.add_argument("--base-port")
     arguments = parser.parse_args()
-    try:
-        if shutil.which("java") is None:
-            raise OSError("there is no Java here")
-        folder = Path(arguments.kafka).resolve()
-        folder.mkdir(parents=True, exist_ok=True)
-        peers.kafka(folder)
-    except (OSError, subprocess.SubprocessError, SystemExit) as error:
-        print(f"SKIPPED: Apache Kafka's tools cannot run here: {error}")
-        return
+    if shutil.which("java") is None:
+        fail("Java is not installed")
+    folder = Path(arguments.kafka).resolve()
+    peers.kafka(folder)
     program = Path(arguments.ottla).resolve()
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="ottla-kafka-tools-") as directory:

@@ -140,9 +140,13 @@ class Prometheus:
         print(f"fired: {', '.join(names)}", flush=True)
 
     def is_quiet(self):
-        # Other programs fill the disk of this machine, too.
-        others = {"OttlaDiskFillsUp"}
-        wait_for(f"all alerts to end; now: {self.firing()}", lambda: self.firing() <= others)
+        def holds():
+            # The nodes share this machine's disk: its alert must fire if and only if that is nearly full.
+            disk = shutil.disk_usage(tempfile.gettempdir())
+            expected = {"OttlaDiskFillsUp"} if disk.free / disk.total < 0.15 else set()
+            return self.query("up") and self.firing() == expected
+
+        wait_for(f"all alerts to end; now: {self.firing()}", holds)
 
     def stop(self):
         self.process.terminate()
@@ -339,7 +343,7 @@ STORIES = [well_formed, own_dashboards, kafka_dashboards, slow_group, lost_broke
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--ottla", default="target/release/ottla")
-    parser.add_argument("stories", nargs="*", help=", ".join(s.__name__ for s in STORIES))
+    parser.add_argument("stories", nargs="*", choices=[*(s.__name__ for s in STORIES), []])
     arguments = parser.parse_args()
     for tool in ("prometheus", "promtool"):
         if not shutil.which(tool):

@@ -27,7 +27,7 @@ The checks can fail, and were seen to: `produce` with a journal that reports its
 `wal.sync()` (log/src/store/journal.rs), and `controllers`, in both of its parts, with a log writer
 that completes its waiters before `wal.sync()` (controller/src/quorum/log_writer.rs).
 
-Where strace is missing or may not follow processes, this says so and ends well."""
+Needs strace, and the right to trace processes."""
 
 import argparse
 import json
@@ -309,12 +309,11 @@ STORIES = [produce, together, controllers]
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--ottla", default="target/release/ottla")
-    parser.add_argument("stories", nargs="*", help=", ".join(s.__name__ for s in STORIES))
+    parser.add_argument("stories", nargs="*", choices=[*(s.__name__ for s in STORIES), []])
     arguments = parser.parse_args()
     reason = strace.is_available()
     if reason:
-        print(f"SKIPPED: the order of system calls cannot be watched here: {reason}")
-        return
+        fail(f"the order of system calls cannot be watched here: {reason}")
     ottla = str(Path(arguments.ottla).resolve())
     for story in STORIES:
         if arguments.stories and story.__name__ not in arguments.stories:

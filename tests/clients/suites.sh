@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Runs the test suites of Kafka clients against a cluster, and prints what failed.
+# Runs the test suites of Kafka clients against a cluster, prints what failed, and fails if any did.
 #
-#   tests/clients/suites.sh BOOTSTRAP [franz-go|librdkafka]…
+#   tests/clients/suites.sh BOOTSTRAP|dev [franz-go|librdkafka]…
 #
+# With `dev`, it starts a cluster of its own on the ports from PORT on, 21000 by default.
 # The cluster needs three brokers. Its settings num.partitions and auto.create.topics.enable change.
 # The suites are downloaded and built below target/suites/, and log there. docs/kafka.md says which
 # tests are left out, and why. OTTLA is the program, target/release/ottla by default.
@@ -16,7 +17,16 @@ folder=${CARGO_TARGET_DIR:-$here/target}/suites
 mkdir -p "$folder/logs"
 folder=$(cd "$folder" && pwd)
 logs=$folder/logs
-export ottla bootstrap folder logs
+failed=$logs/failed
+: >"$failed"
+if [ "$bootstrap" = dev ]; then
+  bootstrap=127.0.0.1:${PORT:-21000}
+  "$ottla" dev --base-port "${bootstrap#*:}" >"$logs/cluster" 2>&1 &
+  dev=$!
+  trap 'kill $dev; wait $dev' EXIT
+  "$ottla" cluster health -w -e --brokers 3 --timeout 60s --bootstrap "$bootstrap" >/dev/null
+fi
+export ottla bootstrap folder logs failed
 
 franz_go() {
   local module
@@ -27,7 +37,7 @@ franz_go() {
   KGO_SEEDS=$bootstrap KGO_TEST_RECORDS=20000 KGO_LOG_LEVEL=none \
     "$folder/kgo.test" -test.v -test.timeout 20m \
     -test.skip 'TestIssueFetchLargerThanBrokerMaxReadBytes' \
-    >"$logs/franz-go" 2>&1 || true
+    >"$logs/franz-go" 2>&1 || echo franz-go >>"$failed"
   grep -E -- '^ *--- FAIL|^panic:' "$logs/franz-go" || true
   tail -n 1 "$logs/franz-go" | sed 's/^/franz-go: /'
 }
@@ -41,7 +51,7 @@ one() {
   export TESTS=$1 TEST_SCENARIO=${2:-default} TEST_KAFKA_VERSION=4.0.0
   [ -z "${3:-}" ] || export SUBTESTS=$3
   { timeout 15m ./test-runner -L -p1; } >"$log" 2>&1 </dev/null && return
-  echo "--- FAIL: $1 ${3:-}"
+  echo "--- FAIL: $1 ${3:-}" | tee -a "$failed"
   grep -a -A 1 -m 1 '### Test "' "$log" || true
 }
 export -f one
@@ -83,3 +93,4 @@ librdkafka() {
 
 [ $# -gt 0 ] || set -- franz-go librdkafka
 for suite in "$@"; do (${suite/-/_}); done
+[ ! -s "$failed" ] || { echo "suites: some tests failed; their logs are in $logs" >&2; exit 1; }

@@ -106,6 +106,9 @@ fn cores_know_neither_clock_nor_thread_nor_file() {
         "controller/core/src",
         "broker/core/src",
         "model/src",
+        "access/src",
+        "auth/src",
+        "kafka/src",
     ];
     let banned = [
         ("Instant::now", "take `now` as an input"),
@@ -128,6 +131,8 @@ fn cores_know_neither_clock_nor_thread_nor_file() {
             continue;
         }
         for (number, line) in production(&text) {
+            // An address is a plain value.
+            let line = line.replace("std::net::IpAddr", "");
             for (word, instead) in banned {
                 let comment = line.trim_start().starts_with("//");
                 assert!(

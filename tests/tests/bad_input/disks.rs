@@ -1,5 +1,5 @@
 //! `ottla server` on a disk that is full or that cannot be written. The disks are mounted where
-//! nobody else sees them; where that is not permitted, the tests say so and end.
+//! nobody else sees them. That needs root, so these tests run only with `--ignored`, as in CI.
 
 use std::path::Path;
 use std::process::Command;
@@ -22,25 +22,9 @@ fn server_on(mount: &str, dir: &Path, client: u16, internal: u16, more: &str) ->
     command
 }
 
-/// Whether file systems may be mounted here.
-fn may_mount() -> bool {
-    let tried = Command::new("unshare")
-        .args(["--mount", "sh", "-c", "mount -t tmpfs tmpfs /tmp"])
-        .output();
-    let why = match tried {
-        Ok(output) if output.status.success() => return true,
-        Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),
-        Err(error) => error.to_string(),
-    };
-    eprintln!("SKIPPED: no file system can be mounted here: {why}");
-    false
-}
-
 #[test]
+#[ignore = "mounts a file system, which needs root"]
 fn a_disk_that_cannot_be_used_ends_the_server_with_one_clear_line() {
-    if !may_mount() {
-        return;
-    }
     let on = |mount: &str| {
         let dir = tempfile::tempdir().expect("a directory");
         refused(server_on(mount, dir.path(), free_port(), free_port(), ""))
@@ -62,10 +46,8 @@ fn a_disk_that_cannot_be_used_ends_the_server_with_one_clear_line() {
 }
 
 #[tokio::test]
+#[ignore = "mounts a file system, which needs root"]
 async fn a_disk_that_fills_up_refuses_producers_and_ends_nothing() {
-    if !may_mount() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a directory");
     let (client, internal) = (free_port(), free_port());
     let mount = "mount -t tmpfs -o size=250m tmpfs disk";
