@@ -11,6 +11,7 @@ member or changes its subscription, and `MEMBER` alone stops it. Output lines ar
 import argparse
 import ctypes
 import functools
+import itertools
 import json
 import random
 import subprocess
@@ -30,6 +31,7 @@ APPLICATIONS = [f"{client}-{protocol}" for client in [*JAVA, "librdkafka"]
 # An empty topic with one partition. Member b changes between it and the input, which rebalances the
 # group: static members do not leave.
 IDLE = "idle"
+OFFSETS_PARTITIONS = 50
 
 
 @functools.cache
@@ -49,6 +51,9 @@ def install(client):
 class Application:
     def __init__(self, cluster, name):
         client, protocol = name.split("-")
+        # All groups have the same coordinator, so that each of its moves meets many transactions.
+        name = next(f"{name}-{number}" for number in itertools.count()
+                    if java_hash(f"group-{name}-{number}") % OFFSETS_PARTITIONS == 0)
         self.name, self.group, self.output = name, f"group-{name}", f"out-{name}"
         self.log = cluster.data_dir / f"{name}.log"
         self.commits, self.assigned, self.errors = Counter(), Counter(), Counter()
@@ -200,12 +205,15 @@ def main():
     parser.add_argument("--rebalances", type=int, default=100, help="of each group")
     parser.add_argument("--restarts", type=int, default=10, help="of each node")
     parser.add_argument("--seed", type=int, default=random.randrange(1_000_000))
+    parser.add_argument("--install-only", action="store_true")
     parser.add_argument("applications", nargs="*", choices=[*APPLICATIONS, []])
     options = parser.parse_args()
-    print(f"seed {options.seed}", flush=True)
     names = options.applications or APPLICATIONS
     for name in names:
         install(name.split("-")[0])
+    if options.install_only:
+        return
+    print(f"seed {options.seed}", flush=True)
     with running_cluster(options.ottla, "ottla-routine-", "--nodes", "3") as cluster:
         cluster.run("cluster", "alter", "--config", "balancer.enable=false")
         cluster.run("topic", "create", INPUT, "--partitions", str(PARTITIONS))
@@ -218,21 +226,16 @@ def main():
             records = writer.stop()
             for application in events.applications:
                 settle(cluster, application.name, records)
-            wait_for("all transactions end", lambda: not has_open_transactions(cluster))
+            cluster.transactions_end()
             for application in events.applications:
                 application.check_alive()
         finally:
             for application in events.applications:
                 application.process.kill()
             events.report()
-        for name in names:
-            audit(cluster, "exactly-once", name, records)
+        for application in events.applications:
+            audit(cluster, "exactly-once", application.name, records)
     print("routine events: ok")
-
-
-def has_open_transactions(cluster):
-    transactions = json.loads(cluster.run("txn", "list", "-o", "json"))
-    return any(it["state"].startswith(("Ongoing", "Prepare")) for it in transactions)
 
 
 if __name__ == "__main__":
