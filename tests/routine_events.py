@@ -118,7 +118,12 @@ class Events:
             return condition(application)
 
         for application in applications or self.applications:
-            wait_for(f"{application.name} {what}", functools.partial(holds, application))
+            try:
+                wait_for(f"{application.name} {what}", functools.partial(holds, application))
+            except SystemExit:
+                print(f"b subscribes to {application.topic_of_b}; assigned: {dict(application.assigned)}")
+                print(self.cluster.run("group", "describe", application.group))
+                raise
 
     def wait_for_commits(self, applications=None):
         before = {it: it.commits.total() for it in self.applications}

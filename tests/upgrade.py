@@ -16,7 +16,7 @@ from clients.run import wait_for
 from faults import TOPIC, Writer, audit, wait_for_load
 from harness import fail, is_running, running_cluster
 
-# The feature level that brought groups, transactions and drains.
+# The feature level that brought groups, transactions and quotas.
 LEVEL_0_2 = 2
 
 
@@ -135,10 +135,10 @@ def main():
             roll(cluster, program)
             check(f"every node runs the {name} version")
         if level < LEVEL_0_2:
-            command = cluster.command("broker", "drain", "1", "--no-wait")
+            command = cluster.command("quota", "set", "--user", "bob", "--producer-byte-rate", "1MB")
             early = subprocess.run(command, capture_output=True, text=True)
             if early.returncode == 0 or "upgrade" not in early.stderr:
-                fail(f"a drain does not wait for the upgrade: {early.stderr}")
+                fail(f"a quota does not wait for the upgrade: {early.stderr}")
         planned, done = upgrade(cluster, "--dry-run"), upgrade(cluster, "--yes")
         if planned["upgraded"] or done["upgraded"] != (level < newest) \
                 or (done["level_before"], done["level"]) != (level, newest):
