@@ -24,7 +24,11 @@ class Member(threading.Thread):
             "group.id": group, "group.protocol": protocol, "group.instance.id": name,
             "enable.auto.commit": False, "auto.offset.reset": "earliest",
             "isolation.level": "read_committed"})
-        self.producer = Producer(common | {"transactional.id": f"{group}-{name}"})
+        # If the cached group coordinator has left the metadata, librdkafka's send_offsets_to_transaction
+        # ignores its timeout and waits until any connection changes state. Closing idle ones wakes it.
+        self.producer = Producer(common | {
+            "transactional.id": f"{group}-{name}", "connections.max.idle.ms": 5_000,
+            "topic.metadata.refresh.interval.ms": 7_000})
         self.assigned = set()
         self.batch = []
         # The next subscriptions. An empty one stops the member.
