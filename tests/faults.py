@@ -8,6 +8,7 @@ Before a cluster is waited for to be healthy, it must have said that it is not.
     tests/faults.py [--ottla target/release/ottla] [STORY ...]"""
 
 import argparse
+import atexit
 import json
 import shutil
 import subprocess
@@ -27,21 +28,23 @@ UNHEALTHY = 3
 class Writer:
     """Numbered records, produced one after the other until told to stop."""
 
-    def __init__(self, cluster):
-        command = cluster.command("produce", TOPIC, "-f", "%k\\t%v\\n", "--linger", "1ms")
+    def __init__(self, cluster, topic=TOPIC, burst=100, interval=0.02):
+        command = cluster.command("produce", topic, "-f", "%k\\t%v\\n", "--linger", "1ms")
         self.producer = subprocess.Popen(command, stdin=subprocess.PIPE, text=True)
+        # A test that fails does not get to stop it.
+        atexit.register(self.producer.kill)
         self.sent = 0
         self.stopping = threading.Event()
-        self.thread = threading.Thread(target=self.write)
+        self.thread = threading.Thread(target=self.write, args=(burst, interval), daemon=True)
         self.thread.start()
 
-    def write(self):
+    def write(self, burst, interval):
         while not self.stopping.is_set():
-            for _ in range(100):
+            for _ in range(burst):
                 self.producer.stdin.write(f"k{self.sent % KEYS}\t{self.sent}\n")
                 self.sent += 1
             self.producer.stdin.flush()
-            time.sleep(0.02)
+            time.sleep(interval)
 
     def stop(self):
         self.stopping.set()
@@ -54,9 +57,11 @@ class Writer:
 
 def audit(cluster, sent):
     """Every record must be there once, in order per key."""
-    command = cluster.command("consume", TOPIC, "--from-beginning", "--max-messages", str(sent),
+    command = cluster.command("consume", TOPIC, "--from-beginning", "--until-end",
                               "--timeout", "30s", "-f", "%k\\t%v\\n")
     done = subprocess.run(command, capture_output=True, text=True, timeout=120)
+    if done.returncode != 0:
+        fail(f"ottla consume ended with {done.returncode}: {done.stderr}")
     last = {}
     seen = set()
     for line in done.stdout.splitlines():
@@ -278,9 +283,8 @@ def controllers_restored(cluster):
     cluster.restart(away)
     come_back(cluster, [away])
     cluster.healthy(60)
-    command = cluster.command("consume", "kept", "--from-beginning", "--max-messages", "1000",
-                              "--timeout", "30s")
-    kept = subprocess.run(command, capture_output=True, text=True).stdout.splitlines()
+    kept = cluster.run("consume", "kept", "--from-beginning", "--max-messages", "1000",
+                       "--timeout", "30s").splitlines()
     if len(set(kept)) != 1_000:
         fail(f"{len(set(kept))} of 1000 records are left")
     cluster.run("topic", "create", "later-0")
@@ -319,7 +323,7 @@ STORIES = [all_nodes_killed, quorum_lost, controller_restarted,
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--ottla", default="target/release/ottla")
-    parser.add_argument("stories", nargs="*", help=", ".join(s.__name__ for s in STORIES))
+    parser.add_argument("stories", nargs="*", choices=[*(s.__name__ for s in STORIES), []])
     arguments = parser.parse_args()
     for story in STORIES:
         if arguments.stories and story.__name__ not in arguments.stories:
