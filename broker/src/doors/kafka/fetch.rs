@@ -14,6 +14,7 @@ use ottla_model::{LeaderEpoch, Offset};
 use super::apis::{Answer, Call};
 use super::errors::{self, Leaders, number};
 use super::metadata::{partition_ref, topic_ref};
+use super::retriable::Expects;
 use super::sessions::{Key, Plan};
 use crate::base::Isolation;
 use crate::service::fetch::{Fetch, FetchPart, FetchedPart, fetch};
@@ -127,7 +128,9 @@ fn partition(key: &Key, part: FetchedPart, leaders: &mut Leaders) -> FetchPartit
     let error = part.error.as_ref();
     FetchPartitionResponse {
         partition_index: key.partition,
-        error_code: error.map_or(errors::NONE, |refused| number(refused.error.code)),
+        error_code: error.map_or(errors::NONE, |refused| {
+            Expects::Fetch.number(refused.error.code)
+        }),
         high_watermark: end,
         last_stable_offset: part.stable.map_or(end, |stable| stable.0),
         aborted_transactions: (!part.aborted.is_empty()).then(|| {

@@ -14,6 +14,7 @@ use super::errors::{self, number};
 use super::fetch::leader_epoch;
 use super::metadata::partition_ref;
 use super::produce::patience;
+use super::retriable::Expects;
 use crate::base::{Isolation, OffsetAt};
 use crate::service::lookup::{PartitionRef, TopicRef};
 use crate::service::offsets::{end_of_epoch, find_offset};
@@ -79,7 +80,7 @@ async fn find(
             ..response
         },
         Err(refused) => ListOffsetsPartitionResponse {
-            error_code: number(refused.error.code),
+            error_code: Expects::Offsets.number(refused.error.code),
             ..response
         },
     }
@@ -103,7 +104,7 @@ pub async fn ends_of_epochs(call: Call, request: OffsetForLeaderEpochRequest) ->
                 },
                 Ok(None) => response,
                 Err(refused) => LeaderEpochPartitionResponse {
-                    error_code: number(refused.error.code),
+                    error_code: Expects::Offsets.number(refused.error.code),
                     ..response
                 },
             }

@@ -17,8 +17,6 @@ pub enum Expects {
     Fetch,
     /// `ListOffsets` and `OffsetForLeaderEpoch`.
     Offsets,
-    /// A topic of `Metadata`.
-    Metadata,
     /// `Heartbeat` and `SyncGroup`.
     ClassicMember,
     /// `InitProducerId`, `AddPartitionsToTxn`, `AddOffsetsToTxn` and `EndTxn`.
@@ -29,19 +27,14 @@ pub enum Expects {
 impl Expects {
     /// The code that clients of the API get for an error. Only transient conditions change theirs.
     pub fn code(self, code: ErrorCode) -> ErrorCode {
-        use Expects::{
-            ClassicMember, Fetch, Metadata, Offsets, Produce, Transaction, TxnOffsetCommit,
-        };
+        use Expects::{ClassicMember, Fetch, Offsets, Produce, Transaction, TxnOffsetCommit};
         match (self, code) {
             // The transaction can be aborted and repeated.
             (TxnOffsetCommit, E::StaleMemberEpoch) => E::IllegalGeneration,
             _ if !code.is_retriable() => code,
 
             (Produce | Fetch | Offsets, E::StorageError | E::DiskFull) => E::StorageError,
-            (
-                Produce | Fetch | Offsets | Metadata,
-                E::UnknownTopicOrPartition | E::UnknownTopicId,
-            )
+            (Produce | Fetch | Offsets, E::UnknownTopicOrPartition | E::UnknownTopicId)
             | (Produce | Fetch | Offsets, E::NotLeaderOrFollower | E::CorruptMessage)
             | (Produce, E::RequestTimedOut | E::NotEnoughReplicasAfterAppend)
             | (
@@ -59,7 +52,7 @@ impl Expects {
             | (Fetch, _) => E::NotLeaderOrFollower,
             // Overload, or the transaction coordinator did not answer: nothing was appended.
             (Produce, _) => E::NotEnoughReplicas,
-            (Offsets | Metadata, _) => E::LeaderNotAvailable,
+            (Offsets, _) => E::LeaderNotAvailable,
             (ClassicMember, _) => E::CoordinatorNotAvailable,
             (Transaction | TxnOffsetCommit, _) => E::CoordinatorLoadInProgress,
         }
@@ -77,11 +70,10 @@ mod tests {
 
     /// Kafka's numbers after which librdkafka, and Java from 3.9 to 4.4, ask again, by their response
     /// handlers. franz-go retries all of them.
-    const RETRIED: [(Expects, &[i16]); 7] = [
+    const RETRIED: [(Expects, &[i16]); 6] = [
         (Expects::Produce, &[3, 5, 6, 7, 19, 20, 56]),
         (Expects::Fetch, &[3, 6, 56, 74, 75, 78]),
         (Expects::Offsets, &[3, 5, 6, 56, 74, 75, 78]),
-        (Expects::Metadata, &[3, 5]),
         (Expects::ClassicMember, &[15, 16]),
         (Expects::Transaction, &[14, 15, 16, 51]),
         (Expects::TxnOffsetCommit, &[3, 7, 14, 15, 16]),
