@@ -214,7 +214,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_that_is_closed_ends_at_its_other_end() {
-        use tokio::io::AsyncReadExt as _;
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let mut client = tokio::net::TcpStream::connect(address).await.unwrap();
@@ -222,7 +222,12 @@ mod tests {
         let mut held = crate::HeldStream::new(crate::transport::Transport::Plain(stream), ());
         let connection = tonic::transport::server::Connected::connect_info(&held);
         assert!(connection.peer().is_some());
-        let reading = tokio::spawn(async move { held.read_u8().await });
+        let reading = tokio::spawn(async move {
+            let read = held.read_u8().await;
+            // Over TLS, these wait for a peer that does not read.
+            assert!(held.flush().await.is_err() && held.shutdown().await.is_err());
+            read
+        });
         tokio::task::yield_now().await;
         connection.close();
         let ended = reading.await.unwrap().expect_err("closed");

@@ -103,7 +103,8 @@ pub async fn write_pieces(
             pieces.pop_front();
         }
     }
-    Ok(())
+    // TLS buffers what a full socket does not take, and sends it only on a write or a flush.
+    stream.flush().await
 }
 
 #[cfg(test)]
@@ -144,5 +145,13 @@ mod tests {
         let mut reader = FrameReader::new(&[0x7f, 0, 0, 0][..], room);
         let refused = reader.next().await.err().expect("a refusal");
         assert!(matches!(refused, FrameError::TooLarge(0x7f00_0000)));
+    }
+
+    #[tokio::test]
+    async fn a_response_does_not_stay_in_the_buffer_of_its_stream() {
+        let mut stream = tokio::io::BufWriter::new(Vec::new());
+        let pieces = vec![Bytes::from_static(b"ab"), Bytes::from_static(b"c")];
+        write_pieces(&mut stream, pieces, |_| {}).await.unwrap();
+        assert_eq!(stream.get_ref(), b"abc");
     }
 }
