@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::NodeId;
-use ottla_tls::{NodeRef, NodeTls};
+use ottla_tls::{Identity, NodeRef, NodeTls};
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -65,5 +65,9 @@ async fn encrypt(stream: TcpStream, tls: &NodeTls, node: NodeId) -> io::Result<T
     let name = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
     let connector = TlsConnector::from(Arc::new(config));
     let stream = connector.connect(name, stream).await?;
-    Ok(Transport::Encrypted(Box::new(stream.into())))
+    let identity = Identity {
+        node: Some(NodeRef(node.0)),
+        user: None,
+    };
+    Ok(Transport::Encrypted(Box::new(stream.into()), identity))
 }

@@ -20,7 +20,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub enum Transport {
     Plain(TcpStream),
-    Encrypted(Box<TlsStream<TcpStream>>),
+    Encrypted(Box<TlsStream<TcpStream>>, Identity),
 }
 
 impl Transport {
@@ -28,13 +28,20 @@ impl Transport {
     pub async fn encrypt(stream: TcpStream, tls: &ServerTls) -> io::Result<Transport> {
         let accepting = TlsAcceptor::from(tls.config()).accept(stream);
         let stream = timeout(HANDSHAKE_TIMEOUT, accepting).await??;
-        Ok(Transport::Encrypted(Box::new(stream.into())))
+        let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let identity = certificates.first().map(|it| tls.identify(it));
+        if identity == Some(Identity::default()) {
+            let peer = stream.get_ref().0.peer_addr().ok();
+            tracing::info!(?peer, "the subject of a client certificate maps to no user");
+        }
+        let identity = identity.unwrap_or_default();
+        Ok(Transport::Encrypted(Box::new(stream.into()), identity))
     }
 
     fn tcp(&self) -> &TcpStream {
         match self {
             Transport::Plain(stream) => stream,
-            Transport::Encrypted(stream) => stream.get_ref().0,
+            Transport::Encrypted(stream, _) => stream.get_ref().0,
         }
     }
 
@@ -45,19 +52,17 @@ impl Transport {
 
     /// Who the peer's certificate stands for. `None` if the connection is not encrypted.
     pub fn identity(&self) -> Option<Identity> {
-        let Transport::Encrypted(stream) = self else {
-            return None;
-        };
-        let certificates = stream.get_ref().1.peer_certificates();
-        let own = certificates.and_then(|all| all.first());
-        Some(own.map(Identity::of).unwrap_or_default())
+        match self {
+            Transport::Plain(_) => None,
+            Transport::Encrypted(_, identity) => Some(identity.clone()),
+        }
     }
 
     /// Waits for the first bytes of a client that named no protocol when it encrypted the
     /// connection. They remain to be read. Empty if it named one.
     pub async fn opening(&mut self) -> io::Result<&[u8]> {
         match self {
-            Transport::Encrypted(stream) if stream.get_ref().1.alpn_protocol().is_none() => {
+            Transport::Encrypted(stream, _) if stream.get_ref().1.alpn_protocol().is_none() => {
                 stream.fill_buf().await
             }
             _ => Ok(&[]),
@@ -68,7 +73,7 @@ impl Transport {
     pub fn is_http2(&self) -> bool {
         match self {
             Transport::Plain(_) => false,
-            Transport::Encrypted(stream) => stream.get_ref().1.alpn_protocol() == Some(b"h2"),
+            Transport::Encrypted(stream, _) => stream.get_ref().1.alpn_protocol() == Some(b"h2"),
         }
     }
 }
@@ -107,7 +112,7 @@ impl AsyncRead for Transport {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Transport::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
-            Transport::Encrypted(stream) => Pin::new(stream).poll_read(context, buffer),
+            Transport::Encrypted(stream, _) => Pin::new(stream).poll_read(context, buffer),
         }
     }
 }
@@ -120,7 +125,7 @@ impl AsyncWrite for Transport {
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Transport::Plain(stream) => Pin::new(stream).poll_write(context, bytes),
-            Transport::Encrypted(stream) => Pin::new(stream).poll_write(context, bytes),
+            Transport::Encrypted(stream, _) => Pin::new(stream).poll_write(context, bytes),
         }
     }
 
@@ -131,28 +136,28 @@ impl AsyncWrite for Transport {
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Transport::Plain(stream) => Pin::new(stream).poll_write_vectored(context, parts),
-            Transport::Encrypted(stream) => Pin::new(stream).poll_write_vectored(context, parts),
+            Transport::Encrypted(stream, _) => Pin::new(stream).poll_write_vectored(context, parts),
         }
     }
 
     fn is_write_vectored(&self) -> bool {
         match self {
             Transport::Plain(stream) => stream.is_write_vectored(),
-            Transport::Encrypted(stream) => stream.is_write_vectored(),
+            Transport::Encrypted(stream, _) => stream.is_write_vectored(),
         }
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Transport::Plain(stream) => Pin::new(stream).poll_flush(context),
-            Transport::Encrypted(stream) => Pin::new(stream).poll_flush(context),
+            Transport::Encrypted(stream, _) => Pin::new(stream).poll_flush(context),
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Transport::Plain(stream) => Pin::new(stream).poll_shutdown(context),
-            Transport::Encrypted(stream) => Pin::new(stream).poll_shutdown(context),
+            Transport::Encrypted(stream, _) => Pin::new(stream).poll_shutdown(context),
         }
     }
 }

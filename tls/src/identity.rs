@@ -3,11 +3,14 @@
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use webpki::EndEntityCert;
+use x509_parser::parse_x509_certificate;
+use x509_parser::x509::X509Name;
+
+use crate::mapping::PrincipalMapping;
+use crate::subject::distinguished_name;
 
 /// The prefix of the URI that names a node in its certificate.
 const NODE_URI: &str = "ottla:node:";
-/// The object identifier of a common name, 2.5.4.3, as it stands in a subject.
-const COMMON_NAME: &[u8] = &[0x06, 0x03, 0x55, 0x04, 0x03];
 
 /// A node of the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +32,8 @@ impl NodeRef {
 pub struct Identity {
     /// The node, if it is the certificate of one.
     pub node: Option<NodeRef>,
-    /// The common name of the subject; without one, the first alternative name.
+    /// What the mapping rules make of the subject. Without rules: its common name; with several,
+    /// the whole distinguished name; with none, the first alternative name.
     pub user: Option<String>,
 }
 
@@ -42,29 +46,87 @@ impl Identity {
 
     /// Reads a certificate that was verified.
     pub fn of(certificate: &CertificateDer<'_>) -> Identity {
-        let Ok(certificate) = EndEntityCert::try_from(certificate) else {
+        Identity::mapped(certificate, None)
+    }
+
+    pub(crate) fn mapped(der: &CertificateDer<'_>, rules: Option<&PrincipalMapping>) -> Identity {
+        let Ok(certificate) = EndEntityCert::try_from(der) else {
             return Identity::default();
         };
         let uris = || certificate.valid_uri_names();
         let first = certificate.valid_dns_names().next();
         let first = first.or_else(|| uris().next());
+        let parsed = parse_x509_certificate(der).ok();
         Identity {
             node: uris().find_map(NodeRef::parse),
-            user: common_name(certificate.subject()).or_else(|| first.map(str::to_owned)),
+            user: parsed.and_then(|(_, parsed)| match rules {
+                Some(rules) => rules.user(&distinguished_name(parsed.subject())?),
+                None => default_user(parsed.subject(), first),
+            }),
         }
     }
 }
 
-/// The common name in a subject, a sequence of attributes in DER form. Only short names are read:
-/// a certificate has at most 64 characters there.
-fn common_name(subject: &[u8]) -> Option<String> {
-    let at = subject
-        .windows(COMMON_NAME.len())
-        .position(|part| part == COMMON_NAME)?;
-    let [_kind, length, text @ ..] = subject.get(at + COMMON_NAME.len()..)? else {
-        return None;
+fn default_user(subject: &X509Name<'_>, alternative: Option<&str>) -> Option<String> {
+    let mut names = subject.iter_common_name();
+    let (name, None) = (names.next(), names.next()) else {
+        return distinguished_name(subject);
     };
-    let length = usize::from(*length).min(0x80);
-    let name = str::from_utf8(text.get(..length)?).ok()?;
-    (!name.is_empty()).then(|| name.to_owned())
+    let name = name.and_then(|it| str::from_utf8(it.attr_value().data).ok());
+    let name = name.filter(|name| !name.is_empty());
+    name.or(alternative).map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
+
+    use super::*;
+
+    fn user(subject: &[(DnType, &str)], rules: Option<&str>) -> Option<String> {
+        let mut params = CertificateParams::new(["alternative".to_owned()]).unwrap();
+        params.distinguished_name = DistinguishedName::new();
+        for (kind, value) in subject {
+            params.distinguished_name.push(kind.clone(), *value);
+        }
+        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        let rules = rules.map(|it| it.parse().unwrap());
+        let identity = Identity::mapped(certificate.der(), rules.as_ref());
+        assert_eq!(identity.node, None);
+        identity.user
+    }
+
+    #[test]
+    fn several_common_names_are_one_distinguished_name() {
+        let again = DnType::CustomDnType(vec![2, 5, 4, 3]);
+        let subject = [(DnType::CommonName, "Users"), (again, "ottla:node:1")];
+        assert_eq!(user(&subject, None).unwrap(), "CN=ottla:node:1,CN=Users");
+        assert_eq!(
+            user(&subject, Some("RULE:^CN=(.*),CN=Users$/$1/")).unwrap(),
+            "ottla:node:1"
+        );
+        assert_eq!(user(&subject, Some("RULE:^CN=(.*),CN=Apps$/$1/")), None);
+    }
+
+    #[test]
+    fn a_common_name_inside_another_attribute_is_none() {
+        let unit = (
+            DnType::OrganizationalUnitName,
+            "\x06\x03\x55\x04\x03\x0c\x05admin",
+        );
+        let subject = [unit, (DnType::CommonName, "bob, jr.")];
+        assert_eq!(user(&subject, None).unwrap(), "bob, jr.");
+        assert_eq!(user(&subject[..1], None).unwrap(), "alternative");
+    }
+
+    #[test]
+    fn subjects_are_printed_as_java_prints_them() {
+        let subject = [
+            (DnType::OrganizationName, " Zoë\0 b "),
+            (DnType::CustomDnType(vec![2, 5, 4, 5]), "7"),
+            (DnType::CommonName, r#"a,b+c=d#e;<>"\"#),
+        ];
+        let java = r#"CN=a\,b\+c\=d\#e\;\<\>\"\\,2.5.4.5=#0c0137,O=\ Zoë\00 b\ "#;
+        assert_eq!(user(&subject, Some("DEFAULT")).unwrap(), java);
+    }
 }

@@ -6,9 +6,11 @@ mod files;
 mod hello;
 mod identity;
 mod loaded;
+mod mapping;
 mod node;
 mod public;
 mod server;
+mod subject;
 mod validity;
 
 #[cfg(test)]
@@ -18,7 +20,8 @@ pub use client::ClientTls;
 pub use files::{Files, TlsError, provider as crypto};
 pub use hello::{HELLO_BYTES_MAX, Hello, hello};
 pub use identity::{Identity, NodeRef};
+pub use mapping::PrincipalMapping;
 pub use node::NodeTls;
 pub use public::public_authorities;
-pub use server::{ClientCertificates, ServerTls};
+pub use server::{ClientCertificates, ServerOptions, ServerTls};
 pub use validity::expires_at;

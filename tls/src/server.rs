@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
 
 use crate::files::{Contents, Files, TlsError, provider};
+use crate::identity::Identity;
 use crate::loaded::Loaded;
+use crate::mapping::PrincipalMapping;
 
 /// HTTP/1.1 comes first: a browser offers both and gets the console, and a gRPC client offers only
 /// HTTP/2. Kafka's clients offer none.
@@ -21,24 +24,46 @@ pub enum ClientCertificates {
     Required,
 }
 
+/// How a port treats its clients.
+#[derive(Debug, Clone, Default)]
+pub struct ServerOptions {
+    pub principal_mapping: Option<PrincipalMapping>,
+}
+
 /// The TLS of a port. New connections use the latest certificates.
-pub struct ServerTls(Loaded<ServerConfig>);
+pub struct ServerTls {
+    config: Loaded<ServerConfig>,
+    options: ServerOptions,
+}
 
 impl ServerTls {
     pub fn load(files: Files, clients: ClientCertificates) -> Result<ServerTls, TlsError> {
+        ServerTls::load_with(files, clients, ServerOptions::default())
+    }
+
+    pub fn load_with(
+        files: Files,
+        clients: ClientCertificates,
+        options: ServerOptions,
+    ) -> Result<ServerTls, TlsError> {
         let make = move |files: &Files, contents: &Contents| config(files, clients, contents);
-        Loaded::load(files, make).map(ServerTls)
+        Loaded::load(files, make).map(|config| ServerTls { config, options })
+    }
+
+    /// Who the verified certificate of a client stands for.
+    pub fn identify(&self, certificate: &CertificateDer<'_>) -> Identity {
+        Identity::mapped(certificate, self.options.principal_mapping.as_ref())
     }
 
     /// The settings for a new connection.
     pub fn config(&self) -> Arc<ServerConfig> {
-        self.0.latest()
+        self.config.latest()
     }
 
     /// Uses the files as they are now. Returns whether they changed. On an error, the certificates
     /// before stay in use.
     pub fn reload(&self) -> Result<bool, TlsError> {
-        self.0.reload()
+        self.config.reload()
     }
 }
 

@@ -246,7 +246,7 @@ fn trace_settings(traces: &TraceSettings) -> [(&'static str, Value); 2] {
     ]
 }
 
-fn security_settings(security: &SecuritySettings) -> [(&'static str, Value); 9] {
+fn security_settings(security: &SecuritySettings) -> [(&'static str, Value); 10] {
     let file = |file: &Option<PathBuf>| {
         let shown = file.as_ref().map(|file| file.display().to_string());
         Value::from(shown)
@@ -254,6 +254,7 @@ fn security_settings(security: &SecuritySettings) -> [(&'static str, Value); 9] 
     let super_users = security.policy.super_users.iter();
     let super_users: Vec<String> = super_users.map(ToString::to_string).collect();
     let clients = &security.clients;
+    let mapping = security.principal_mapping.as_ref().map(ToString::to_string);
     [
         ("security.mode", json!(security.mode)),
         ("security.certificate", file(&security.nodes.certificate)),
@@ -265,6 +266,7 @@ fn security_settings(security: &SecuritySettings) -> [(&'static str, Value); 9] 
             "security.anonymous_clients",
             security.anonymous_clients.into(),
         ),
+        ("security.principal_mapping_rules", mapping.into()),
         ("security.super_users", super_users.into()),
         (
             "security.tokens.issuer",

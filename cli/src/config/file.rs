@@ -304,6 +304,10 @@ pub struct SecuritySection {
     /// proxy that does it. By default `required`, and in a transition `allowed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_tls: Option<ClientTlsMode>,
+    /// How the subject of a client's certificate becomes a user (Kafka's
+    /// `ssl.principal.mapping.rules`). By default the user is the common name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub principal_mapping_rules: Option<String>,
     /// The users who may do everything, as `User:NAME`.
     #[serde(default = "admin")]
     pub super_users: Vec<String>,
@@ -329,6 +333,7 @@ impl SecuritySection {
             client_certificate: None,
             client_key: None,
             client_tls: None,
+            principal_mapping_rules: None,
             super_users: admin(),
             anonymous_clients: false,
             open_without_rules: false,

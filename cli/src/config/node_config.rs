@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ottla_access::Policy;
 use ottla_model::NodeId;
-use ottla_tls::Files;
+use ottla_tls::{Files, PrincipalMapping};
 
 use super::endpoint::Endpoint;
 use super::file::{ClientTlsMode, ConsoleSection, SecurityMode, TokensSection};
@@ -122,6 +122,7 @@ pub struct SecuritySettings {
     /// The files for connections of clients.
     pub clients: Files,
     pub client_tls: ClientTlsMode,
+    pub principal_mapping: Option<PrincipalMapping>,
     pub anonymous_clients: bool,
     pub policy: Policy,
     pub tokens: Option<TokensSection>,

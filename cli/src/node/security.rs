@@ -10,7 +10,7 @@ use ottla_auth::TokenRules;
 use ottla_broker::LoginPolicy;
 use ottla_model::NodeId;
 use ottla_shell::Dialer;
-use ottla_tls::{ClientCertificates, NodeRef, NodeTls, ServerTls, TlsError};
+use ottla_tls::{ClientCertificates, Files, NodeRef, NodeTls, ServerOptions, ServerTls, TlsError};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -65,9 +65,14 @@ impl Security {
         let is_closed = settings.mode == SecurityMode::Closed;
         let dialing = Arc::new(NodeTls::load(settings.nodes.clone()).map_err(failed)?);
         check_own(&settings, dialing.own(), config.id)?;
-        let certificates = ClientCertificates::Accepted;
-        let nodes = ServerTls::load(settings.nodes.clone(), certificates).map_err(failed)?;
-        let clients = ServerTls::load(settings.clients.clone(), certificates).map_err(failed)?;
+        let server = |files: &Files| {
+            let options = ServerOptions {
+                principal_mapping: settings.principal_mapping.clone(),
+            };
+            ServerTls::load_with(files.clone(), ClientCertificates::Accepted, options)
+        };
+        let nodes = server(&settings.nodes).map_err(failed)?;
+        let clients = server(&settings.clients).map_err(failed)?;
         let tokens = settings
             .tokens
             .as_ref()

@@ -54,11 +54,14 @@ pub(super) fn check(given: &SecuritySection) -> Result<SecuritySettings, Problem
             }
         }
     }
+    let mapping = given.principal_mapping_rules.as_deref().map(str::parse);
+    let invalid = |error: String| problem("security.principal_mapping_rules", error);
     Ok(SecuritySettings {
         mode: given.mode,
         nodes,
         clients,
         client_tls: given.client_tls.unwrap_or(usual),
+        principal_mapping: mapping.transpose().or_else(invalid)?,
         anonymous_clients: given.anonymous_clients || given.mode == SecurityMode::Transition,
         policy,
         tokens: given.tokens.clone(),

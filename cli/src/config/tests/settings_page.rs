@@ -17,6 +17,7 @@ authorities = "none: required"
 client_certificate = "that for nodes"
 client_key = "that for nodes"
 client_tls = "required"
+principal_mapping_rules = "the common name"
 [tokens]
 keys = "none: required"
 issuer = "none: required"
