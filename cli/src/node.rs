@@ -140,7 +140,7 @@ impl Node {
             node.threads[0].handle().spawn(following);
         }
         let state: Arc<dyn ottla_http::Node> = Arc::new(site::NodeState::new(&node, &security));
-        let internal = node.with_http(internal, Site::new(Arc::clone(&state)));
+        let internal = node.with_http(internal, site::of_node(Arc::clone(&state), &config));
         node.serve_internal(internal);
         if let Some(client) = client {
             let client = node.with_http(client, site::of_clients(state, &config));

@@ -21,6 +21,7 @@ use crate::groups::{GroupConsumer, GroupConsumerConfig, Groups};
 use crate::operations::Operations;
 use crate::producer::{Producer, ProducerConfig};
 use crate::retry::{Call, is_unknown_topic};
+use crate::security::Proxy;
 use crate::transactions::{TransactionalConfig, TransactionalProducer, Transactions};
 
 /// A connection to a cluster. Cheap to clone: clones, producers and consumers share the connections
@@ -57,7 +58,15 @@ impl Client {
     /// [`ClientError::Config`] if an address is not `host:port` or a certificate cannot be used;
     /// [`ClientError::Bootstrap`] names every address and why it did not answer.
     pub async fn connect(config: ClientConfig) -> Result<Client, ClientError> {
-        let connections = Arc::new(Connections::new(config.checked()?)?);
+        Client::connect_as_proxy(config, Proxy::default()).await
+    }
+
+    #[doc(hidden)]
+    pub async fn connect_as_proxy(
+        config: ClientConfig,
+        proxy: Proxy,
+    ) -> Result<Client, ClientError> {
+        let connections = Arc::new(Connections::new(config.checked()?, proxy)?);
         let first = first_view(&connections).await?;
         let view = Arc::clone(&first.view);
         let watcher = spawn(Arc::clone(&connections), first);

@@ -26,6 +26,7 @@ use crate::config::ClientConfig;
 use crate::encryption;
 use crate::error::ClientError;
 use crate::failure::Failure;
+use crate::security::Proxy;
 
 /// How many endpoints' channels are kept. Beyond that the collection is cleared, so that brokers
 /// that keep changing their addresses do not make it grow. Open streams keep their channel.
@@ -45,6 +46,7 @@ enum Purpose {
 pub struct Connection {
     channel: Channel,
     authorization: Option<HeaderValue>,
+    client_address: Option<HeaderValue>,
 }
 
 impl Service<Request<Body>> for Connection {
@@ -61,6 +63,10 @@ impl Service<Request<Body>> for Connection {
             let headers = request.headers_mut();
             headers.insert(header::AUTHORIZATION, authorization.clone());
         }
+        if let Some(address) = &self.client_address {
+            let headers = request.headers_mut();
+            headers.insert(ottla_proto::CLIENT_ADDRESS_HEADER, address.clone());
+        }
         self.channel.call(request)
     }
 }
@@ -70,6 +76,7 @@ pub(crate) struct Connections {
     config: ClientConfig,
     tls: Option<Arc<ClientTls>>,
     authorization: Option<HeaderValue>,
+    client_address: Option<HeaderValue>,
     channels: Mutex<HashMap<(String, Purpose), Channel>>,
     /// Addresses that belong to another cluster, and the error for using them. Bounded: only
     /// addresses that the metadata watch tries are added.
@@ -78,14 +85,18 @@ pub(crate) struct Connections {
 
 impl Connections {
     /// Reads the certificates that the configuration names.
-    pub(crate) fn new(config: ClientConfig) -> Result<Connections, ClientError> {
+    pub(crate) fn new(config: ClientConfig, proxy: Proxy) -> Result<Connections, ClientError> {
         let security = &config.security;
-        let tls = security.files().map(ClientTls::load).transpose();
+        let load = |files| ClientTls::load_trusting(files, proxy.extra_ca);
+        let tls = security.files().map(load).transpose();
         let tls = tls.map_err(|error| ClientError::Config(error.to_string()))?;
         let authorization = security.credentials.as_ref().map(|it| it.header());
         Ok(Connections {
             tls: tls.map(Arc::new),
             authorization: authorization.transpose()?,
+            client_address: proxy
+                .client_address
+                .and_then(|it| it.to_string().parse().ok()),
             config,
             channels: Mutex::new(HashMap::new()),
             refused: Mutex::default(),
@@ -180,6 +191,7 @@ impl Connections {
         Ok(Connection {
             channel: self.open_channel(endpoint, purpose)?,
             authorization: self.authorization.clone(),
+            client_address: self.client_address.clone(),
         })
     }
 

@@ -129,5 +129,5 @@ pub use ottla_proto::v1;
 pub use producer::{
     Acks, Delivered, DeliveryFuture, Producer, ProducerConfig, ProducerRecord, RecordHeader,
 };
-pub use security::{Credentials, Security, TlsFiles};
+pub use security::{Credentials, Proxy, Security, TlsFiles};
 pub use transactions::{Transaction, TransactionalConfig, TransactionalProducer, Transactions};

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::IpAddr;
+use std::path::PathBuf;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -21,6 +22,16 @@ pub struct Security {
     /// What the client proves its identity with, if not with its certificate. Only sent over
     /// connections that are encrypted, or to this machine.
     pub credentials: Option<Credentials>,
+}
+
+/// How a node's console calls brokers for an HTTP client. Not part of the stable API.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default)]
+pub struct Proxy {
+    /// Brokers accept it only from a connection with a node's certificate.
+    pub client_address: Option<IpAddr>,
+    /// CAs that are trusted in addition.
+    pub extra_ca: Option<PathBuf>,
 }
 
 /// What a client proves its identity with. Its `Debug` output has no secrets.

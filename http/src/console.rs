@@ -4,10 +4,12 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
+use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::{Client, ClientConfig, ClientError};
+use ottla_client::{Client, ClientConfig, ClientError, Proxy};
 use ottla_views::clients::{self, Connected};
 use ottla_views::groups::behind::{self, Behind};
 use ottla_views::observe::{self, Expected, Look};
@@ -54,31 +56,45 @@ async fn recent<T, E>(
 /// The most visitors that have clients of their own at once.
 const VISITORS_MAX: usize = 256;
 
-/// The ways to the cluster, by the credentials of those who look.
+/// What ACLs know of a visitor: its credentials and its address.
+type VisitorKey = (Option<String>, Option<IpAddr>);
+
+/// The ways to the cluster, one for each visitor.
 pub struct Consoles {
     config: ClientConfig,
-    of: parking_lot::Mutex<HashMap<Option<String>, Arc<Console>>>,
+    extra_ca: Option<PathBuf>,
+    of: parking_lot::Mutex<HashMap<VisitorKey, Arc<Console>>>,
 }
 
 impl Consoles {
-    pub fn new(config: ClientConfig) -> Consoles {
+    pub fn new(config: ClientConfig, extra_ca: Option<PathBuf>) -> Consoles {
         Consoles {
             config,
+            extra_ca,
             of: parking_lot::Mutex::default(),
         }
     }
 
-    /// The console of a visitor.
-    pub fn of(&self, visitor: &Visitor) -> Arc<Console> {
+    /// The console of a visitor, whose calls name this address.
+    pub fn of(&self, visitor: &Visitor, client_address: Option<IpAddr>) -> Arc<Console> {
+        let key = (visitor.authorization.clone(), client_address);
         let mut all = self.of.lock();
-        if !all.contains_key(&visitor.authorization) && all.len() >= VISITORS_MAX {
+        if !all.contains_key(&key) && all.len() >= VISITORS_MAX {
             // Whoever still looks gets another one with the next page.
             all.clear();
         }
-        let console = all.entry(visitor.authorization.clone()).or_insert_with(|| {
+        let console = all.entry(key).or_insert_with(|| {
             let mut config = self.config.clone();
             config.security.credentials = visitor.credentials();
-            Arc::new(Console::new(config))
+            // A call with the node's certificate and no address would be the node's own.
+            if let (Some(tls), None) = (&mut config.security.tls, client_address) {
+                (tls.certificate, tls.key) = (None, None);
+            }
+            let proxy = Proxy {
+                client_address,
+                extra_ca: self.extra_ca.clone(),
+            };
+            Arc::new(Console::new(config, proxy))
         });
         Arc::clone(console)
     }
@@ -87,6 +103,7 @@ impl Consoles {
 /// A visitor's way to the cluster.
 pub struct Console {
     config: ClientConfig,
+    proxy: Proxy,
     open: Arc<Mutex<Option<Open>>>,
     look: Shared<Look>,
     connected: Shared<Connected>,
@@ -94,9 +111,10 @@ pub struct Console {
 }
 
 impl Console {
-    fn new(config: ClientConfig) -> Console {
+    fn new(config: ClientConfig, proxy: Proxy) -> Console {
         Console {
             config,
+            proxy,
             open: Arc::default(),
             look: Shared::default(),
             connected: Shared::default(),
@@ -111,12 +129,12 @@ impl Console {
             open.used = Instant::now();
             return Ok(open.client.clone());
         }
-        let client = Client::connect(ClientConfig {
+        let config = ClientConfig {
             client_id: "console".to_owned(),
             request_timeout: CALL_MAX,
             ..self.config.clone()
-        });
-        let client = client.await?;
+        };
+        let client = Client::connect_as_proxy(config, self.proxy.clone()).await?;
         *open = Some(Open {
             client: client.clone(),
             used: Instant::now(),

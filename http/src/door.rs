@@ -1,6 +1,7 @@
 //! Serves the connections of HTTP/1 clients.
 
 use std::convert::Infallible;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -61,6 +62,8 @@ pub trait Node: Send + Sync {
         visitor: &'a Visitor,
         changes: bool,
     ) -> BoxFuture<'a, Result<(), Denied>>;
+    /// Whether the console's calls with the credentials of `user` name the visitor's address.
+    fn forwards_address(&self, user: Option<&str>) -> Result<bool, Denied>;
     /// Opens a session for a visitor that shows a password.
     fn open_session<'a>(&'a self, visitor: &'a Visitor) -> BoxFuture<'a, Result<Session, Denied>>;
 }
@@ -79,13 +82,14 @@ pub struct Site {
 }
 
 impl Site {
-    /// Health and metrics only.
-    pub fn new(node: Arc<dyn Node>) -> Site {
+    /// Health and metrics only. `names` are host names under which people reach the node, in
+    /// addition to those that cannot be foreign.
+    pub fn new(node: Arc<dyn Node>, names: Vec<String>) -> Site {
         Site {
             node,
             consoles: None,
             drills: None,
-            hosts: Hosts::default(),
+            hosts: Hosts::new(names),
             is_writable: true,
             requests: Semaphore::new(REQUESTS_MAX),
         }
@@ -101,13 +105,11 @@ impl Site {
     }
 
     /// Adds the console. It reaches the cluster as `config` says, with the visitor's credentials.
-    /// `names` are host names under which people reach it, in addition to those that cannot be
-    /// foreign.
+    /// The certificate in `config` is the node's. `extra_ca` is trusted for those of brokers, too.
     #[must_use]
-    pub fn with_console(self, config: ClientConfig, names: Vec<String>) -> Site {
+    pub fn with_console(self, config: ClientConfig, extra_ca: Option<PathBuf>) -> Site {
         Site {
-            consoles: Some(Consoles::new(config)),
-            hosts: Hosts::new(names),
+            consoles: Some(Consoles::new(config, extra_ca)),
             ..self
         }
     }
@@ -127,7 +129,9 @@ impl Site {
             true => None,
             false => self.requests.acquire().await.ok(),
         };
-        if let Err(failure) = self.hosts.check(request.method(), request.headers()) {
+        if !router::is_monitoring(request.method(), request.uri().path())
+            && let Err(failure) = self.hosts.check(request.method(), request.headers())
+        {
             return Answer::failed(&failure, false);
         }
         let visitor = Visitor::new(connection, request.headers());

@@ -51,6 +51,12 @@ pub fn is_probe(method: &Method, path: &str) -> bool {
     method == Method::GET && matches!(path, "/livez" | "/startedz" | "/readyz")
 }
 
+/// Whether a request is a probe or a scrape. Those come under any DNS name of the node.
+pub fn is_monitoring(method: &Method, path: &str) -> bool {
+    let is_scrape = method == Method::GET && matches!(path, "/metrics" | "/metrics/kafka");
+    is_scrape || is_probe(method, path)
+}
+
 /// The kind of a request, for its metrics.
 pub fn api(request: &Request) -> &'static str {
     match request.path.first().map(String::as_str) {
@@ -228,8 +234,8 @@ pub async fn route(site: &Site, visitor: &Visitor, request: Request) -> Result<A
     // Credentials that the node ignores are not sent on.
     let visitor = if user.is_some() { visitor } else { &unknown };
     layout::for_user(
-        user,
-        show_or_change(site, consoles, visitor, &path, &request),
+        user.clone(),
+        show_or_change(site, consoles, visitor, user.as_deref(), &path, &request),
     )
     .await
 }
@@ -238,6 +244,7 @@ async fn show_or_change(
     site: &Site,
     consoles: &Consoles,
     visitor: &Visitor,
+    user: Option<&str>,
     path: &[&str],
     request: &Request,
 ) -> Result<Answer, Failure> {
@@ -245,7 +252,13 @@ async fn show_or_change(
         // Needs no cluster that answers.
         return drills::answer(site.drills.as_ref(), rest, request).await;
     }
-    let console = consoles.of(visitor);
+    let user = user.filter(|_| visitor.credentials().is_some());
+    let address = match (site.node.forwards_address(user), visitor.connection.peer()) {
+        (Ok(forwards), Some(address)) => forwards.then_some(address),
+        (Ok(_), None) => return Err(Failure::unavailable("the connection is closed")),
+        (Err(denied), _) => return ask_to_log_in(request, &denied),
+    };
+    let console = consoles.of(visitor, address);
     let client = console.client().await?;
     match request.method {
         Method::GET | Method::HEAD => show(&console, &client, visitor, path, request).await,

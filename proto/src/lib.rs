@@ -21,3 +21,5 @@ pub mod v1 {
 pub const CLIENT_DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/client.bin"));
 /// The compiled descriptors of `google.rpc`, which error details use.
 pub const ERROR_DESCRIPTORS: &[u8] = tonic_types::pb::FILE_DESCRIPTOR_SET;
+/// The header in which a node's console names the IP address of the client that it calls for.
+pub const CLIENT_ADDRESS_HEADER: &str = "ottla-client-address";

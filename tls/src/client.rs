@@ -1,6 +1,7 @@
 //! The client's side: which servers it trusts, and its own certificate if it has one.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::ClientConfig;
@@ -14,7 +15,12 @@ pub struct ClientTls(Loaded<ClientConfig>);
 impl ClientTls {
     /// Trusts the authorities in `files`, which must name some.
     pub fn load(files: Files) -> Result<ClientTls, TlsError> {
-        Loaded::load(files, config).map(ClientTls)
+        ClientTls::load_trusting(files, None)
+    }
+
+    /// Trusts the CAs in `extra_ca`, too.
+    pub fn load_trusting(files: Files, extra_ca: Option<PathBuf>) -> Result<ClientTls, TlsError> {
+        Loaded::load_trusting(files, extra_ca, config).map(ClientTls)
     }
 
     /// The settings for a new connection.

@@ -103,11 +103,16 @@ fn certificates(file: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>,
 }
 
 impl Files {
-    pub(crate) fn contents(&self) -> Result<Contents, TlsError> {
+    pub(crate) fn contents(&self, extra_ca: Option<&PathBuf>) -> Result<Contents, TlsError> {
+        let mut authorities = read(self.authorities.as_ref())?;
+        if let (Some(pem), Some(extra)) = (&mut authorities, read(extra_ca)?) {
+            pem.push(b'\n');
+            pem.extend(extra);
+        }
         Ok(Contents {
             certificate: read(self.certificate.as_ref())?,
             key: read(self.key.as_ref())?,
-            authorities: read(self.authorities.as_ref())?,
+            authorities,
         })
     }
 

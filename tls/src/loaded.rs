@@ -1,5 +1,6 @@
 //! What a process makes of its certificates, and makes again when the files change.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -12,6 +13,7 @@ type Make<T> = Box<dyn Fn(&Files, &Contents) -> Result<T, TlsError> + Send + Syn
 /// A value that is made of certificates. New connections use the latest one.
 pub(crate) struct Loaded<T> {
     files: Files,
+    extra_ca: Option<PathBuf>,
     make: Make<T>,
     contents: Mutex<Contents>,
     made: ArcSwap<T>,
@@ -22,10 +24,20 @@ impl<T> Loaded<T> {
         files: Files,
         make: impl Fn(&Files, &Contents) -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<Loaded<T>, TlsError> {
-        let contents = files.contents()?;
+        Loaded::load_trusting(files, None, make)
+    }
+
+    /// Trusts the CAs in `extra_ca` in addition to those in `files`.
+    pub(crate) fn load_trusting(
+        files: Files,
+        extra_ca: Option<PathBuf>,
+        make: impl Fn(&Files, &Contents) -> Result<T, TlsError> + Send + Sync + 'static,
+    ) -> Result<Loaded<T>, TlsError> {
+        let contents = files.contents(extra_ca.as_ref())?;
         let made = make(&files, &contents)?;
         Ok(Loaded {
             files,
+            extra_ca,
             make: Box::new(make),
             contents: Mutex::new(contents),
             made: ArcSwap::from_pointee(made),
@@ -40,7 +52,7 @@ impl<T> Loaded<T> {
     /// before stay in use.
     pub(crate) fn reload(&self) -> Result<bool, TlsError> {
         let mut known = self.contents.lock();
-        let contents = self.files.contents()?;
+        let contents = self.files.contents(self.extra_ca.as_ref())?;
         if *known == contents {
             return Ok(false);
         }

@@ -245,6 +245,11 @@ impl BrokerNode {
         self.config.login.is_required
     }
 
+    /// Whether the console's calls for this user name the visitor's address.
+    pub fn forwards_address(&self, user: Option<&str>) -> Result<bool, ApiError> {
+        self.cell.get()?.forwards_address(user)
+    }
+
     /// Whether clients are served; otherwise why not.
     pub fn ready(&self) -> Result<(), String> {
         let Some(broker) = self.cell.ready() else {

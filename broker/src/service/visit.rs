@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use ottla_access::{Operation, Principal, Resource};
+use ottla_access::{Host, Operation, Principal, Resource, Who};
 use ottla_auth::Secret;
+use ottla_metadata::LEVEL_0_3;
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 use ottla_shell::Connection;
@@ -49,6 +50,34 @@ impl Broker {
             false => Operation::Describe,
         };
         self.permit(caller, operation, Resource::cluster())
+    }
+
+    /// Whether the console's calls name the address of a visitor, which takes the node's
+    /// certificate. If they cannot, a visitor with host ACLs is refused. `user` is whom the calls
+    /// have credentials of.
+    pub fn forwards_address(&self, user: Option<&str>) -> Result<bool, ApiError> {
+        let (image, policy) = (self.image.current(), &self.config.access);
+        let obstacle = match user {
+            _ if !policy.is_closed => return Ok(false),
+            _ if self.config.login.is_behind_tls => "while security.client_tls is \"refused\"",
+            // Version 0.2 would grant such a call the permissions of the node's certificate.
+            None if image.level() < LEVEL_0_3 => "before `ottla cluster upgrade`",
+            _ => return Ok(true),
+        };
+        let principal = user.map_or_else(Principal::anonymous, Principal::user);
+        let is_other = |who: &Who| matches!(who, Who::One(one) if *one != principal);
+        let mut acls = image.access.rules.iter();
+        if policy.only_reports
+            || policy.super_users.contains(&principal)
+            || acls.all(|acl| acl.host == Host::Any || is_other(&acl.who))
+        {
+            return Ok(false);
+        }
+        let message = format!("the console cannot apply the host ACLs of {principal} {obstacle}");
+        Err(ApiError::new(
+            ErrorCode::ClusterAuthorizationFailed,
+            message,
+        ))
     }
 
     /// Opens a session for a visitor that has shown a password, and says how long it lasts, in

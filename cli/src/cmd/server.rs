@@ -246,7 +246,7 @@ fn trace_settings(traces: &TraceSettings) -> [(&'static str, Value); 2] {
     ]
 }
 
-fn security_settings(security: &SecuritySettings) -> [(&'static str, Value); 10] {
+fn security_settings(security: &SecuritySettings) -> [(&'static str, Value); 11] {
     let file = |file: &Option<PathBuf>| {
         let shown = file.as_ref().map(|file| file.display().to_string());
         Value::from(shown)
@@ -261,6 +261,10 @@ fn security_settings(security: &SecuritySettings) -> [(&'static str, Value); 10]
         ("security.key", file(&security.nodes.key)),
         ("security.authorities", file(&security.nodes.authorities)),
         ("security.client_certificate", file(&clients.certificate)),
+        (
+            "security.client_certificate_ca",
+            file(&security.client_certificate_ca),
+        ),
         ("security.client_tls", json!(security.client_tls)),
         (
             "security.anonymous_clients",

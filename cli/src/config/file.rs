@@ -300,6 +300,10 @@ pub struct SecuritySection {
     /// The private key of `client_certificate`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_key: Option<PathBuf>,
+    /// The CA of `client_certificate`, for the console's calls to brokers. It vouches for no user
+    /// and no node. By default the CAs of the operating system.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_certificate_ca: Option<PathBuf>,
     /// Whether clients encrypt their connections: `required`, `allowed`, or `refused` behind a
     /// proxy that does it. By default `required`, and in a transition `allowed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -332,6 +336,7 @@ impl SecuritySection {
             authorities,
             client_certificate: None,
             client_key: None,
+            client_certificate_ca: None,
             client_tls: None,
             principal_mapping_rules: None,
             super_users: admin(),

@@ -121,6 +121,7 @@ pub struct SecuritySettings {
     pub nodes: Files,
     /// The files for connections of clients.
     pub clients: Files,
+    pub client_certificate_ca: Option<PathBuf>,
     pub client_tls: ClientTlsMode,
     pub principal_mapping: Option<PrincipalMapping>,
     pub anonymous_clients: bool,

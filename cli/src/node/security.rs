@@ -1,6 +1,7 @@
 //! A node's certificates, and what its ports ask of those who connect. New files are used without a
 //! restart.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -235,6 +236,12 @@ impl Closed {
         }
         Ok(is_new)
     }
+}
+
+/// The CAs that the console trusts for the client ports of brokers, besides the cluster's.
+pub fn console_ca(settings: &SecuritySettings) -> Option<PathBuf> {
+    let system = || ottla_tls::public_authorities().filter(|_| settings.clients != settings.nodes);
+    settings.client_certificate_ca.clone().or_else(system)
 }
 
 /// Refuses a certificate that other nodes would not accept.

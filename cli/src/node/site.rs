@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use ottla_access::Principal;
 use ottla_broker::{BrokerNode, Visit};
-use ottla_client::{ClientConfig, TlsFiles};
+use ottla_client::ClientConfig;
 use ottla_controller::ControllerStatus;
 use ottla_http::{Denied, Session, Site, Visitor};
 use ottla_model::ErrorCode;
@@ -15,7 +15,7 @@ use ottla_shell::metrics::Metrics;
 use tokio::sync::watch;
 
 use super::Node;
-use super::security::Security;
+use super::security::{Security, console_ca};
 use crate::config::{ClientTlsMode, NodeConfig};
 use crate::{drill, logging};
 
@@ -25,6 +25,8 @@ pub struct NodeState {
     controller: Option<watch::Receiver<ControllerStatus>>,
     metrics: Metrics,
     stop: watch::Receiver<bool>,
+    /// Whether the node has a `[security]` section.
+    is_secured: bool,
     /// Who may change the node while no rules are known; `None` for everybody.
     super_users: Option<BTreeSet<Principal>>,
 }
@@ -37,6 +39,7 @@ impl NodeState {
             controller: node.controller.as_ref().map(|it| it.status()),
             metrics: node.metrics.clone(),
             stop: node.stop.subscribe(),
+            is_secured: security.policy.is_closed,
             super_users: security.is_closed().then(|| super_users.clone()),
         }
     }
@@ -115,6 +118,13 @@ impl ottla_http::Node for NodeState {
         })
     }
 
+    fn forwards_address(&self, user: Option<&str>) -> Result<bool, Denied> {
+        match self.broker.as_ref().filter(|_| self.is_secured) {
+            Some(broker) => broker.forwards_address(user).map_err(|it| denied(&it)),
+            None => Ok(false),
+        }
+    }
+
     fn open_session<'a>(&'a self, visitor: &'a Visitor) -> BoxFuture<'a, Result<Session, Denied>> {
         Box::pin(async {
             let nobody = || Denied::Unavailable("this node has no users".to_owned());
@@ -176,9 +186,17 @@ fn denied(error: &ApiError) -> Denied {
     }
 }
 
+/// What every port serves.
+pub fn of_node(state: Arc<dyn ottla_http::Node>, config: &NodeConfig) -> Site {
+    let advertised = [&config.advertise.client, &config.advertise.internal];
+    let mut names = config.console.hosts.clone();
+    names.extend(advertised.map(|it| it.host().to_owned()));
+    Site::new(state, names)
+}
+
 /// What the client port serves.
 pub fn of_clients(state: Arc<dyn ottla_http::Node>, config: &NodeConfig) -> Site {
-    let site = Site::new(state);
+    let site = of_node(state, config);
     if !config.console.enabled {
         return site.read_only();
     }
@@ -190,20 +208,15 @@ pub fn of_clients(state: Arc<dyn ottla_http::Node>, config: &NodeConfig) -> Site
         _ => std::net::Ipv6Addr::LOCALHOST.into(),
     };
     let broker = std::net::SocketAddr::new(host, address.port());
-    let mut names = config.console.hosts.clone();
-    names.push(config.advertise.client.host().to_owned());
     let mut client = ClientConfig::new([broker.to_string()]);
     if let Some(security) = &config.security
         && security.client_tls != ClientTlsMode::Refused
     {
         // The certificate has the name that clients use.
         client.bootstrap = vec![config.advertise.client.to_string()];
-        client.security.tls = Some(TlsFiles {
-            authorities: security.clients.authorities.clone(),
-            ..TlsFiles::default()
-        });
+        client.security.tls = Some(security.nodes.clone());
     }
-    let site = site.with_console(client, names);
+    let site = site.with_console(client, config.security.as_ref().and_then(console_ca));
     match &config.console.drills {
         Some(cluster) => site.with_drills(drill::of_cluster(cluster)),
         None => site,
@@ -236,6 +249,7 @@ mod tests {
             controller: None,
             metrics: Metrics::new(),
             stop: watch::channel(false).1,
+            is_secured: true,
             super_users,
         };
         let closed = state(Some([Principal::user("admin")].into()));

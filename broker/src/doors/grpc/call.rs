@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::HeaderMap;
 use ottla_access::Principal;
 use ottla_shell::Connection;
 use tonic::metadata::MetadataValue;
@@ -34,7 +35,9 @@ pub fn caller<T>(request: &Request<T>, listener: Listener) -> Caller {
         Some((address, client_id)) => (address.parse::<IpAddr>().ok(), client_id),
         None => {
             let client_id = client_id(header("user-agent").unwrap_or_default());
-            (connection.as_ref().and_then(Connection::peer), client_id)
+            let peer = connection.as_ref().and_then(Connection::peer);
+            let proxied = proxied_address(connection.as_ref(), request.metadata().as_ref());
+            (proxied.or(peer), client_id)
         }
     };
     let principal = match listener {
@@ -52,6 +55,13 @@ pub fn caller<T>(request: &Request<T>, listener: Listener) -> Caller {
         client_id: Arc::from(&client_id[..end]),
         listener,
     }
+}
+
+/// The address of the HTTP client that a node's console calls for. Nobody but a node can claim one.
+pub fn proxied_address(connection: Option<&Connection>, headers: &HeaderMap) -> Option<IpAddr> {
+    connection?.identity()?.node?;
+    let address = headers.get(ottla_proto::CLIENT_ADDRESS_HEADER)?;
+    address.to_str().ok()?.parse().ok()
 }
 
 /// A client of which nothing is known but its connection and its name.

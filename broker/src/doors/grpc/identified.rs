@@ -18,7 +18,7 @@ use tonic::body::Body;
 use tonic::server::NamedService;
 use tower::Service;
 
-use super::call::client_of;
+use super::call::{client_of, proxied_address};
 use crate::base::certified;
 use crate::service::BrokerCell;
 use crate::service::identify::{Proof, malformed};
@@ -67,7 +67,10 @@ where
         let is_heeded = self.cell.ready().is_none_or(|it| it.heeds_credentials());
         if !is_heeded || !request.headers().contains_key(header::AUTHORIZATION) {
             let connection = request.extensions().get::<Connection>();
-            let principal = certified(connection).unwrap_or_else(Principal::anonymous);
+            // The console's certificate vouches for an address. It lends no permissions.
+            let is_own = proxied_address(connection, request.headers()).is_none();
+            let principal = certified(connection).filter(|_| is_own);
+            let principal = principal.unwrap_or_else(Principal::anonymous);
             if principal.is_anonymous()
                 && self
                     .cell
@@ -110,7 +113,9 @@ fn identify(
     let connection = request.extensions().get::<Connection>().cloned();
     let agent = request.headers().get(header::USER_AGENT);
     let agent = agent.and_then(|agent| agent.to_str().ok());
-    let caller = client_of(connection, agent.unwrap_or_default());
+    let proxied = proxied_address(connection.as_ref(), request.headers());
+    let mut caller = client_of(connection, agent.unwrap_or_default());
+    caller.address = proxied.or(caller.address);
     let path = request.uri().path();
     let is_stream = STREAMS.iter().any(|method| path.ends_with(method));
     async move {

@@ -60,6 +60,7 @@ pub(super) fn check(given: &SecuritySection) -> Result<SecuritySettings, Problem
         mode: given.mode,
         nodes,
         clients,
+        client_certificate_ca: given.client_certificate_ca.clone(),
         client_tls: given.client_tls.unwrap_or(usual),
         principal_mapping: mapping.transpose().or_else(invalid)?,
         anonymous_clients: given.anonymous_clients || given.mode == SecurityMode::Transition,
@@ -98,6 +99,7 @@ impl SecuritySettings {
             ];
             all.into_iter().flatten().for_each(&mut change);
         }
+        self.client_certificate_ca.iter_mut().for_each(&mut change);
         if let Some(tokens) = &mut self.tokens
             && !tokens.keys.starts_with("https://")
         {

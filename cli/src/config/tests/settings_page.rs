@@ -16,6 +16,7 @@ key = "none: required"
 authorities = "none: required"
 client_certificate = "that for nodes"
 client_key = "that for nodes"
+client_certificate_ca = "the system's CAs"
 client_tls = "required"
 principal_mapping_rules = "the common name"
 [tokens]
