@@ -46,6 +46,10 @@ pub enum TlsError {
     },
     #[error("the authorities in {file} cannot be used: {reason}", file = file.display())]
     Authorities { file: PathBuf, reason: String },
+    #[error("the private key {file} is encrypted; decrypt it with `openssl pkey`", file = file.display())]
+    EncryptedKey { file: PathBuf },
+    #[error("the certificate {file} {reason}", file = file.display())]
+    Invalid { file: PathBuf, reason: String },
     #[error("a certificate needs its key, and a key its certificate")]
     Half,
     #[error("no file with the certificates of trusted authorities is given")]
@@ -129,10 +133,16 @@ impl Files {
             };
         };
         let chain = certificates(certificate, chain)?;
-        let secret = PrivateKeyDer::from_pem_slice(secret).map_err(|error| TlsError::Content {
-            file: key.clone(),
-            what: "private key",
-            reason: error.to_string(),
+        let secret = PrivateKeyDer::from_pem_slice(secret).map_err(|error| {
+            // In the label of PKCS #8, or in OpenSSL's header `Proc-Type`.
+            match String::from_utf8_lossy(secret).contains("ENCRYPTED") {
+                true => TlsError::EncryptedKey { file: key.clone() },
+                false => TlsError::Content {
+                    file: key.clone(),
+                    what: "private key",
+                    reason: error.to_string(),
+                },
+            }
         })?;
         Ok(Some((chain, secret)))
     }

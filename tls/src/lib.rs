@@ -24,4 +24,4 @@ pub use mapping::PrincipalMapping;
 pub use node::NodeTls;
 pub use public::public_authorities;
 pub use server::{ClientCertificates, ServerOptions, ServerTls};
-pub use validity::expires_at;
+pub use validity::{expires_at, verify_node, verify_server};

@@ -190,3 +190,25 @@ fn a_missing_file_is_named() {
         "{error}"
     );
 }
+
+#[test]
+fn what_is_wrong_with_a_certificate_is_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let trusted = authority();
+    let files = trusted.issue(folder.path(), "node", Some(1));
+    verify_node(&files).unwrap();
+    let refused = |certificate: String, key: String, reason: &str| {
+        std::fs::write(folder.path().join("node.crt"), certificate).unwrap();
+        std::fs::write(folder.path().join("node.key"), key).unwrap();
+        let error = verify_node(&files).unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
+    };
+    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
+    let server = params.signed_by(&key, &trusted.issuer).unwrap();
+    refused(server.pem(), key.serialize_pem(), "usage clientAuth");
+    let foreign = params.self_signed(&key).unwrap();
+    refused(foreign.pem(), key.serialize_pem(), "intermediate");
+    let encrypted = key.serialize_pem().replace("PRIVATE", "ENCRYPTED PRIVATE");
+    refused(server.pem(), encrypted, "is encrypted");
+}

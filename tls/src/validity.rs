@@ -1,10 +1,13 @@
-//! Until when a certificate is valid.
+//! Whether, and until when, a certificate is valid.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use webpki::{EndEntityCert, Error, KeyUsage};
 use x509_parser::parse_x509_certificate;
+
+use crate::files::{Files, TlsError, provider};
 
 /// When the first certificate in a file expires, in seconds since 1970. `None` if that cannot be
 /// read.
@@ -12,4 +15,47 @@ pub fn expires_at(file: &Path) -> Option<i64> {
     let certificate = CertificateDer::from_pem_file(file).ok()?;
     let (_, certificate) = parse_x509_certificate(&certificate).ok()?;
     Some(certificate.validity().not_after.timestamp())
+}
+
+/// Verifies a node's certificate as other nodes will: as a server's and as a client's.
+pub fn verify_node(files: &Files) -> Result<(), TlsError> {
+    verify_server(files, None)?;
+    verify(files, None, KeyUsage::client_auth(), "clientAuth")
+}
+
+/// Verifies a server's certificate, but not its names. Trusts the CAs in `extra_ca`, too.
+pub fn verify_server(files: &Files, extra_ca: Option<&PathBuf>) -> Result<(), TlsError> {
+    verify(files, extra_ca, KeyUsage::server_auth(), "serverAuth")
+}
+
+fn verify(
+    files: &Files,
+    extra_ca: Option<&PathBuf>,
+    usage: KeyUsage,
+    usage_name: &str,
+) -> Result<(), TlsError> {
+    let contents = files.contents(extra_ca)?;
+    let (chain, _) = files.own(&contents)?.ok_or(TlsError::Half)?;
+    let (own, intermediates) = chain.split_first().ok_or(TlsError::Half)?;
+    let roots = files.needed_authorities(&contents)?.roots;
+    let algorithms = provider().signature_verification_algorithms.all;
+    let now = UnixTime::now();
+    let verified = EndEntityCert::try_from(own).and_then(|own| {
+        own.verify_for_usage(algorithms, &roots, intermediates, now, usage, None, None)
+            .map(drop)
+    });
+    let reason = match verified {
+        Ok(()) => return Ok(()),
+        Err(Error::UnknownIssuer) => {
+            "leads to no trusted CA; intermediate CAs must follow it in the file".to_owned()
+        }
+        Err(Error::RequiredEkuNotFoundContext(_)) => {
+            format!("lacks the extended key usage {usage_name}")
+        }
+        Err(Error::CertExpired { .. }) => "has expired".to_owned(),
+        Err(Error::CertNotValidYet { .. }) => "is not valid yet".to_owned(),
+        Err(other) => format!("is invalid: {other}"),
+    };
+    let file = files.certificate.clone().unwrap_or_default();
+    Err(TlsError::Invalid { file, reason })
 }

@@ -307,7 +307,13 @@ fn value_text(value: &Value) -> String {
 
 fn check_config(config: &NodeConfig, format: OutputFormat) -> CommandResult {
     // Certificates and keys are read as at the start of the node.
-    Security::load(config).map_err(CommandError::usage)?;
+    let security = Security::load(config).map_err(CommandError::usage)?;
+    if let Some(error) = security.certificate_error() {
+        return Err(CommandError::usage(error));
+    }
+    if let Some(error) = security.console_error() {
+        output::note(format_args!("warning: {error}"));
+    }
     let settings = settings(config);
     let checked = Checked {
         ok: true,

@@ -96,8 +96,30 @@ impl Security {
         })
     }
 
-    /// Warns of a node that is not closed.
+    /// Why other nodes will refuse this one's certificate.
+    pub fn certificate_error(&self) -> Option<String> {
+        let error = ottla_tls::verify_node(&self.closed.as_ref()?.settings.nodes).err()?;
+        Some(format!("security.certificate: {error}"))
+    }
+
+    /// Why the console will refuse the certificate for clients.
+    pub fn console_error(&self) -> Option<String> {
+        let settings = &self.closed.as_ref()?.settings;
+        let verified = ottla_tls::verify_server(&settings.clients, console_ca(settings).as_ref());
+        let error = verified
+            .err()
+            .filter(|_| settings.clients != settings.nodes)?;
+        Some(format!(
+            "the console cannot call this broker: {error}. Name a private CA in \
+             security.client_certificate_ca, not in security.authorities"
+        ))
+    }
+
+    /// Warns of a node that is not closed, and of certificates that will be refused.
     pub fn warn(&self) {
+        if let Some(error) = self.certificate_error().or_else(|| self.console_error()) {
+            tracing::warn!("{error}");
+        }
         match &self.closed {
             None => tracing::warn!(
                 "this node has no [security] section: everybody who reaches its ports may do \
