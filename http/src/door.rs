@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use http::header::USER_AGENT;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -17,14 +17,15 @@ use ottla_shell::metrics::{Metrics, product};
 use ottla_shell::transport::Unserved;
 use ottla_shell::{Connection, HeldStream};
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
+use tonic::body::Body;
 
 use crate::answer::{Answer, Failure};
 use crate::console::Consoles;
 use crate::drills::Drills;
 use crate::hosts::Hosts;
-use crate::request::Request;
+use crate::request::{BODY_BYTES_MAX, Request};
 use crate::router;
 use crate::visitor::{Denied, Session, Visitor};
 
@@ -36,6 +37,8 @@ const CONNECTION_MAX: Duration = Duration::from_secs(3600);
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 /// The largest head of a request, in bytes.
 const HEAD_BYTES_MAX: usize = 32 * 1024;
+/// The largest body of a client that has not authenticated, in bytes. The login form fits.
+const LOGIN_BYTES_MAX: usize = 32 * 1024;
 /// The most requests that are answered at once. Further requests wait, except those of probes.
 const REQUESTS_MAX: usize = 32;
 
@@ -123,21 +126,46 @@ impl Site {
         }
     }
 
-    async fn answer(&self, connection: Connection, request: hyper::Request<Incoming>) -> Answer {
-        // Probes do not wait for people who wait for records.
-        let _place = match router::is_probe(request.method(), request.uri().path()) {
-            true => None,
-            false => self.requests.acquire().await.ok(),
+    /// Reads a request and takes its permit. A client that has not authenticated holds no permit
+    /// while its body arrives, and the body must be small.
+    async fn read(
+        &self,
+        visitor: &Visitor,
+        request: hyper::Request<Body>,
+    ) -> Result<(Request, Option<SemaphorePermit<'_>>), Answer> {
+        let read = async |request, bytes_max| {
+            let read = Request::read(request, bytes_max).await;
+            read.map_err(|failure| Answer::failed(&failure, false))
         };
+        // Probes do not wait for people who wait for records.
+        if router::is_probe(request.method(), request.uri().path()) {
+            return Ok((read(request, 0).await?, None));
+        }
+        let size = request.body().size_hint();
+        if size.upper().is_none_or(|it| it > LOGIN_BYTES_MAX as u64) {
+            let permit = self.requests.acquire().await.ok();
+            match self.node.identify(visitor).await {
+                Ok(_) => return Ok((read(request, BODY_BYTES_MAX).await?, permit)),
+                Err(Denied::Unknown(message)) if size.lower() > LOGIN_BYTES_MAX as u64 => {
+                    return Err(router::unauthorized(&message));
+                }
+                Err(_) => {}
+            }
+        }
+        let request = read(request, LOGIN_BYTES_MAX).await?;
+        Ok((request, self.requests.acquire().await.ok()))
+    }
+
+    async fn answer(&self, connection: Connection, request: hyper::Request<Body>) -> Answer {
         if !router::is_monitoring(request.method(), request.uri().path())
             && let Err(failure) = self.hosts.check(request.method(), request.headers())
         {
             return Answer::failed(&failure, false);
         }
         let visitor = Visitor::new(connection, request.headers());
-        let request = match Request::read(request).await {
-            Ok(request) => request,
-            Err(failure) => return Answer::failed(&failure, false),
+        let (request, _permit) = match self.read(&visitor, request).await {
+            Ok(read) => read,
+            Err(refusal) => return refusal,
         };
         let wants_json = request.wants_json;
         let (requests, api) = (self.node.metrics().requests(), router::api(&request));
@@ -178,7 +206,11 @@ async fn serve(site: Arc<Site>, stream: Unserved, place: Place) {
             let clients = site.node.metrics().clients();
             clients.enter("http", name, version)
         });
-        let answer = timeout(ANSWER_MAX, site.answer(visiting.clone(), request)).await;
+        let answer = timeout(
+            ANSWER_MAX,
+            site.answer(visiting.clone(), request.map(Body::new)),
+        )
+        .await;
         let answer = answer.unwrap_or_else(|_| {
             Answer::failed(
                 &Failure::too_late("the cluster did not answer in time"),

@@ -3,13 +3,13 @@
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderMap, Method};
 use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
+use tonic::body::Body;
 
 use crate::answer::Failure;
 
 /// The largest body of a request, in bytes. A record that is produced here must fit.
-const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
+pub const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Programs find every page as JSON below this path, whatever they accept.
 const API: [&str; 2] = ["api", "v1"];
 
@@ -92,14 +92,14 @@ pub struct Request {
 }
 
 impl Request {
-    pub async fn read(request: hyper::Request<Incoming>) -> Result<Request, Failure> {
+    pub async fn read(request: hyper::Request<Body>, bytes_max: usize) -> Result<Request, Failure> {
         let (head, body) = request.into_parts();
         let (path, is_api) = segments(head.uri.path())?;
         let query = Fields::parse(head.uri.query().unwrap_or_default().as_bytes());
         let form = match head.method {
             Method::GET | Method::HEAD => Fields::default(),
             _ => {
-                let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
+                let body = Limited::new(body, bytes_max).collect().await;
                 let body = body.map_err(|error| {
                     Failure::invalid(format!("the request cannot be read: {error}"))
                 })?;

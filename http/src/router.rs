@@ -103,17 +103,18 @@ fn ask_to_log_in(request: &Request, denied: &Denied) -> Result<Answer, Failure> 
     };
     let is_page = api(request) == "console" && request.method == Method::GET;
     if !is_page {
-        return Ok(
-            Answer::json(StatusCode::UNAUTHORIZED, &state_of(message)).with(
-                WWW_AUTHENTICATE,
-                HeaderValue::from_static("Basic realm=\"ottla\""),
-            ),
-        );
+        return Ok(unauthorized(message));
     }
     let path: Vec<String> = request.path.iter().map(|it| segment(it)).collect();
     let wanted = format!("/{}{}", path.join("/"), request.query.text());
     let query = Fields::default().with("to", Some(&wanted));
     Ok(Answer::see(&format!("/login{query}")))
+}
+
+/// Tells a program that it has to authenticate.
+pub fn unauthorized(message: &str) -> Answer {
+    let challenge = HeaderValue::from_static("Basic realm=\"ottla\"");
+    Answer::json(StatusCode::UNAUTHORIZED, &state_of(message)).with(WWW_AUTHENTICATE, challenge)
 }
 
 fn state_of(reason: &str) -> State {

@@ -10,6 +10,8 @@ use ottla_auth::{SaslMechanism, TokenRules};
 pub struct LoginPolicy {
     /// Whether a client that has not authenticated is refused.
     pub is_required: bool,
+    /// The largest Kafka request before a login, where one is required.
+    pub request_bytes_max: usize,
     /// Whether something before this broker encrypts the connections of clients.
     pub is_behind_tls: bool,
     /// Which tokens are accepted; `None` for none.

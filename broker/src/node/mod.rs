@@ -156,7 +156,8 @@ impl BrokerNode {
     /// A service whose calls are counted, whose callers are known, and held to their quotas.
     fn for_clients<S>(&self, service: S) -> Counted<Identified<Paced<S>>> {
         let paced = Paced::new(service, &self.cell);
-        Counted::new(Identified::new(paced, self.cell.clone()), &self.metrics)
+        let identified = Identified::new(paced, self.cell.clone(), self.needs_login());
+        Counted::new(identified, &self.metrics)
     }
 
     /// The services for clients.

@@ -129,6 +129,8 @@ async fn serve(config: NodeConfig) -> CommandResult {
 /// All settings in effect, by key.
 fn settings(config: &NodeConfig) -> Vec<(&'static str, Value)> {
     let mut settings = all_settings(config);
+    let sasl_bytes = config.limits.sasl_max_receive_bytes;
+    settings.push(("limits.sasl_max_receive_bytes", sasl_bytes.into()));
     settings.extend(trace_settings(&config.traces));
     settings.extend(config.security.iter().flat_map(security_settings));
     settings.retain(|(key, _)| config.roles.broker || !is_for_brokers_only(key));

@@ -379,6 +379,12 @@ fn client_limits(file: &ConfigFile) -> Result<Limits, Problem> {
             1,
             limits::STREAMS_PER_CONNECTION_MAX,
         )?,
+        sasl_max_receive_bytes: within(
+            "limits.sasl_max_receive_bytes",
+            given.sasl_max_receive_bytes.unwrap_or(512 * 1024),
+            1024,
+            limits::CLIENT_MESSAGE_BYTES_MAX,
+        )?,
     })
 }
 

@@ -221,6 +221,10 @@ pub struct LimitsSection {
     pub connections: usize,
     /// The most concurrent calls on one connection.
     pub streams_per_connection: u32,
+    /// The largest Kafka request of a client that has yet to authenticate, in bytes (Kafka's
+    /// `sasl.server.max.receive.size`).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sasl_max_receive_bytes: Option<usize>,
 }
 
 impl Default for LimitsSection {
@@ -228,6 +232,7 @@ impl Default for LimitsSection {
         LimitsSection {
             connections: limits::CONNECTIONS_MAX,
             streams_per_connection: limits::STREAMS_PER_CONNECTION_MAX,
+            sasl_max_receive_bytes: None,
         }
     }
 }

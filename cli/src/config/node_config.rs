@@ -111,6 +111,7 @@ pub struct LogSettings {
 pub struct Limits {
     pub connections: usize,
     pub streams_per_connection: u32,
+    pub sasl_max_receive_bytes: usize,
 }
 
 /// Encryption, identities and permissions; see `[security]`.

@@ -84,6 +84,7 @@ impl Security {
             policy: settings.policy.clone(),
             login: LoginPolicy {
                 is_required: !settings.anonymous_clients,
+                request_bytes_max: config.limits.sasl_max_receive_bytes,
                 is_behind_tls: settings.client_tls == ClientTlsMode::Refused,
                 tokens: tokens.map(|rules| Arc::new(ArcSwap::from_pointee(rules))),
             },

@@ -37,11 +37,17 @@ const STREAMS: [&str; 5] = [
 pub struct Identified<S> {
     service: S,
     cell: BrokerCell,
+    /// Known before the broker has started.
+    needs_login: bool,
 }
 
 impl<S> Identified<S> {
-    pub fn new(service: S, cell: BrokerCell) -> Identified<S> {
-        Identified { service, cell }
+    pub fn new(service: S, cell: BrokerCell, needs_login: bool) -> Identified<S> {
+        Identified {
+            service,
+            cell,
+            needs_login,
+        }
     }
 }
 
@@ -71,12 +77,7 @@ where
             let is_own = proxied_address(connection, request.headers()).is_none();
             let principal = certified(connection).filter(|_| is_own);
             let principal = principal.unwrap_or_else(Principal::anonymous);
-            if principal.is_anonymous()
-                && self
-                    .cell
-                    .ready()
-                    .is_some_and(|it| it.config.login.is_required)
-            {
+            if principal.is_anonymous() && self.needs_login {
                 let message = "this cluster serves only clients that authenticate";
                 return refused(ApiError::new(ErrorCode::SaslAuthenticationFailed, message));
             }

@@ -19,10 +19,10 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::apis::{Answer, Answering, Api, Call, PROTOCOL, api, unknown_api_versions};
-use super::frames::{FrameError, FrameReader, write_pieces};
+use super::frames::{FrameError, FrameReader, LoginLimits, write_pieces};
 use super::pause::{Pause, Toll};
 use super::sessions::FetchSession;
-use crate::base::memory::CallBudget;
+use crate::base::memory::{CallBudget, UnreadRoom};
 use crate::base::{Caller, Listener, certified};
 use crate::service::login::Login;
 use crate::service::{Broker, BrokerCell};
@@ -56,7 +56,7 @@ enum Fault {
 }
 
 /// Serves a connection until the client closes it.
-pub async fn serve(cell: BrokerCell, stream: Accepted) {
+pub async fn serve(cell: BrokerCell, login_memory: Arc<UnreadRoom>, stream: Accepted) {
     let connection = stream.connection().clone();
     let peer = connection.peer();
     let broker = match cell.get() {
@@ -67,7 +67,7 @@ pub async fn serve(cell: BrokerCell, stream: Accepted) {
             return;
         }
     };
-    match converse(broker, connection, stream).await {
+    match converse(broker, &login_memory, connection, stream).await {
         Ok(()) => {}
         Err(fault @ (Fault::Frame(FrameError::Broken(_)) | Fault::Idle)) => {
             tracing::debug!(?peer, %fault, "the connection of a Kafka client ended");
@@ -80,21 +80,26 @@ pub async fn serve(cell: BrokerCell, stream: Accepted) {
 
 async fn converse(
     broker: Arc<Broker>,
+    login_memory: &Arc<UnreadRoom>,
     connection: Connection,
     stream: Accepted,
 ) -> Result<(), Fault> {
     let (read, mut write) = tokio::io::split(stream);
     let room = CallBudget::of_call(&broker.incoming, Some(&connection));
     let mut frames = FrameReader::new(read, room);
+    let login = LoginLimits {
+        frame_bytes: broker.config.login.request_bytes_max,
+        budget: CallBudget::of_call(login_memory, Some(&connection)),
+    };
     let (queue, waiting) = mpsc::channel(IN_FLIGHT_MAX);
     let mut client = Client::new(broker, connection.clone());
     let reading = async {
         // Owned, so that the responses end with the requests.
         let queue = queue;
-        while let Some((frame, room)) = timeout(IDLE_MAX, frames.next())
-            .await
-            .map_err(|_| Fault::Idle)??
-        {
+        loop {
+            let next = frames.next(client.must_log_in().then_some(&login));
+            let next = timeout(IDLE_MAX, next).await.map_err(|_| Fault::Idle)?;
+            let Some((frame, room)) = next? else { break };
             // The response to a consumer that has to pause left after this wait for a request
             // began.
             client.pause.over().await;
@@ -197,6 +202,15 @@ impl Client {
         }
     }
 
+    fn principal(&self) -> Option<Principal> {
+        let certified = certified(self.caller.connection.as_ref());
+        self.login.principal(self.broker.clock.wall().0, certified)
+    }
+
+    fn must_log_in(&self) -> bool {
+        self.broker.config.login.is_required && self.principal().is_none()
+    }
+
     /// Notes who the client is. One that has to authenticate first may ask for nothing else.
     fn check_login(&mut self, api: &Api) -> Result<(), Fault> {
         const TO_LOG_IN: [i16; 3] = [
@@ -204,9 +218,7 @@ impl Client {
             SaslHandshakeRequest::KEY,
             SaslAuthenticateRequest::KEY,
         ];
-        let now = self.broker.clock.wall().0;
-        let certified = certified(self.caller.connection.as_ref());
-        let principal = self.login.principal(now, certified);
+        let principal = self.principal();
         let is_open = !self.broker.config.login.is_required || TO_LOG_IN.contains(&api.key);
         if principal.is_none() && !is_open {
             return Err(Fault::NotAuthenticated { api: api.name });

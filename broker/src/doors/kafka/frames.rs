@@ -20,10 +20,19 @@ const READ_BYTES: usize = 16 * 1024;
 pub enum FrameError {
     #[error("the request has {0} bytes; at most {CLIENT_MESSAGE_BYTES_MAX} are accepted")]
     TooLarge(u32),
+    #[error("the request has {0} bytes, too many before a login (limits.sasl_max_receive_bytes)")]
+    TooLargeBeforeLogin(u32),
     #[error("{0}")]
     NoRoom(ApiError),
     #[error("the connection broke: {0}")]
     Broken(#[from] io::Error),
+}
+
+/// The limits for a client that has yet to authenticate.
+pub struct LoginLimits {
+    pub frame_bytes: usize,
+    /// Apart from the memory for the requests of authenticated clients.
+    pub budget: CallBudget,
 }
 
 /// Reads frames. What follows a frame stays in the buffer.
@@ -45,7 +54,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// The next frame without its length, with the reservation of its memory. `None` when the
     /// client has closed the connection.
-    pub async fn next(&mut self) -> Result<Option<(Bytes, Unread)>, FrameError> {
+    pub async fn next(
+        &mut self,
+        login: Option<&LoginLimits>,
+    ) -> Result<Option<(Bytes, Option<Unread>)>, FrameError> {
         while self.buffer.len() < 4 {
             self.buffer.reserve(READ_BYTES);
             if self.stream.read_buf(&mut self.buffer).await? == 0 {
@@ -60,8 +72,16 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if bytes > CLIENT_MESSAGE_BYTES_MAX {
             return Err(FrameError::TooLarge(length));
         }
-        let room = self.room.reserve_request(bytes).await;
-        let room = room.map_err(FrameError::NoRoom)?;
+        let room = match login {
+            Some(login) if bytes > login.frame_bytes => {
+                return Err(FrameError::TooLargeBeforeLogin(length));
+            }
+            // An ordinary login fits the connection's buffer, and waits for nobody.
+            Some(_) if bytes <= READ_BYTES => None,
+            Some(login) => Some(login.budget.reserve_request(bytes).await),
+            None => Some(self.room.reserve_request(bytes).await),
+        };
+        let room = room.transpose().map_err(FrameError::NoRoom)?;
         if self.buffer.len() < bytes {
             self.buffer.reserve(bytes - self.buffer.len());
         }
@@ -69,7 +89,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             if self.stream.read_buf(&mut self.buffer).await? == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
             }
-            room.left();
+            if let Some(room) = &room {
+                room.left();
+            }
         }
         Ok(Some((self.buffer.split_to(bytes).freeze(), room)))
     }
@@ -131,10 +153,10 @@ mod tests {
         };
         let read = async {
             for _ in 0..3 {
-                let (frame, _room) = reader.next().await.unwrap().unwrap();
+                let (frame, _room) = reader.next(None).await.unwrap().unwrap();
                 assert_eq!(frame, pieces().concat()[4..]);
             }
-            assert!(reader.next().await.unwrap().is_none());
+            assert!(reader.next(None).await.unwrap().is_none());
         };
         tokio::join!(write, read);
     }
@@ -143,7 +165,7 @@ mod tests {
     async fn a_frame_that_is_too_large_is_refused_by_its_length() {
         let room = CallBudget::of_call(&Arc::new(UnreadRoom::of_requests()), None);
         let mut reader = FrameReader::new(&[0x7f, 0, 0, 0][..], room);
-        let refused = reader.next().await.err().expect("a refusal");
+        let refused = reader.next(None).await.err().expect("a refusal");
         assert!(matches!(refused, FrameError::TooLarge(0x7f00_0000)));
     }
 

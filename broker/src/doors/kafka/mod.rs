@@ -34,14 +34,20 @@ use std::time::Duration;
 
 use ottla_shell::listener::{Accepted, ServeKafka};
 
+use crate::base::memory::UnreadRoom;
 use crate::service::BrokerCell;
 
 /// Serves Kafka clients with this broker.
 pub fn door(cell: BrokerCell) -> ServeKafka {
     let known = cell.clone();
+    let login_memory = Arc::new(UnreadRoom::of_requests());
     ServeKafka {
         serve: Arc::new(move |stream: Accepted| {
-            tokio::spawn(connection::serve(cell.clone(), stream));
+            tokio::spawn(connection::serve(
+                cell.clone(),
+                Arc::clone(&login_memory),
+                stream,
+            ));
         }),
         pause: Arc::new(move |address| {
             let broker = known.ready();

@@ -58,6 +58,8 @@ fn defaults() -> BTreeMap<String, serde_json::Value> {
     file.node.rack = Some(String::new());
     // Optional keys are written only if they have a value.
     file.traces.endpoint = Some("none".to_owned());
+    file.limits.sasl_max_receive_bytes =
+        Some(parse(MINIMAL).unwrap().limits.sasl_max_receive_bytes);
     file.console.drills = Some("none".into());
     file.security = Some(toml::from_str(SECURITY).unwrap());
     let serde_json::Value::Object(sections) = serde_json::to_value(&file).unwrap() else {
