@@ -72,8 +72,9 @@ impl Credentials {
             Credentials::Password { user, .. } if user.is_empty() => {
                 return refuse("the user's name is empty");
             }
-            Credentials::Password { user, .. } if user.contains(':') => {
-                return refuse("a user who has a password cannot have a colon in the name");
+            // `Basic` ends the name at its first colon.
+            Credentials::Password { user, password } if user.contains(':') => {
+                format!("Plain {}", STANDARD.encode(format!("{user}\0{password}")))
             }
             Credentials::Password { user, password } => {
                 format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
@@ -143,6 +144,7 @@ mod tests {
     fn credentials_are_sent_in_a_header_that_is_not_shown() {
         for (credentials, header) in [
             (password("ann"), "Basic YW5uOmh1bnRlcjI="),
+            (password("a:b"), "Plain YTpiAGh1bnRlcjI="),
             (Credentials::Token("a.b-c".to_owned()), "Bearer a.b-c"),
             (Credentials::Session("s==".to_owned()), "Session s=="),
         ] {
@@ -163,7 +165,6 @@ mod tests {
     fn what_cannot_be_sent_is_refused_without_being_shown() {
         for wrong in [
             password(""),
-            password("a:b"),
             Credentials::Token(String::new()),
             Credentials::Token("secret\n".to_owned()),
             Credentials::Session("secret two".to_owned()),

@@ -136,9 +136,9 @@ async fn log_in(site: &Site, visitor: &Visitor, request: &Request) -> Result<Ans
         return Ok(Answer::page(&Login { to, error: None }, request.wants_json));
     }
     let (user, password) = (fields.need("user")?, fields.need("password")?);
-    let authorization = BASE64_STANDARD.encode(format!("{user}:{password}"));
+    let authorization = BASE64_STANDARD.encode(format!("{user}\0{password}"));
     let shown = Visitor {
-        authorization: Some(format!("Basic {authorization}")),
+        authorization: Some(format!("Plain {authorization}")),
         ..visitor.clone()
     };
     match site.node.open_session(&shown).await {

@@ -53,9 +53,10 @@ impl Visitor {
         let (scheme, value) = self.authorization.as_ref()?.split_once(' ')?;
         let value = value.trim().to_owned();
         match scheme.to_ascii_lowercase().as_str() {
-            "basic" => {
+            scheme @ ("basic" | "plain") => {
+                let separator = if scheme == "basic" { ':' } else { '\0' };
                 let decoded = String::from_utf8(BASE64_STANDARD.decode(value).ok()?).ok()?;
-                let (user, password) = decoded.split_once(':')?;
+                let (user, password) = decoded.split_once(separator)?;
                 Some(Credentials::Password {
                     user: user.to_owned(),
                     password: password.to_owned(),

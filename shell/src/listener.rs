@@ -25,6 +25,9 @@ use crate::transport::{Transport, Unserved};
 /// How long a new connection may take to send enough to identify its protocol; for gRPC, that
 /// includes its settings.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
+/// A Kafka connection without a request for this long is closed (Kafka's
+/// `connections.max.idle.ms`).
+pub const KAFKA_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Idle connections get a keepalive ping this often, and are closed if there is no answer in time,
 /// so that peers that disappeared do not take up places.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -208,6 +211,10 @@ async fn greet(
     // Otherwise small responses would wait for delayed acknowledgements.
     if stream.set_nodelay(true).is_err() {
         return;
+    }
+    if purpose.kafka.is_some() {
+        // A Kafka client may connect long before its first request. A failure recurs below.
+        let _ = tokio::time::timeout(KAFKA_IDLE_TIMEOUT, stream.peek(&mut [0])).await;
     }
     let Ok(Some(door)) = tokio::time::timeout(OPENING_TIMEOUT, opening(&stream)).await else {
         tracing::debug!(%peer, port = purpose.name, "a connection timed out before its protocol was known");

@@ -20,6 +20,7 @@ pub(crate) struct Challenge {
     header: String,
     /// The nonces of client and server.
     nonce: String,
+    client_nonce: String,
     /// The messages so far, which both sides sign.
     messages: String,
 }
@@ -46,6 +47,7 @@ impl Challenge {
             exists,
             header: BASE64_STANDARD.encode(header.text),
             nonce,
+            client_nonce: client_nonce.to_owned(),
             messages: format!("{bare},{answer}"),
         };
         Ok((challenge, answer.into_bytes()))
@@ -77,7 +79,8 @@ impl Challenge {
         if header != self.header {
             return Err(Reason::OtherHeader);
         }
-        if nonce != self.nonce {
+        // librdkafka before 2.6.1 repeats its own nonce. The proof still covers the server's.
+        if nonce != self.nonce && nonce.strip_prefix(&self.client_nonce) != Some(&self.nonce) {
             return Err(Reason::OtherNonce);
         }
         let signed = format!("{},{unproved}", self.messages);
@@ -118,4 +121,38 @@ fn read_first(bare: &str) -> Result<(String, &str), Reason> {
         }
     }
     Ok((user, nonce))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Decoys;
+
+    #[test]
+    fn a_client_may_repeat_its_own_nonce_once() {
+        let (mechanism, client_key) = (Mechanism::ScramSha256, [7; 32]);
+        let stored = Credential {
+            salt: vec![1; 16],
+            iterations: 4_096,
+            stored_key: hash(mechanism, &client_key),
+            server_key: vec![2; 32],
+        };
+        let realm = Realm {
+            credentials: &|_, _| Some(stored.clone()),
+            decoys: Decoys {
+                secret: &[3; 32],
+                iterations: 4_096,
+            },
+            tokens: None,
+            now_ms: 0,
+        };
+        for (nonce, is_valid) in [("cs", true), ("ccs", true), ("cccs", false), ("cc", false)] {
+            let (challenge, _) = Challenge::new(mechanism, "n,,n=anna,r=c", "s", &realm).unwrap();
+            let signed = format!("{},c=biws,r={nonce}", challenge.messages);
+            let signature = mac(mechanism, &stored.stored_key, signed.as_bytes());
+            let proof = BASE64_STANDARD.encode(xor(&client_key, &signature));
+            let verified = challenge.verify(&format!("c=biws,r={nonce},p={proof}"));
+            assert_eq!(verified.is_ok(), is_valid, "{nonce}");
+        }
+    }
 }

@@ -38,15 +38,20 @@ pub enum Proof {
 
 impl Proof {
     /// Reads the header `authorization`: `Basic`, `Bearer` or `Session`, and what follows it.
+    /// `Plain` is `Basic` with a NUL after the name, which may then contain colons.
     pub fn parse(text: &str) -> Result<Proof, ApiError> {
         let (scheme, value) = text.split_once(' ').ok_or_else(malformed)?;
         let value = value.trim();
         match scheme.to_ascii_lowercase().as_str() {
-            "basic" => {
+            scheme @ ("basic" | "plain") => {
+                let separator = if scheme == "basic" { ':' } else { '\0' };
                 let decoded = BASE64_STANDARD.decode(value).ok();
                 let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
                 let decoded = Secret::new(decoded.ok_or_else(malformed)?);
-                let (user, password) = decoded.expose().split_once(':').ok_or_else(malformed)?;
+                let (user, password) = decoded
+                    .expose()
+                    .split_once(separator)
+                    .ok_or_else(malformed)?;
                 Ok(Proof::Password {
                     user: user.to_owned(),
                     password: Secret::new(password),

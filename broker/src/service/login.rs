@@ -53,6 +53,11 @@ impl Login {
         state.access = Arc::clone(&broker.image.current().access);
     }
 
+    /// Whether an exchange waits for a message of the client.
+    pub fn is_in_progress(&self) -> bool {
+        self.0.lock().exchange.is_some()
+    }
+
     /// Takes the next message of the client.
     pub async fn step(
         &self,

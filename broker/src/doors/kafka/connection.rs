@@ -2,7 +2,6 @@
 //! the responses in the order of the requests.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -12,7 +11,7 @@ use ottla_kafka::messages::api_versions::ApiVersionsRequest;
 use ottla_kafka::messages::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use ottla_kafka::{DecodeError, Message as _, RequestHeader};
 use ottla_shell::Connection;
-use ottla_shell::listener::Accepted;
+use ottla_shell::listener::{Accepted, KAFKA_IDLE_TIMEOUT};
 use ottla_shell::metrics::IntCounter;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
@@ -20,6 +19,7 @@ use tokio::time::timeout;
 
 use super::apis::{Answer, Answering, Api, Call, PROTOCOL, api, unknown_api_versions};
 use super::frames::{FrameError, FrameReader, LoginLimits, write_pieces};
+use super::login::raw_token;
 use super::pause::{Pause, Toll};
 use super::sessions::FetchSession;
 use crate::base::memory::{CallBudget, UnreadRoom};
@@ -29,8 +29,6 @@ use crate::service::{Broker, BrokerCell};
 
 /// The most requests of one connection that are served at once. Further requests wait.
 const IN_FLIGHT_MAX: usize = 16;
-/// A connection without a request for this long is closed, as in Kafka (`connections.max.idle.ms`).
-const IDLE_MAX: Duration = Duration::from_secs(600);
 
 /// Why a connection was closed.
 #[derive(Debug, thiserror::Error)]
@@ -98,7 +96,9 @@ async fn converse(
         let queue = queue;
         loop {
             let next = frames.next(client.must_log_in().then_some(&login));
-            let next = timeout(IDLE_MAX, next).await.map_err(|_| Fault::Idle)?;
+            let next = timeout(KAFKA_IDLE_TIMEOUT, next)
+                .await
+                .map_err(|_| Fault::Idle)?;
             let Some((frame, room)) = next? else { break };
             // The response to a consumer that has to pause left after this wait for a request
             // began.
@@ -157,6 +157,8 @@ struct Client {
     budget: CallBudget,
     session: Arc<FetchSession>,
     login: Arc<Login>,
+    /// Whether the last request was `SaslHandshake` version 0.
+    has_raw_sasl: bool,
     pause: Arc<Pause>,
     /// The counters of the APIs that the client has used.
     served: Vec<(i16, IntCounter)>,
@@ -177,6 +179,7 @@ impl Client {
             budget,
             session: Arc::default(),
             login: Arc::default(),
+            has_raw_sasl: false,
             pause: Arc::default(),
             served: Vec::new(),
         }
@@ -229,6 +232,10 @@ impl Client {
 
     /// Begins to serve a request.
     async fn begin(&mut self, frame: Bytes) -> Result<Answering, Fault> {
+        if self.has_raw_sasl && self.login.is_in_progress() {
+            let answer = raw_token(&self.login, &self.broker, &self.caller, &frame).await;
+            return Ok(Box::pin(std::future::ready(answer)));
+        }
         let flexible_from = |key| api(key).map(|api| api.flexible_from);
         let read = RequestHeader::read(frame, flexible_from);
         let (header, reader) = read.map_err(Fault::Header)?;
@@ -246,6 +253,7 @@ impl Client {
         };
         self.check_login(api)?;
         self.count(api);
+        self.has_raw_sasl = (key, version) == (SaslHandshakeRequest::KEY, 0);
         let client_id = header.client_id.as_deref().unwrap_or_default();
         if *self.caller.client_id != *client_id {
             self.caller.client_id = Arc::from(client_id);

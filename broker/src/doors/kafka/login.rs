@@ -1,5 +1,7 @@
 //! `SaslHandshake` and `SaslAuthenticate`.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use ottla_auth::SaslMechanism;
 use ottla_kafka::Text;
@@ -10,6 +12,9 @@ use ottla_model::ErrorCode;
 
 use super::apis::{Answer, Call};
 use super::errors::{self, message, number};
+use crate::base::Caller;
+use crate::service::Broker;
+use crate::service::login::Login;
 
 pub async fn handshake(call: Call, request: SaslHandshakeRequest) -> Answer {
     let is_encrypted = call.caller.is_encrypted();
@@ -44,4 +49,25 @@ pub async fn authenticate(call: Call, request: SaslAuthenticateRequest) -> Answe
             ..SaslAuthenticateResponse::default()
         },
     })
+}
+
+/// After `SaslHandshake` version 0, SASL messages are frames without a header. They have no place
+/// for an error, so a failure closes the connection.
+pub async fn raw_token(
+    login: &Login,
+    broker: &Arc<Broker>,
+    caller: &Caller,
+    token: &[u8],
+) -> Answer {
+    match login.step(broker, caller, token.to_vec()).await {
+        Ok(answered) => {
+            let length = (answered.message.len() as u32).to_be_bytes();
+            Answer::Send {
+                pieces: vec![[&length, &answered.message[..]].concat().into()],
+                unread: None,
+                trace: None,
+            }
+        }
+        Err(error) => Answer::Close(error.message),
+    }
 }
