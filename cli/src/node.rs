@@ -112,6 +112,8 @@ impl Node {
         let internal_thread = IoThread::start("internal").map_err(NodeError)?;
         let following = Arc::clone(&security).follow_files();
         internal_thread.handle().spawn(following);
+        let refreshing = Arc::clone(&security).follow_issuer();
+        internal_thread.handle().spawn(refreshing);
         let mut node = Node {
             controller: None,
             broker: None,

@@ -25,7 +25,7 @@ pub struct Identity {
 pub struct TokenRules {
     /// The only issuer that is believed, exactly as tokens name it.
     pub issuer: String,
-    /// A token must be for one of these.
+    /// A token must be for one of these. If there is none, its audience is not checked.
     pub audiences: Vec<String>,
     /// The claim that has the user's name.
     pub user_claim: String,
@@ -55,13 +55,15 @@ impl TokenRules {
         if issuer != self.issuer {
             return Err(InvalidToken::Issuer(shown(issuer)));
         }
-        let audiences = audiences(&claims)?;
-        if !audiences
-            .iter()
-            .any(|it| self.audiences.iter().any(|ours| ours == it))
-        {
-            let shown = audiences.into_iter().take(10).map(shown).collect();
-            return Err(InvalidToken::Audience(shown));
+        if !self.audiences.is_empty() {
+            let audiences = audiences(&claims)?;
+            if !audiences
+                .iter()
+                .any(|it| self.audiences.iter().any(|ours| ours == it))
+            {
+                let shown = audiences.into_iter().take(10).map(shown).collect();
+                return Err(InvalidToken::Audience(shown));
+            }
         }
         for claim in ["nbf", "iat"] {
             let since_ms = time_ms(&claims, claim)?.unwrap_or(i64::MIN);

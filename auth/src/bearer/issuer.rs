@@ -45,7 +45,7 @@ pub(crate) fn key_set(keys: &[Value]) -> super::KeySet {
 /// A token that is signed with an algorithm, and names it and the key in its header.
 pub(crate) fn token(algorithm: &str, claims: &Value) -> String {
     let kid = match algorithm {
-        "RS256" | "PS256" => "RSA",
+        "RS256" | "RS384" | "RS512" | "PS256" | "PS384" | "PS512" => "RSA",
         "ES256" => "EC",
         _ => "OKP",
     };
@@ -85,6 +85,10 @@ fn sign(algorithm: &str, message: &[u8]) -> Vec<u8> {
     match algorithm {
         "RS256" => rsa(&signature::RSA_PKCS1_SHA256),
         "PS256" => rsa(&signature::RSA_PSS_SHA256),
+        "RS384" => rsa(&signature::RSA_PKCS1_SHA384),
+        "RS512" => rsa(&signature::RSA_PKCS1_SHA512),
+        "PS384" => rsa(&signature::RSA_PSS_SHA384),
+        "PS512" => rsa(&signature::RSA_PSS_SHA512),
         "ES256" => {
             let public = [&[4], &decode(EC_X)[..], &decode(EC_Y)[..]].concat();
             let kind = &signature::ECDSA_P256_SHA256_FIXED_SIGNING;

@@ -17,7 +17,7 @@ pub enum InvalidToken {
     TooLong(usize),
     #[error("the token is malformed: {0}")]
     Malformed(&'static str),
-    #[error("the token's algorithm is none of RS256, PS256, ES256 and EdDSA")]
+    #[error("the token's algorithm is none of RS256/384/512, PS256/384/512, ES256/384 and EdDSA")]
     Algorithm,
     /// The issuer may have new keys.
     #[error("no known key fits the token's key id and algorithm")]

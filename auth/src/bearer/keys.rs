@@ -16,8 +16,13 @@ const RSA_BYTES: std::ops::RangeInclusive<usize> = 256..=1_024;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Algorithm {
     Rs256,
+    Rs384,
+    Rs512,
     Ps256,
+    Ps384,
+    Ps512,
     Es256,
+    Es384,
     EdDsa,
 }
 
@@ -25,10 +30,27 @@ impl Algorithm {
     pub fn from_name(name: &str) -> Option<Algorithm> {
         Some(match name {
             "RS256" => Algorithm::Rs256,
+            "RS384" => Algorithm::Rs384,
+            "RS512" => Algorithm::Rs512,
             "PS256" => Algorithm::Ps256,
+            "PS384" => Algorithm::Ps384,
+            "PS512" => Algorithm::Ps512,
             "ES256" => Algorithm::Es256,
+            "ES384" => Algorithm::Es384,
             "EdDSA" => Algorithm::EdDsa,
             _ => return None,
+        })
+    }
+
+    fn rsa_padding(self) -> Option<&'static signature::RsaParameters> {
+        Some(match self {
+            Algorithm::Rs256 => &signature::RSA_PKCS1_2048_8192_SHA256,
+            Algorithm::Rs384 => &signature::RSA_PKCS1_2048_8192_SHA384,
+            Algorithm::Rs512 => &signature::RSA_PKCS1_2048_8192_SHA512,
+            Algorithm::Ps256 => &signature::RSA_PSS_2048_8192_SHA256,
+            Algorithm::Ps384 => &signature::RSA_PSS_2048_8192_SHA384,
+            Algorithm::Ps512 => &signature::RSA_PSS_2048_8192_SHA512,
+            Algorithm::Es256 | Algorithm::Es384 | Algorithm::EdDsa => return None,
         })
     }
 }
@@ -47,7 +69,8 @@ pub enum InvalidKeySet {
     #[error("the key set has {0} keys, at most {KEYS_MAX} are allowed")]
     TooManyKeys(usize),
     #[error(
-        "the key set has no public key for signatures: RSA with 2048 to 8192 bits, P-256 or Ed25519"
+        "the key set has no public key for signatures: RSA with 2048 to 8192 bits, P-256, P-384 \
+         or Ed25519"
     )]
     NoKey,
 }
@@ -68,6 +91,7 @@ enum PublicKey {
     },
     /// An uncompressed point.
     P256(Vec<u8>),
+    P384(Vec<u8>),
     Ed25519(Vec<u8>),
 }
 
@@ -141,6 +165,10 @@ impl Key {
         if !for_signatures {
             return None;
         }
+        let point = |bytes| {
+            let (x, y) = (decode(&json.x)?, decode(&json.y)?);
+            (x.len() == bytes && y.len() == bytes).then(|| [&[4], &x[..], &y[..]].concat())
+        };
         let public = match (json.kty.as_str(), json.crv.as_deref()) {
             ("RSA", _) => {
                 let mut modulus = decode(&json.n)?;
@@ -151,11 +179,8 @@ impl Key {
                     .contains(&modulus.len())
                     .then_some(PublicKey::Rsa { modulus, exponent })?
             }
-            ("EC", Some("P-256")) => {
-                let (x, y) = (decode(&json.x)?, decode(&json.y)?);
-                let is_point = x.len() == 32 && y.len() == 32;
-                is_point.then(|| PublicKey::P256([&[4], &x[..], &y[..]].concat()))?
-            }
+            ("EC", Some("P-256")) => PublicKey::P256(point(32)?),
+            ("EC", Some("P-384")) => PublicKey::P384(point(48)?),
             ("OKP", Some("Ed25519")) => {
                 let x = decode(&json.x)?;
                 (x.len() == 32).then_some(PublicKey::Ed25519(x))?
@@ -172,8 +197,9 @@ impl Key {
 
     fn is_for(&self, algorithm: Algorithm) -> bool {
         let by_type = match self.public {
-            PublicKey::Rsa { .. } => matches!(algorithm, Algorithm::Rs256 | Algorithm::Ps256),
+            PublicKey::Rsa { .. } => algorithm.rsa_padding().is_some(),
             PublicKey::P256(_) => algorithm == Algorithm::Es256,
+            PublicKey::P384(_) => algorithm == Algorithm::Es384,
             PublicKey::Ed25519(_) => algorithm == Algorithm::EdDsa,
         };
         by_type && self.only.is_none_or(|only| only == algorithm)
@@ -183,15 +209,18 @@ impl Key {
     pub fn verifies(&self, algorithm: Algorithm, message: &[u8], signed: &[u8]) -> bool {
         let verified = match &self.public {
             PublicKey::Rsa { modulus, exponent } => {
-                let padding = match algorithm {
-                    Algorithm::Ps256 => &signature::RSA_PSS_2048_8192_SHA256,
-                    _ => &signature::RSA_PKCS1_2048_8192_SHA256,
+                let Some(padding) = algorithm.rsa_padding() else {
+                    return false;
                 };
                 let (n, e) = (modulus, exponent);
                 RsaPublicKeyComponents { n, e }.verify(padding, message, signed)
             }
             PublicKey::P256(point) => {
                 UnparsedPublicKey::new(&signature::ECDSA_P256_SHA256_FIXED, point)
+                    .verify(message, signed)
+            }
+            PublicKey::P384(point) => {
+                UnparsedPublicKey::new(&signature::ECDSA_P384_SHA384_FIXED, point)
                     .verify(message, signed)
             }
             PublicKey::Ed25519(point) => {

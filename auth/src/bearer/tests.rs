@@ -8,7 +8,9 @@ use super::jws::open;
 use super::*;
 
 const NOW_S: i64 = 1_700_000_000;
-const ALGORITHMS: [&str; 4] = ["RS256", "PS256", "ES256", "EdDSA"];
+const ALGORITHMS: [&str; 8] = [
+    "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "EdDSA",
+];
 
 fn rules() -> TokenRules {
     TokenRules::new("https://issuer.example", "ottla", key_set(&keys()))
@@ -97,6 +99,32 @@ fn a_token_needs_the_right_claims() {
 }
 
 #[test]
+fn without_audiences_a_token_needs_none() {
+    let mut rules = rules();
+    rules.audiences.clear();
+    let token = token("EdDSA", &with("aud", Value::Null));
+    assert!(rules.verify(&token, NOW_S * 1_000).is_ok());
+}
+
+#[test]
+fn es384_is_verified() {
+    use ring::signature::{ECDSA_P384_SHA384_FIXED_SIGNING as P384, EcdsaKeyPair, KeyPair as _};
+    let random = ring::rand::SystemRandom::new();
+    let key = EcdsaKeyPair::generate_pkcs8(&P384, &random).unwrap();
+    let key = EcdsaKeyPair::from_pkcs8(&P384, key.as_ref(), &random).unwrap();
+    let (x, y) = key.public_key().as_ref()[1..].split_at(48);
+    let keys = key_set(&[json!({"kty": "EC", "crv": "P-384", "x": encode(x), "y": encode(y)})]);
+    let message = format!("{}.{}", encode(r#"{"alg":"ES384"}"#), encode("abc"));
+    let signature = encode(key.sign(&random, message.as_bytes()).unwrap());
+    assert_eq!(
+        open(&format!("{message}.{signature}"), &keys).unwrap(),
+        b"abc"
+    );
+    let forged = open(&format!("{message}AAAA.{signature}"), &keys);
+    assert_eq!(forged, Err(InvalidToken::Signature));
+}
+
+#[test]
 fn times_have_a_leeway() {
     let at = |claim: &str, seconds: f64| {
         let token = token("EdDSA", &with(claim, json!(NOW_S as f64 + seconds)));
@@ -119,7 +147,7 @@ fn a_token_without_a_signature_by_a_known_key_is_refused() {
     let valid = token("RS256", &claims);
     let (message, signature) = valid.rsplit_once('.').unwrap();
 
-    for name in ["none", "None", "HS256", "rs256", "RS384", ""] {
+    for name in ["none", "None", "HS256", "rs256", "ES512", ""] {
         let header = encode(json!({"alg": name, "kid": "RSA"}).to_string());
         let content = encode(claims.to_string());
         for signature in ["", signature] {

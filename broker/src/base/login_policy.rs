@@ -16,6 +16,8 @@ pub struct LoginPolicy {
     pub is_behind_tls: bool,
     /// Which tokens are accepted; `None` for none.
     pub tokens: Option<Arc<ArcSwap<TokenRules>>>,
+    /// Notified when a token is signed with an unknown key: the issuer may have new ones.
+    pub unknown_key: Arc<tokio::sync::Notify>,
 }
 
 impl LoginPolicy {

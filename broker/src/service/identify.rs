@@ -207,6 +207,9 @@ fn check_token(token: &str, realm: &Realm<'_>) -> Result<Identity, Failure> {
 /// Logs why, and tells the client only that it failed. Somebody who goes on trying costs one line
 /// in a while.
 pub fn refuse(broker: &Broker, caller: &Caller, failure: &Failure) -> ApiError {
+    if failure.reason == ottla_auth::InvalidToken::UnknownKey.into() {
+        broker.config.login.unknown_key.notify_one();
+    }
     let as_user = failure.user.as_deref().unwrap_or_default();
     if broker.is_news(caller, as_user) {
         audit!(caller, as_user, because = %failure.reason, "authentication failed");

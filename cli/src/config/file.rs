@@ -382,7 +382,7 @@ pub struct TokensSection {
     pub keys: String,
     /// The issuer that tokens must name.
     pub issuer: String,
-    /// Tokens must be for one of these audiences.
+    /// Tokens must be for one of these audiences. With an empty list, any or none will do.
     pub audiences: Vec<String>,
     /// The claim with the user's name.
     #[serde(default = "subject")]

@@ -24,8 +24,6 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 86_400);
 /// The warnings come in each so many of these rounds.
 const EXPIRY_ROUNDS: u64 = 3_600 / 5;
-/// Keys that the issuer sends are fetched in each so many of these rounds.
-const FETCH_ROUNDS: u64 = 60;
 
 /// Everything that a closed node checks others with.
 #[derive(Default)]
@@ -87,6 +85,7 @@ impl Security {
                 request_bytes_max: config.limits.sasl_max_receive_bytes,
                 is_behind_tls: settings.client_tls == ClientTlsMode::Refused,
                 tokens: tokens.map(|rules| Arc::new(ArcSwap::from_pointee(rules))),
+                unknown_key: Arc::default(),
             },
             closed: Some(Closed {
                 clients: Arc::new(clients),
@@ -172,7 +171,7 @@ impl Security {
                 self.warn_of_expiry();
             }
             let here = Arc::clone(&self);
-            let reloading = spawn_blocking(move || here.reload(round));
+            let reloading = spawn_blocking(move || here.reload());
             match reloading
                 .await
                 .unwrap_or_else(|error| Err(error.to_string()))
@@ -186,13 +185,25 @@ impl Security {
                 Err(error) if error != last => {
                     tracing::warn!(
                         %error,
-                        "cannot use the new certificates; those before stay in use"
+                        "cannot use the new certificates or keys; those before stay in use"
                     );
                     last = error;
                 }
                 Err(_) => {}
             }
             sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    /// Keeps the keys that come from an issuer's address up to date. Ends with the runtime.
+    pub async fn follow_issuer(self: Arc<Self>) {
+        if let (Some(closed), Some(current)) = (&self.closed, &self.login.tokens)
+            && let Some(section) = &closed.settings.tokens
+            && tokens::is_remote(section)
+        {
+            let (section, ca) = (section.clone(), closed.settings.nodes.authorities.clone());
+            let fetch = move || tokens::read(&section, ca.as_deref());
+            tokens::refresh(fetch, current, &self.login.unknown_key).await;
         }
     }
 
@@ -213,8 +224,8 @@ impl Security {
         }
     }
 
-    /// Compares all files with what is in use. Keys of tokens are only fetched in some rounds.
-    fn reload(&self, round: u64) -> Result<bool, String> {
+    /// Compares all files with what is in use.
+    fn reload(&self) -> Result<bool, String> {
         let Some(closed) = &self.closed else {
             return Ok(false);
         };
@@ -222,7 +233,7 @@ impl Security {
         let (Some(tokens), Some(section)) = (&self.login.tokens, &closed.settings.tokens) else {
             return Ok(is_new);
         };
-        if tokens::is_remote(section) && !round.is_multiple_of(FETCH_ROUNDS) {
+        if tokens::is_remote(section) {
             return Ok(is_new);
         }
         let rules = tokens::read(section, closed.settings.nodes.authorities.as_deref())?;

@@ -3,9 +3,14 @@
 use std::fs;
 use std::io::Read as _;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use ottla_auth::{KeySet, TokenRules};
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use crate::config::TokensSection;
@@ -14,6 +19,42 @@ use crate::config::TokensSection;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The most bytes that are read of an answer.
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
+const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
+/// Anybody can send tokens with unknown keys. They cause at most one fetch in this time.
+const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(5);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
+
+/// Fetches the keys for ever: regularly, after a failure, and when a token has an unknown key.
+pub async fn refresh(
+    fetch: impl FnOnce() -> Result<TokenRules, String> + Clone + Send + 'static,
+    current: &ArcSwap<TokenRules>,
+    unknown_key: &Notify,
+) {
+    let mut backoff = BACKOFF_MIN;
+    loop {
+        let fetched = spawn_blocking(fetch.clone()).await;
+        match fetched.unwrap_or_else(|error| Err(error.to_string())) {
+            Ok(rules) => {
+                if **current.load() != rules || backoff > BACKOFF_MIN {
+                    tracing::info!("fetched the JWKS of the token issuer");
+                    current.store(Arc::new(rules));
+                }
+                backoff = BACKOFF_MIN;
+                sleep(REFRESH_INTERVAL_MIN).await;
+                let rest = REFRESH_INTERVAL - REFRESH_INTERVAL_MIN;
+                let _ = timeout(rest, unknown_key.notified()).await;
+            }
+            Err(error) => {
+                if backoff == BACKOFF_MIN {
+                    tracing::warn!(%error, "cannot fetch the JWKS of the token issuer; retrying");
+                }
+                sleep(backoff).await;
+                backoff = (backoff * 2).min(BACKOFF_MAX);
+            }
+        }
+    }
+}
 
 /// Whether the keys come over the network, so that they are not asked for often.
 pub fn is_remote(section: &TokensSection) -> bool {
@@ -153,5 +194,33 @@ mod tests {
         let remote = section(issuer(files));
         let refused = read(&remote, Some(&foreign.join("ca.crt"))).unwrap_err();
         assert!(refused.contains("security.tokens.keys"), "{refused}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn keys_are_fetched_after_a_failure_and_for_an_unknown_key() {
+        let rules = |keys| TokenRules::new("issuer", "ottla", keys);
+        let (current, unknown_key) = (
+            ArcSwap::from_pointee(rules(KeySet::default())),
+            Notify::new(),
+        );
+        let began = tokio::time::Instant::now();
+        let (sender, times) = std::sync::mpsc::channel();
+        let fetch = move || {
+            let ms = began.elapsed().as_millis();
+            sender.send(ms).unwrap();
+            let keys = KeySet::parse(if ms < 300 { "" } else { KEYS });
+            keys.map(rules).map_err(|error| error.to_string())
+        };
+        let clients = async {
+            for seconds in [60, 1, 1] {
+                sleep(Duration::from_secs(seconds)).await;
+                unknown_key.notify_one();
+            }
+        };
+        let refreshing = refresh(fetch, &current, &unknown_key);
+        let _ = tokio::join!(timeout(Duration::from_secs(400), refreshing), clients);
+        let times: Vec<_> = times.try_iter().collect();
+        assert_eq!(times, [0, 100, 300, 60_000, 65_000, 365_000]);
+        assert_eq!(current.load().keys, KeySet::parse(KEYS).unwrap());
     }
 }

@@ -81,8 +81,8 @@ fn check_tokens(given: &TokensSection) -> Result<(), Problem> {
     if given.issuer.is_empty() {
         return problem("security.tokens.issuer", "must not be empty");
     }
-    if given.audiences.iter().all(String::is_empty) {
-        let message = "must name at least one; otherwise tokens for other services would be valid";
+    if !given.audiences.is_empty() && given.audiences.iter().all(String::is_empty) {
+        let message = "has only empty names; [] accepts tokens for any audience";
         return problem("security.tokens.audiences", message);
     }
     Ok(())
