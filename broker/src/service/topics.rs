@@ -43,6 +43,11 @@ pub fn settings(topic: &TopicImage) -> impl Iterator<Item = Setting<'_>> {
     with_values(TOPIC_CONFIGS, |name| topic.configs.get(name))
 }
 
+/// Whether a caller may see the settings of a topic. Describe alone does not allow that.
+pub fn shows_settings(broker: &Broker, caller: &Caller, topic: &str) -> bool {
+    broker.permits(caller, Operation::DescribeConfigs, Resource::topic(topic))
+}
+
 /// All settings of the cluster.
 pub fn cluster_settings(image: &MetadataImage) -> impl Iterator<Item = Setting<'_>> {
     with_values(CLUSTER_CONFIGS, |name| image.configs.get(name))

@@ -157,6 +157,9 @@ impl Topic {
     }
 
     fn settings(&self, path: &str) -> Markup {
+        if self.described.configs.is_empty() {
+            return html! { p.quiet { "The settings need the permission describe-configs." } };
+        }
         html! {
             h2 { "Settings" }
             div.scroll { table {

@@ -358,7 +358,10 @@ fn describe_topic(
         TopicRef::Name(name),
     );
     let topic = topic.map_err(|error| error.in_field("name"))?;
-    let configs = topics::settings(topic).map(described_config);
+    let is_shown = topics::shows_settings(broker, caller, name);
+    let configs = topics::settings(topic)
+        .filter(|_| is_shown)
+        .map(described_config);
     Ok(v1::DescribeTopicResponse {
         topic: Some(view::topic(&image, topic)),
         configs: configs.collect(),

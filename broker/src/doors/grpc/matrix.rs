@@ -163,6 +163,21 @@ async fn nobody_learns_what_exists_from_a_refusal() {
 }
 
 #[tokio::test]
+async fn the_settings_of_a_topic_need_describe_configs() {
+    let lone = LoneBroker::start().await;
+    let (routes, name) = (lone.routes(), "AdminService/DescribeTopic");
+    for (also, is_shown) in [(Operation::Read, false), (Operation::DescribeConfigs, true)] {
+        lone.set_access(
+            [Operation::Describe, also].map(|it| allow((it, ResourceKind::Topic, "t"))),
+        );
+        let seen = call(&routes, name, &rows()[name].request, Some("entitled")).await;
+        assert!(!is_refused(&seen));
+        assert_eq!(has(&seen, b"retention.ms"), is_shown);
+    }
+    lone.stop().await;
+}
+
+#[tokio::test]
 async fn an_open_node_ignores_credentials_that_a_proxy_adds() {
     let lone = LoneBroker::start().await;
     let routes = lone.routes();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_access::LimitKey;
+use ottla_access::{LimitKey, Operation};
 use ottla_kafka::Text;
 use ottla_kafka::messages::topics::{
     CreatableTopic, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest,
@@ -21,8 +21,7 @@ use super::apis::{Answer, Call};
 use super::configs::source_of;
 use super::errors::{self, message, number};
 use super::metadata::{id, text, topic_ref};
-use crate::service::lookup::topic;
-use crate::service::topics::{change, settings};
+use crate::service::topics::{change, permitted, settings, shows_settings};
 
 /// The longest time that a change may take.
 const PATIENCE_MAX: Duration = Duration::from_secs(120);
@@ -140,13 +139,21 @@ async fn create_one(
 
 fn described(call: &Call, wanted: &CreatableTopic, created: &TopicCreated) -> CreatedTopic {
     let image = call.broker.image.current();
-    let configs = image.topic(created.topic).map(created_configs);
+    let is_shown = shows_settings(&call.broker, &call.caller, &wanted.name);
+    let configs = image
+        .topic(created.topic)
+        .filter(|_| is_shown)
+        .map(created_configs);
     CreatedTopic {
         name: wanted.name.clone(),
         topic_id: id(created.topic),
         num_partitions: created.partitions,
         replication_factor: i16::try_from(created.replication_factor).unwrap_or(i16::MAX),
         configs: Some(configs.unwrap_or_default()),
+        topic_config_error_code: match is_shown {
+            true => errors::NONE,
+            false => number(ErrorCode::TopicAuthorizationFailed),
+        },
         ..CreatedTopic::default()
     }
 }
@@ -199,7 +206,13 @@ async fn delete_one(
 ) -> Result<DeletedTopic, ApiError> {
     let image = call.broker.image.current();
     let named = topic_ref(wanted.topic_id, wanted.name.as_deref().unwrap_or_default());
-    let known = topic(&image, named)?;
+    let known = permitted(
+        &call.broker,
+        &call.caller,
+        Operation::Describe,
+        &image,
+        named,
+    )?;
     let request = DeleteTopic {
         name: known.name.clone(),
         // Only if the client named the id, or else another topic of that name is meant, too.

@@ -195,6 +195,7 @@ fn differences(asked: &NewTopic, present: &DescribeTopicResponse) -> Vec<String>
         let has = config.map_or("", |config| config.value.as_str());
         if has != wanted {
             let has = match has {
+                "" if present.configs.is_empty() => "hidden (it needs describe-configs)".to_owned(),
                 "" => "the default".to_owned(),
                 has => shown_value(name, has),
             };

@@ -110,6 +110,9 @@ fn describe_text(topic: &Described) -> String {
         }
     }
     text.push_str(&if with_elr { columns_elr } else { columns }.render());
+    if topic.configs.is_empty() {
+        return text + "\nThe settings need the permission describe-configs.\n";
+    }
     let mut settings = Table::new(["SETTING", "VALUE", "SOURCE"]);
     for setting in &topic.configs {
         settings.row([

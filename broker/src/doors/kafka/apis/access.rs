@@ -133,3 +133,22 @@ async fn every_api_asks_the_rules() {
     assert_eq!(wrong, Vec::<String>::new());
     lone.stop().await;
 }
+
+#[tokio::test]
+async fn a_missing_topic_is_refused_like_one_that_exists() {
+    let metrics = Metrics::new();
+    let lone = LoneBroker::start_with(&metrics).await;
+    let unrelated = allow((Operation::Read, ResourceKind::Topic, "unrelated"));
+    lone.set_access([AccessChanged(unrelated)]);
+    for (key, mut row) in rows::rows() {
+        let name = row.request.windows(2).position(|part| part == b"\x02t");
+        if let (Some(at), Stranger::IsRefused, Some(api)) = (name, row.stranger, api(key)) {
+            let mut request = row.request.to_vec();
+            request[at + 1] = b'u';
+            row.request = request.into();
+            let seen = call(&lone, &metrics, api, &row, "stranger").await;
+            assert!(seen.refusals > 0, "{}", api.name);
+        }
+    }
+    lone.stop().await;
+}
