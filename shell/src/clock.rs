@@ -1,4 +1,4 @@
-//! The only place that reads clocks. All other code gets the time as an argument.
+//! The time that shells pass to cores, which read no clock themselves.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

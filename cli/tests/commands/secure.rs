@@ -116,7 +116,7 @@ fn whoever_may_not_do_something_is_told_at_once_and_a_removed_user_gets_no_more(
     cluster.ok(&format!("produce t {admin}"), "one\n");
     let allow = |operation: &str| {
         let rule = format!("acl add --allow User:bob --operation {operation} --topic t {admin}");
-        cluster.ok(&rule, "");
+        assert_eq!(cluster.ok(&rule, "").err, "");
     };
     allow("describe");
     let began = Instant::now();
@@ -135,4 +135,12 @@ fn whoever_may_not_do_something_is_told_at_once_and_a_removed_user_gets_no_more(
         cluster.ok(&format!("produce t {admin}"), "secret\n");
     }
     assert_eq!(reading.next_within(Duration::from_secs(2)), None);
+}
+
+#[test]
+fn an_acl_without_effect_is_added_with_a_warning() {
+    let add = "acl add --allow User:CN=app,O=x --operation read --topic t";
+    let warnings = Cluster::of(1, "").ok(add, "").err;
+    assert!(warnings.contains("not enforced"), "{warnings}");
+    assert!(warnings.contains("principal_mapping_rules"), "{warnings}");
 }
