@@ -142,11 +142,13 @@ impl Node {
             node.threads[0].handle().spawn(following);
         }
         let state: Arc<dyn ottla_http::Node> = Arc::new(site::NodeState::new(&node, &security));
-        let internal = node.with_http(internal, site::of_node(Arc::clone(&state), &config));
+        let site = Arc::new(site::of_node(Arc::clone(&state), &config));
+        let internal = node.with_http(internal, site);
         node.serve_internal(internal);
         if let Some(client) = client {
-            let client = node.with_http(client, site::of_clients(state, &config));
-            node.serve_clients(client, &config)?;
+            let site = Arc::new(site::of_clients(state, &config));
+            let client = node.with_http(client, Arc::clone(&site));
+            node.serve_clients(client, site, &config)?;
         }
         security.warn();
         Ok(node)
@@ -277,10 +279,10 @@ impl Node {
     }
 
     /// Adds HTTP to what a port serves.
-    fn with_http(&self, port: Port, site: Site) -> Port {
+    fn with_http(&self, port: Port, site: Arc<Site>) -> Port {
         let runtime = self.threads[0].handle().clone();
         let purpose = PortPurpose {
-            http: Some(ottla_http::door(Arc::new(site), runtime)),
+            http: Some(ottla_http::door(site, runtime)),
             ..port.purpose
         };
         Port { purpose, ..port }
@@ -311,7 +313,12 @@ impl Node {
         ));
     }
 
-    fn serve_clients(&mut self, port: Port, config: &NodeConfig) -> Result<(), NodeError> {
+    fn serve_clients(
+        &mut self,
+        port: Port,
+        site: Arc<Site>,
+        config: &NodeConfig,
+    ) -> Result<(), NodeError> {
         let threads = config.broker.threads;
         let limits = PortLimits {
             connections: self.files.clients,
@@ -320,7 +327,8 @@ impl Node {
         let Some(broker) = self.broker.clone() else {
             return Ok(());
         };
-        let routes = broker.client_routes();
+        let http_runtime = self.threads[0].handle().clone();
+        let routes = ottla_http::with_http2(broker.client_routes(), site, http_runtime);
         let mut servers = Vec::new();
         let mut runtimes = Vec::new();
         for index in 0..threads.max(1) {

@@ -1,12 +1,13 @@
-//! Serves the connections of HTTP/1 clients.
+//! Serves the connections of HTTP/1 clients, and the requests over HTTP/2 that are not gRPC.
 
 use std::convert::Infallible;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use http::header::USER_AGENT;
+use http::header::{CONTENT_TYPE, HOST, USER_AGENT};
 use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -18,8 +19,11 @@ use ottla_shell::transport::Unserved;
 use ottla_shell::{Connection, HeldStream};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
+use tonic::Status;
 use tonic::body::Body;
+use tonic::service::Routes;
 
 use crate::answer::{Answer, Failure};
 use crate::console::Consoles;
@@ -187,6 +191,58 @@ pub fn door(site: Arc<Site>, runtime: Handle) -> ServeHttp {
     })
 }
 
+/// Serves the site beside gRPC. Browsers and gRPC proxies offer the same protocols by ALPN, so only
+/// their requests tell them apart.
+pub fn with_http2(routes: Routes, site: Arc<Site>, runtime: Handle) -> Routes {
+    let serve = move |mut request: hyper::Request<Body>| {
+        let kind = request.headers().get(CONTENT_TYPE);
+        let is_grpc = kind.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
+        let connection = request.extensions().get::<Connection>().cloned();
+        let Some(connection) = connection.filter(|it| it.is_encrypted() && !is_grpc) else {
+            return std::future::ready(Status::unimplemented("").into_http()).left_future();
+        };
+        if let Some(Ok(host)) = request.uri().authority().map(|it| it.as_str().parse()) {
+            request.headers_mut().insert(HOST, host);
+        }
+        // The task ends when the client resets its stream.
+        let mut task = JoinSet::new();
+        task.spawn_on(respond(Arc::clone(&site), connection, request), &runtime);
+        let response = async move {
+            let response = task.join_next().await.and_then(Result::ok);
+            response.unwrap_or_else(|| {
+                let failure = Failure::unavailable("the request was aborted");
+                Answer::failed(&failure, false)
+                    .into_response()
+                    .map(Body::new)
+            })
+        };
+        response.right_future()
+    };
+    let service = tower::service_fn(move |request: hyper::Request<_>| {
+        serve(request.map(Body::new)).map(Ok::<_, Infallible>)
+    });
+    routes.into_axum_router().fallback_service(service).into()
+}
+
+async fn respond(
+    site: Arc<Site>,
+    connection: Connection,
+    request: hyper::Request<Body>,
+) -> hyper::Response<Body> {
+    connection.introduce(|| {
+        let agent = request.headers().get(USER_AGENT);
+        let agent = agent.and_then(|agent| agent.to_str().ok());
+        let (name, version) = product(agent.unwrap_or_default());
+        site.node.metrics().clients().enter("http", name, version)
+    });
+    let answer = timeout(ANSWER_MAX, site.answer(connection, request)).await;
+    let answer = answer.unwrap_or_else(|_| {
+        let failure = Failure::too_late("the cluster did not answer in time");
+        Answer::failed(&failure, false)
+    });
+    answer.into_response().map(Body::new)
+}
+
 async fn serve(site: Arc<Site>, stream: Unserved, place: Place) {
     let stream = match stream.serve().await {
         Ok(stream) => stream,
@@ -197,27 +253,9 @@ async fn serve(site: Arc<Site>, stream: Unserved, place: Place) {
     };
     let stream = HeldStream::new(stream, place);
     let visiting = stream.connection().clone();
-    let introduced = OnceLock::new();
-    let service = service_fn(|request: hyper::Request<Incoming>| async {
-        introduced.get_or_init(|| {
-            let agent = request.headers().get(USER_AGENT);
-            let agent = agent.and_then(|agent| agent.to_str().ok());
-            let (name, version) = product(agent.unwrap_or_default());
-            let clients = site.node.metrics().clients();
-            clients.enter("http", name, version)
-        });
-        let answer = timeout(
-            ANSWER_MAX,
-            site.answer(visiting.clone(), request.map(Body::new)),
-        )
-        .await;
-        let answer = answer.unwrap_or_else(|_| {
-            Answer::failed(
-                &Failure::too_late("the cluster did not answer in time"),
-                false,
-            )
-        });
-        Ok::<_, Infallible>(answer.into_response())
+    let service = service_fn(|request: hyper::Request<Incoming>| {
+        respond(Arc::clone(&site), visiting.clone(), request.map(Body::new))
+            .map(Ok::<_, Infallible>)
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -13,6 +13,6 @@ mod request;
 mod router;
 mod visitor;
 
-pub use door::{Node, Site, door};
+pub use door::{Node, Site, door, with_http2};
 pub use drills::Drills;
 pub use visitor::{Denied, Session, Visitor};

@@ -248,7 +248,7 @@ async fn greet(
     }
 }
 
-/// Encrypts a connection. Most clients name their protocol: browsers HTTP/1.1, and gRPC HTTP/2.
+/// Encrypts a connection. Most clients name their protocol: HTTP/1.1, HTTP/2, or both.
 /// Kafka's clients name none, nor do some that speak HTTP/1.1.
 async fn greet_encrypted(
     stream: TcpStream,
@@ -288,7 +288,7 @@ async fn greet_encrypted(
     Ok(())
 }
 
-/// Whether a client that encrypts its connection speaks HTTP/1.1. Leaves all bytes in the socket.
+/// Whether a client that encrypts its connection speaks only HTTP/1.1. Consumes no bytes.
 async fn offers_http(stream: &TcpStream) -> bool {
     let mut said = vec![0; HELLO_BYTES_MAX];
     loop {

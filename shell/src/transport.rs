@@ -58,13 +58,12 @@ impl Transport {
         }
     }
 
-    /// Waits for the first bytes of a client that named no protocol when it encrypted the
-    /// connection. They remain to be read. Empty if it named one.
+    /// Waits for the first bytes of a client that did not agree on HTTP/2 when it encrypted the
+    /// connection. They remain to be read. Empty if it did.
     pub async fn opening(&mut self) -> io::Result<&[u8]> {
+        let is_http2 = self.is_http2();
         match self {
-            Transport::Encrypted(stream, _) if stream.get_ref().1.alpn_protocol().is_none() => {
-                stream.fill_buf().await
-            }
+            Transport::Encrypted(stream, _) if !is_http2 => stream.fill_buf().await,
             _ => Ok(&[]),
         }
     }

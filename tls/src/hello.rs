@@ -10,7 +10,7 @@ pub const HELLO_BYTES_MAX: usize = 16 * 1024;
 pub enum Hello {
     /// More bytes are needed.
     Incomplete,
-    /// It speaks HTTP/1.1, as browsers do, and perhaps other protocols, too.
+    /// It speaks HTTP/1.1, and not HTTP/2.
     OffersHttp1,
     /// Another protocol, or none that it names.
     Other,
@@ -27,8 +27,8 @@ pub fn hello(mut said: &[u8]) -> Hello {
         match acceptor.accept() {
             Ok(Some(accepted)) => {
                 let hello = accepted.client_hello();
-                let mut offered = hello.alpn().into_iter().flatten();
-                return match offered.any(|protocol| protocol == b"http/1.1") {
+                let offers = |name: &[u8]| hello.alpn().into_iter().flatten().any(|it| it == name);
+                return match offers(b"http/1.1") && !offers(b"h2") {
                     true => Hello::OffersHttp1,
                     false => Hello::Other,
                 };

@@ -11,8 +11,7 @@ use crate::identity::Identity;
 use crate::loaded::Loaded;
 use crate::mapping::PrincipalMapping;
 
-/// HTTP/1.1 comes first: a browser offers both and gets the console, and a gRPC client offers only
-/// HTTP/2. Kafka's clients offer none.
+/// For ALPN, the preferred one first. Kafka's clients offer none.
 const PROTOCOLS: [&[u8]; 2] = [b"http/1.1", b"h2"];
 
 /// Whether clients need certificates.
@@ -28,6 +27,8 @@ pub enum ClientCertificates {
 #[derive(Debug, Clone, Default)]
 pub struct ServerOptions {
     pub principal_mapping: Option<PrincipalMapping>,
+    /// Whether a client that offers both versions of HTTP gets HTTP/2, which gRPC needs.
+    pub prefers_http2: bool,
 }
 
 /// The TLS of a port. New connections use the latest certificates.
@@ -46,7 +47,13 @@ impl ServerTls {
         clients: ClientCertificates,
         options: ServerOptions,
     ) -> Result<ServerTls, TlsError> {
-        let make = move |files: &Files, contents: &Contents| config(files, clients, contents);
+        let make = move |files: &Files, contents: &Contents| {
+            let mut config = config(files, clients, contents)?;
+            if options.prefers_http2 {
+                config.alpn_protocols.reverse();
+            }
+            Ok(config)
+        };
         Loaded::load(files, make).map(|config| ServerTls { config, options })
     }
 

@@ -63,12 +63,13 @@ fn a_browser_is_known_by_its_first_message_and_not_before_it_is_complete() {
         client.write_tls(&mut bytes).unwrap();
         bytes
     };
-    let browser = first(&[b"h2", b"http/1.1"]);
+    let browser = first(&[b"http/1.1"]);
     for end in 0..browser.len() {
         assert_eq!(hello(&browser[..end]), Hello::Incomplete, "{end} bytes");
     }
     assert_eq!(hello(&browser), Hello::OffersHttp1);
     assert_eq!(hello(&first(&[b"h2"])), Hello::Other);
+    assert_eq!(hello(&first(&[b"h2", b"http/1.1"])), Hello::Other);
     assert_eq!(hello(&first(&[])), Hello::Other);
     assert_eq!(
         hello(b"\x16\x03\x01\x00\x05\x63\x00\x00\x01x"),

@@ -64,14 +64,15 @@ impl Security {
         let is_closed = settings.mode == SecurityMode::Closed;
         let dialing = Arc::new(NodeTls::load(settings.nodes.clone()).map_err(failed)?);
         check_own(&settings, dialing.own(), config.id)?;
-        let server = |files: &Files| {
+        let server = |files: &Files, prefers_http2| {
             let options = ServerOptions {
                 principal_mapping: settings.principal_mapping.clone(),
+                prefers_http2,
             };
             ServerTls::load_with(files.clone(), ClientCertificates::Accepted, options)
         };
-        let nodes = server(&settings.nodes).map_err(failed)?;
-        let clients = server(&settings.clients).map_err(failed)?;
+        let nodes = server(&settings.nodes, false).map_err(failed)?;
+        let clients = server(&settings.clients, true).map_err(failed)?;
         let tokens = settings
             .tokens
             .as_ref()
