@@ -37,6 +37,7 @@ use refusal::{Refusal, patiently};
 pub use security::Security;
 use threads::IoThread;
 use traces::TraceSender;
+pub use traces::collector_tls;
 
 /// Why a node could not start, in one line: the file, key or address that caused it, and the
 /// remedy.

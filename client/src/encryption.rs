@@ -20,12 +20,7 @@ use crate::security::host_and_port;
 
 /// A channel that encrypts its connections. The certificate must be valid for the host in `place`,
 /// which is `host:port`.
-pub(crate) fn channel(
-    endpoint: &Endpoint,
-    place: &str,
-    tls: &Arc<ClientTls>,
-    limit: Duration,
-) -> Channel {
+pub fn channel(endpoint: &Endpoint, place: &str, tls: &Arc<ClientTls>, limit: Duration) -> Channel {
     let (place, tls) = (place.to_owned(), Arc::clone(tls));
     let connector = tower::service_fn(move |_: Uri| {
         let (place, tls) = (place.clone(), Arc::clone(&tls));

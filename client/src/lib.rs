@@ -109,6 +109,8 @@ pub use connection::Connection;
 pub use consumer::{
     AutoReset, ConsumedRecord, Consumer, ConsumerConfig, Missed, StartPosition, Trouble,
 };
+#[doc(hidden)]
+pub use encryption::channel as tls_channel;
 pub use error::{ClientError, CommitError, ConsumeError, FailedAttempt, ProduceError};
 #[cfg(feature = "json")]
 pub use format::Json;

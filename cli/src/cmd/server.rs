@@ -14,7 +14,7 @@ use tracing::info;
 use crate::args::OutputArgs;
 use crate::config::{LogSettings, NodeConfig, Overrides, SecuritySettings, TraceSettings};
 use crate::exit::{CommandError, CommandResult, Exit};
-use crate::node::{Departure, Node, Security};
+use crate::node::{Departure, Node, Security, collector_tls};
 use crate::output::{self, OutputFormat};
 use crate::{logging, parent, signals};
 
@@ -241,7 +241,8 @@ fn log_settings(log: &LogSettings) -> [(&'static str, Value); 8] {
 }
 
 fn trace_settings(traces: &TraceSettings) -> [(&'static str, Value); 2] {
-    let collector = traces.endpoint.as_ref().map(ToString::to_string);
+    let scheme = if traces.tls.is_some() { "https://" } else { "" };
+    let collector = traces.endpoint.as_ref().map(|it| format!("{scheme}{it}"));
     [
         ("traces.endpoint", collector.into()),
         ("traces.sample_ratio", traces.sample_ratio.into()),
@@ -316,6 +317,7 @@ fn check_config(config: &NodeConfig, format: OutputFormat) -> CommandResult {
     if let Some(error) = security.console_error() {
         output::note(format_args!("warning: {error}"));
     }
+    collector_tls(config).map_err(CommandError::usage)?;
     let settings = settings(config);
     let checked = Checked {
         ok: true,

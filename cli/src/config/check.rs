@@ -9,6 +9,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use ottla_model::{NodeId, limits};
+use ottla_tls::Files;
+use tonic::metadata::AsciiMetadataValue;
 
 use super::endpoint::Endpoint;
 use super::file::{ConfigFile, RoleName};
@@ -391,11 +393,13 @@ fn client_limits(file: &ConfigFile) -> Result<Limits, Problem> {
 fn traces(file: &ConfigFile) -> Result<TraceSettings, Problem> {
     let key = "traces.endpoint";
     let collector = |text: &String| {
+        let encrypted = text.strip_prefix("https://");
+        let text = encrypted.map_or(text.as_str(), |it| it.trim_end_matches('/'));
         if let Some((scheme, rest)) = text.split_once("://") {
             let place = rest.trim_end_matches('/');
             let advice = match scheme {
                 "http" => format!("write it without http://, as \"{place}\""),
-                _ => "traces are sent unencrypted, as OTLP over gRPC; write host:port".to_owned(),
+                _ => "write host:port, or https://host:port for TLS".to_owned(),
             };
             return problem(key, format!("'{text}' is not host:port; {advice}"));
         }
@@ -409,7 +413,27 @@ fn traces(file: &ConfigFile) -> Result<TraceSettings, Problem> {
         Ok(collector)
     };
     let given = &file.traces;
+    let is_tls = given.endpoint.iter().any(|it| it.starts_with("https://"));
+    let files = Files {
+        certificate: given.certificate.clone(),
+        key: given.key.clone(),
+        authorities: given.ca.clone(),
+    };
+    if !is_tls && files != Files::default() {
+        return problem(key, "must begin with https:// if certificates are given");
+    }
+    let headers = given.headers.iter().flatten().map(|header| {
+        let (name, value) = header.split_once('=')?;
+        let mut value: AsciiMetadataValue = value.trim().parse().ok()?;
+        value.set_sensitive(true);
+        Some((name.trim().parse().ok()?, value))
+    });
+    let Some(headers) = headers.collect() else {
+        return problem("traces.headers", "write each HTTP header as name=value");
+    };
     Ok(TraceSettings {
+        tls: is_tls.then_some(files),
+        headers,
         endpoint: given.endpoint.as_ref().map(collector).transpose()?,
         sample_ratio: within("traces.sample_ratio", given.sample_ratio, 0.0, 1.0)?,
     })

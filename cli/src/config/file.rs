@@ -266,12 +266,25 @@ impl Default for ConsoleSection {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TracesSection {
-    /// The collector, `host:port`. It must accept OTLP over gRPC. Without one there are no traces.
+    /// The collector, `host:port`, or `https://host:port` for TLS. It must accept OTLP over gRPC.
+    /// Without one there are no traces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
     /// The part of the requests that is traced, from 0 to 1, among those whose client does not say
     /// whether they are.
     pub sample_ratio: f64,
+    /// The CA of the collector's certificate. By default the CAs of the operating system.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca: Option<PathBuf>,
+    /// A client certificate for the collector (mTLS).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<PathBuf>,
+    /// The private key of `certificate`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<PathBuf>,
+    /// Headers of each export, as `name=value`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub headers: Option<Vec<String>>,
 }
 
 impl Default for TracesSection {
@@ -279,6 +292,10 @@ impl Default for TracesSection {
         TracesSection {
             endpoint: None,
             sample_ratio: 0.01,
+            ca: None,
+            certificate: None,
+            key: None,
+            headers: None,
         }
     }
 }

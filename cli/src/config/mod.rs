@@ -48,6 +48,12 @@ impl NodeConfig {
         if let (Some(cluster), Some(home)) = (&mut config.console.drills, path.parent()) {
             *cluster = home.join(&*cluster);
         }
+        if let (Some(tls), Some(home)) = (&mut config.traces.tls, path.parent()) {
+            let files = [&mut tls.certificate, &mut tls.key, &mut tls.authorities];
+            for file in files.into_iter().flatten() {
+                *file = home.join(&*file);
+            }
+        }
         if let (Some(security), Some(home)) = (&mut config.security, path.parent()) {
             security.for_each_file(|file| *file = home.join(&*file));
         }

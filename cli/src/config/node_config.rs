@@ -9,6 +9,7 @@ use std::time::Duration;
 use ottla_access::Policy;
 use ottla_model::NodeId;
 use ottla_tls::{Files, PrincipalMapping};
+use tonic::metadata::{AsciiMetadataKey, AsciiMetadataValue};
 
 use super::endpoint::Endpoint;
 use super::file::{ClientTlsMode, ConsoleSection, SecurityMode, TokensSection};
@@ -135,4 +136,6 @@ pub struct SecuritySettings {
 pub struct TraceSettings {
     pub endpoint: Option<Endpoint>,
     pub sample_ratio: f64,
+    pub tls: Option<Files>,
+    pub headers: Vec<(AsciiMetadataKey, AsciiMetadataValue)>,
 }

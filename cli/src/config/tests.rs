@@ -168,7 +168,8 @@ fn a_collector_that_cannot_be_used_is_refused_with_the_remedy() {
     let told = |line: &str| refusal(&format!("{MINIMAL}[traces]\n{line}\n"));
     for (line, remedy) in [
         ("endpoint = \"http://otel:4317/\"", "as \"otel:4317\""),
-        ("endpoint = \"https://otel:4317\"", "unencrypted"),
+        ("endpoint = \"otel:4317\"\nca = \"ca.crt\"", "https://"),
+        ("headers = [\"api key\"]", "name=value"),
         ("endpoint = \"otel\"", "write host:port"),
         ("endpoint = \"0.0.0.0:4317\"", "name the host"),
         ("sample_ratio = 1.5", "use 0 to 1"),

@@ -6,16 +6,19 @@ mod reports;
 mod wire;
 
 use std::error::Error as _;
+use std::sync::Arc;
 use std::time::Duration;
 
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use ottla_broker::traces::{FinishedTraces, Span, Traces};
 use ottla_shell::told;
+use ottla_tls::ClientTls;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
+use tonic::metadata::{AsciiMetadataKey, AsciiMetadataValue};
 use tonic::transport::{Channel, Endpoint};
 
 use super::threads::IoThread;
@@ -44,7 +47,9 @@ impl TraceSender {
         let Some(collector) = &config.traces.endpoint else {
             return Ok(None);
         };
-        let endpoint = Channel::from_shared(format!("http://{collector}"))
+        let tls = collector_tls(config)?;
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let endpoint = Channel::from_shared(format!("{scheme}://{collector}"))
             .map_err(|error| format!("cannot use {collector} (traces.endpoint): {error}"))?
             .connect_timeout(PATIENCE)
             .http2_keep_alive_interval(PATIENCE);
@@ -55,6 +60,8 @@ impl TraceSender {
             collector: collector.to_string(),
             resource: wire::resource(config),
             reports: Reports::default(),
+            tls,
+            headers: config.traces.headers.clone(),
         };
         let task = thread
             .handle()
@@ -72,10 +79,22 @@ impl TraceSender {
     }
 }
 
+/// Reads the certificates for the collector, if it is reached by TLS.
+pub fn collector_tls(config: &NodeConfig) -> Result<Option<Arc<ClientTls>>, String> {
+    let Some(mut files) = config.traces.tls.clone() else {
+        return Ok(None);
+    };
+    files.authorities = files.authorities.or_else(ottla_tls::public_authorities);
+    let tls = ClientTls::load(files).map_err(|error| format!("[traces]: {error}"))?;
+    Ok(Some(Arc::new(tls)))
+}
+
 struct Exporter {
     collector: String,
     resource: Resource,
     reports: Reports,
+    tls: Option<Arc<ClientTls>>,
+    headers: Vec<(AsciiMetadataKey, AsciiMetadataValue)>,
 }
 
 impl Exporter {
@@ -85,7 +104,10 @@ impl Exporter {
         mut finished: FinishedTraces,
         mut stopped: oneshot::Receiver<()>,
     ) {
-        let mut client = TraceServiceClient::new(endpoint.connect_lazy());
+        let mut client = TraceServiceClient::new(match &self.tls {
+            Some(tls) => ottla_client::tls_channel(&endpoint, &self.collector, tls, PATIENCE),
+            None => endpoint.connect_lazy(),
+        });
         let mut requests = Vec::new();
         let mut is_stopping = false;
         loop {
@@ -116,7 +138,11 @@ impl Exporter {
         requests: Vec<Vec<Span>>,
     ) -> Result<(), String> {
         let message = wire::message(self.resource.clone(), requests.into_iter().flatten());
-        let response = timeout(PATIENCE, client.export(message)).await;
+        let mut request = tonic::Request::new(message);
+        for (name, value) in &self.headers {
+            request.metadata_mut().append(name, value.clone());
+        }
+        let response = timeout(PATIENCE, client.export(request)).await;
         let response = response.map_err(|_| format!("no response within {PATIENCE:?}"))?;
         let response = response.map_err(|status| reason(&status))?.into_inner();
         match response.partial_success {

@@ -60,6 +60,10 @@ fn defaults() -> BTreeMap<String, serde_json::Value> {
     file.traces.endpoint = Some("none".to_owned());
     file.limits.sasl_max_receive_bytes =
         Some(parse(MINIMAL).unwrap().limits.sasl_max_receive_bytes);
+    file.traces.ca = Some("the system's CAs".into());
+    file.traces.certificate = Some("none".into());
+    file.traces.key = Some("none".into());
+    file.traces.headers = Some(Vec::new());
     file.console.drills = Some("none".into());
     file.security = Some(toml::from_str(SECURITY).unwrap());
     let serde_json::Value::Object(sections) = serde_json::to_value(&file).unwrap() else {
