@@ -133,10 +133,11 @@ mod tests {
 
     /// What a stream to this port ends with.
     async fn end_of(port: u16) -> (bool, String) {
-        let connections = Connections::new(ClientConfig {
+        let config = ClientConfig {
             request_timeout: Duration::from_millis(100),
             ..ClientConfig::default()
-        });
+        };
+        let connections = Connections::new(config, crate::Proxy::default());
         let connections = Arc::new(connections.expect("no certificates"));
         let (sender, mut events) = mpsc::channel::<StreamEvent<v1::FetchResponse>>(1);
         let endpoint = format!("127.0.0.1:{port}");

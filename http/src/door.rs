@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::header::{CONTENT_TYPE, HOST, USER_AGENT};
+use http::{Method, Version};
 use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -235,12 +236,17 @@ async fn respond(
         let (name, version) = product(agent.unwrap_or_default());
         site.node.metrics().clients().enter("http", name, version)
     });
+    // Only for HTTP/1 does hyper leave out the body itself.
+    let omits_body = (request.method(), request.version()) == (&Method::HEAD, Version::HTTP_2);
     let answer = timeout(ANSWER_MAX, site.answer(connection, request)).await;
     let answer = answer.unwrap_or_else(|_| {
         let failure = Failure::too_late("the cluster did not answer in time");
         Answer::failed(&failure, false)
     });
-    answer.into_response().map(Body::new)
+    answer.into_response().map(|body| match omits_body {
+        true => Body::empty(),
+        false => Body::new(body),
+    })
 }
 
 async fn serve(site: Arc<Site>, stream: Unserved, place: Place) {

@@ -80,7 +80,7 @@ impl Challenge {
             return Err(Reason::OtherHeader);
         }
         // librdkafka before 2.6.1 repeats its own nonce. The proof still covers the server's.
-        if nonce != self.nonce && nonce.strip_prefix(&self.client_nonce) != Some(&self.nonce) {
+        if nonce != self.nonce && nonce.strip_prefix(&self.client_nonce) != Some(&*self.nonce) {
             return Err(Reason::OtherNonce);
         }
         let signed = format!("{},{unproved}", self.messages);

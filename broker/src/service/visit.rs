@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_access::{Host, Operation, Principal, Resource, Who};
+use ottla_access::{Host, Operation, Principal, Resource};
 use ottla_auth::Secret;
 use ottla_metadata::LEVEL_0_3;
 use ottla_model::ErrorCode;
@@ -65,11 +65,10 @@ impl Broker {
             _ => return Ok(true),
         };
         let principal = user.map_or_else(Principal::anonymous, Principal::user);
-        let is_other = |who: &Who| matches!(who, Who::One(one) if *one != principal);
         let mut acls = image.access.rules.iter();
         if policy.only_reports
             || policy.super_users.contains(&principal)
-            || acls.all(|acl| acl.host == Host::Any || is_other(&acl.who))
+            || acls.all(|acl| acl.host == Host::Any || !acl.who.includes(&principal))
         {
             return Ok(false);
         }

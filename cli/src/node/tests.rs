@@ -17,6 +17,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{Departure, Node};
 use crate::config::{NodeConfig, Overrides};
 
+mod secured;
+
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Ports that are free now.
