@@ -109,6 +109,8 @@ pub use connection::Connection;
 pub use consumer::{
     AutoReset, ConsumedRecord, Consumer, ConsumerConfig, Missed, StartPosition, Trouble,
 };
+#[doc(hidden)]
+pub use encryption::channel as tls_channel;
 pub use error::{ClientError, CommitError, ConsumeError, FailedAttempt, ProduceError};
 #[cfg(feature = "json")]
 pub use format::Json;
@@ -129,5 +131,5 @@ pub use ottla_proto::v1;
 pub use producer::{
     Acks, Delivered, DeliveryFuture, Producer, ProducerConfig, ProducerRecord, RecordHeader,
 };
-pub use security::{Credentials, Security, TlsFiles};
+pub use security::{Credentials, Proxy, Security, TlsFiles};
 pub use transactions::{Transaction, TransactionalConfig, TransactionalProducer, Transactions};

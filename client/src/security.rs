@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::IpAddr;
+use std::path::PathBuf;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -21,6 +22,16 @@ pub struct Security {
     /// What the client proves its identity with, if not with its certificate. Only sent over
     /// connections that are encrypted, or to this machine.
     pub credentials: Option<Credentials>,
+}
+
+/// How a node's console calls brokers for an HTTP client. Not part of the stable API.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default)]
+pub struct Proxy {
+    /// Brokers accept it only from a connection with a node's certificate.
+    pub client_address: Option<IpAddr>,
+    /// CAs that are trusted in addition.
+    pub extra_ca: Option<PathBuf>,
 }
 
 /// What a client proves its identity with. Its `Debug` output has no secrets.
@@ -61,8 +72,9 @@ impl Credentials {
             Credentials::Password { user, .. } if user.is_empty() => {
                 return refuse("the user's name is empty");
             }
-            Credentials::Password { user, .. } if user.contains(':') => {
-                return refuse("a user who has a password cannot have a colon in the name");
+            // `Basic` ends the name at its first colon.
+            Credentials::Password { user, password } if user.contains(':') => {
+                format!("Plain {}", STANDARD.encode(format!("{user}\0{password}")))
             }
             Credentials::Password { user, password } => {
                 format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
@@ -132,6 +144,7 @@ mod tests {
     fn credentials_are_sent_in_a_header_that_is_not_shown() {
         for (credentials, header) in [
             (password("ann"), "Basic YW5uOmh1bnRlcjI="),
+            (password("a:b"), "Plain YTpiAGh1bnRlcjI="),
             (Credentials::Token("a.b-c".to_owned()), "Bearer a.b-c"),
             (Credentials::Session("s==".to_owned()), "Session s=="),
         ] {
@@ -152,7 +165,6 @@ mod tests {
     fn what_cannot_be_sent_is_refused_without_being_shown() {
         for wrong in [
             password(""),
-            password("a:b"),
             Credentials::Token(String::new()),
             Credentials::Token("secret\n".to_owned()),
             Credentials::Session("secret two".to_owned()),

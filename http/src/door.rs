@@ -1,12 +1,15 @@
-//! Serves the connections of HTTP/1 clients.
+//! Serves the connections of HTTP/1 clients, and the requests over HTTP/2 that are not gRPC.
 
 use std::convert::Infallible;
-use std::sync::{Arc, OnceLock};
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use http::header::USER_AGENT;
-use hyper::body::Incoming;
+use http::header::{CONTENT_TYPE, HOST, USER_AGENT};
+use http::{Method, Version};
+use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -16,14 +19,18 @@ use ottla_shell::metrics::{Metrics, product};
 use ottla_shell::transport::Unserved;
 use ottla_shell::{Connection, HeldStream};
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::service::Routes;
 
 use crate::answer::{Answer, Failure};
 use crate::console::Consoles;
 use crate::drills::Drills;
 use crate::hosts::Hosts;
-use crate::request::Request;
+use crate::request::{BODY_BYTES_MAX, Request};
 use crate::router;
 use crate::visitor::{Denied, Session, Visitor};
 
@@ -35,6 +42,8 @@ const CONNECTION_MAX: Duration = Duration::from_secs(3600);
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 /// The largest head of a request, in bytes.
 const HEAD_BYTES_MAX: usize = 32 * 1024;
+/// The largest body of a client that has not authenticated, in bytes. The login form fits.
+const LOGIN_BYTES_MAX: usize = 32 * 1024;
 /// The most requests that are answered at once. Further requests wait, except those of probes.
 const REQUESTS_MAX: usize = 32;
 
@@ -61,6 +70,8 @@ pub trait Node: Send + Sync {
         visitor: &'a Visitor,
         changes: bool,
     ) -> BoxFuture<'a, Result<(), Denied>>;
+    /// Whether the console's calls with the credentials of `user` name the visitor's address.
+    fn forwards_address(&self, user: Option<&str>) -> Result<bool, Denied>;
     /// Opens a session for a visitor that shows a password.
     fn open_session<'a>(&'a self, visitor: &'a Visitor) -> BoxFuture<'a, Result<Session, Denied>>;
 }
@@ -79,13 +90,14 @@ pub struct Site {
 }
 
 impl Site {
-    /// Health and metrics only.
-    pub fn new(node: Arc<dyn Node>) -> Site {
+    /// Health and metrics only. `names` are host names under which people reach the node, in
+    /// addition to those that cannot be foreign.
+    pub fn new(node: Arc<dyn Node>, names: Vec<String>) -> Site {
         Site {
             node,
             consoles: None,
             drills: None,
-            hosts: Hosts::default(),
+            hosts: Hosts::new(names),
             is_writable: true,
             requests: Semaphore::new(REQUESTS_MAX),
         }
@@ -101,13 +113,11 @@ impl Site {
     }
 
     /// Adds the console. It reaches the cluster as `config` says, with the visitor's credentials.
-    /// `names` are host names under which people reach it, in addition to those that cannot be
-    /// foreign.
+    /// The certificate in `config` is the node's. `extra_ca` is trusted for those of brokers, too.
     #[must_use]
-    pub fn with_console(self, config: ClientConfig, names: Vec<String>) -> Site {
+    pub fn with_console(self, config: ClientConfig, extra_ca: Option<PathBuf>) -> Site {
         Site {
-            consoles: Some(Consoles::new(config)),
-            hosts: Hosts::new(names),
+            consoles: Some(Consoles::new(config, extra_ca)),
             ..self
         }
     }
@@ -121,19 +131,46 @@ impl Site {
         }
     }
 
-    async fn answer(&self, connection: Connection, request: hyper::Request<Incoming>) -> Answer {
-        // Probes do not wait for people who wait for records.
-        let _place = match router::is_probe(request.method(), request.uri().path()) {
-            true => None,
-            false => self.requests.acquire().await.ok(),
+    /// Reads a request and takes its permit. A client that has not authenticated holds no permit
+    /// while its body arrives, and the body must be small.
+    async fn read(
+        &self,
+        visitor: &Visitor,
+        request: hyper::Request<Body>,
+    ) -> Result<(Request, Option<SemaphorePermit<'_>>), Answer> {
+        let read = async |request, bytes_max| {
+            let read = Request::read(request, bytes_max).await;
+            read.map_err(|failure| Answer::failed(&failure, false))
         };
-        if let Err(failure) = self.hosts.check(request.method(), request.headers()) {
+        // Probes do not wait for people who wait for records.
+        if router::is_probe(request.method(), request.uri().path()) {
+            return Ok((read(request, 0).await?, None));
+        }
+        let size = request.body().size_hint();
+        if size.upper().is_none_or(|it| it > LOGIN_BYTES_MAX as u64) {
+            let permit = self.requests.acquire().await.ok();
+            match self.node.identify(visitor).await {
+                Ok(_) => return Ok((read(request, BODY_BYTES_MAX).await?, permit)),
+                Err(Denied::Unknown(message)) if size.lower() > LOGIN_BYTES_MAX as u64 => {
+                    return Err(router::unauthorized(&message));
+                }
+                Err(_) => {}
+            }
+        }
+        let request = read(request, LOGIN_BYTES_MAX).await?;
+        Ok((request, self.requests.acquire().await.ok()))
+    }
+
+    async fn answer(&self, connection: Connection, request: hyper::Request<Body>) -> Answer {
+        if !router::is_monitoring(request.method(), request.uri().path())
+            && let Err(failure) = self.hosts.check(request.method(), request.headers())
+        {
             return Answer::failed(&failure, false);
         }
         let visitor = Visitor::new(connection, request.headers());
-        let request = match Request::read(request).await {
-            Ok(request) => request,
-            Err(failure) => return Answer::failed(&failure, false),
+        let (request, _permit) = match self.read(&visitor, request).await {
+            Ok(read) => read,
+            Err(refusal) => return refusal,
         };
         let wants_json = request.wants_json;
         let (requests, api) = (self.node.metrics().requests(), router::api(&request));
@@ -155,6 +192,63 @@ pub fn door(site: Arc<Site>, runtime: Handle) -> ServeHttp {
     })
 }
 
+/// Serves the site beside gRPC. Browsers and gRPC proxies offer the same protocols by ALPN, so only
+/// their requests tell them apart.
+pub fn with_http2(routes: Routes, site: Arc<Site>, runtime: Handle) -> Routes {
+    let serve = move |mut request: hyper::Request<Body>| {
+        let kind = request.headers().get(CONTENT_TYPE);
+        let is_grpc = kind.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
+        let connection = request.extensions().get::<Connection>().cloned();
+        let Some(connection) = connection.filter(|it| it.is_encrypted() && !is_grpc) else {
+            return std::future::ready(Status::unimplemented("").into_http()).left_future();
+        };
+        if let Some(Ok(host)) = request.uri().authority().map(|it| it.as_str().parse()) {
+            request.headers_mut().insert(HOST, host);
+        }
+        // The task ends when the client resets its stream.
+        let mut task = JoinSet::new();
+        task.spawn_on(respond(Arc::clone(&site), connection, request), &runtime);
+        let response = async move {
+            let response = task.join_next().await.and_then(Result::ok);
+            response.unwrap_or_else(|| {
+                let failure = Failure::unavailable("the request was aborted");
+                Answer::failed(&failure, false)
+                    .into_response()
+                    .map(Body::new)
+            })
+        };
+        response.right_future()
+    };
+    let service = tower::service_fn(move |request: hyper::Request<_>| {
+        serve(request.map(Body::new)).map(Ok::<_, Infallible>)
+    });
+    routes.into_axum_router().fallback_service(service).into()
+}
+
+async fn respond(
+    site: Arc<Site>,
+    connection: Connection,
+    request: hyper::Request<Body>,
+) -> hyper::Response<Body> {
+    connection.introduce(|| {
+        let agent = request.headers().get(USER_AGENT);
+        let agent = agent.and_then(|agent| agent.to_str().ok());
+        let (name, version) = product(agent.unwrap_or_default());
+        site.node.metrics().clients().enter("http", name, version)
+    });
+    // Only for HTTP/1 does hyper leave out the body itself.
+    let omits_body = (request.method(), request.version()) == (&Method::HEAD, Version::HTTP_2);
+    let answer = timeout(ANSWER_MAX, site.answer(connection, request)).await;
+    let answer = answer.unwrap_or_else(|_| {
+        let failure = Failure::too_late("the cluster did not answer in time");
+        Answer::failed(&failure, false)
+    });
+    answer.into_response().map(|body| match omits_body {
+        true => Body::empty(),
+        false => Body::new(body),
+    })
+}
+
 async fn serve(site: Arc<Site>, stream: Unserved, place: Place) {
     let stream = match stream.serve().await {
         Ok(stream) => stream,
@@ -165,23 +259,9 @@ async fn serve(site: Arc<Site>, stream: Unserved, place: Place) {
     };
     let stream = HeldStream::new(stream, place);
     let visiting = stream.connection().clone();
-    let introduced = OnceLock::new();
-    let service = service_fn(|request: hyper::Request<Incoming>| async {
-        introduced.get_or_init(|| {
-            let agent = request.headers().get(USER_AGENT);
-            let agent = agent.and_then(|agent| agent.to_str().ok());
-            let (name, version) = product(agent.unwrap_or_default());
-            let clients = site.node.metrics().clients();
-            clients.enter("http", name, version)
-        });
-        let answer = timeout(ANSWER_MAX, site.answer(visiting.clone(), request)).await;
-        let answer = answer.unwrap_or_else(|_| {
-            Answer::failed(
-                &Failure::too_late("the cluster did not answer in time"),
-                false,
-            )
-        });
-        Ok::<_, Infallible>(answer.into_response())
+    let service = service_fn(|request: hyper::Request<Incoming>| {
+        respond(Arc::clone(&site), visiting.clone(), request.map(Body::new))
+            .map(Ok::<_, Infallible>)
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -63,12 +63,13 @@ fn a_browser_is_known_by_its_first_message_and_not_before_it_is_complete() {
         client.write_tls(&mut bytes).unwrap();
         bytes
     };
-    let browser = first(&[b"h2", b"http/1.1"]);
+    let browser = first(&[b"http/1.1"]);
     for end in 0..browser.len() {
         assert_eq!(hello(&browser[..end]), Hello::Incomplete, "{end} bytes");
     }
     assert_eq!(hello(&browser), Hello::OffersHttp1);
     assert_eq!(hello(&first(&[b"h2"])), Hello::Other);
+    assert_eq!(hello(&first(&[b"h2", b"http/1.1"])), Hello::Other);
     assert_eq!(hello(&first(&[])), Hello::Other);
     assert_eq!(
         hello(b"\x16\x03\x01\x00\x05\x63\x00\x00\x01x"),
@@ -189,4 +190,26 @@ fn a_missing_file_is_named() {
         error.to_string().starts_with("cannot read /nowhere/a.crt"),
         "{error}"
     );
+}
+
+#[test]
+fn what_is_wrong_with_a_certificate_is_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let trusted = authority();
+    let files = trusted.issue(folder.path(), "node", Some(1));
+    verify_node(&files).unwrap();
+    let refused = |certificate: String, key: String, reason: &str| {
+        std::fs::write(folder.path().join("node.crt"), certificate).unwrap();
+        std::fs::write(folder.path().join("node.key"), key).unwrap();
+        let error = verify_node(&files).unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
+    };
+    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
+    let server = params.signed_by(&key, &trusted.issuer).unwrap();
+    refused(server.pem(), key.serialize_pem(), "usage clientAuth");
+    let foreign = params.self_signed(&key).unwrap();
+    refused(foreign.pem(), key.serialize_pem(), "intermediate");
+    let encrypted = key.serialize_pem().replace("PRIVATE", "ENCRYPTED PRIVATE");
+    refused(server.pem(), encrypted, "is encrypted");
 }

@@ -10,10 +10,14 @@ use ottla_auth::{SaslMechanism, TokenRules};
 pub struct LoginPolicy {
     /// Whether a client that has not authenticated is refused.
     pub is_required: bool,
+    /// The largest Kafka request before a login, where one is required.
+    pub request_bytes_max: usize,
     /// Whether something before this broker encrypts the connections of clients.
     pub is_behind_tls: bool,
     /// Which tokens are accepted; `None` for none.
     pub tokens: Option<Arc<ArcSwap<TokenRules>>>,
+    /// Notified when a token is signed with an unknown key: the issuer may have new ones.
+    pub unknown_key: Arc<tokio::sync::Notify>,
 }
 
 impl LoginPolicy {

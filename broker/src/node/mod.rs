@@ -156,7 +156,8 @@ impl BrokerNode {
     /// A service whose calls are counted, whose callers are known, and held to their quotas.
     fn for_clients<S>(&self, service: S) -> Counted<Identified<Paced<S>>> {
         let paced = Paced::new(service, &self.cell);
-        Counted::new(Identified::new(paced, self.cell.clone()), &self.metrics)
+        let identified = Identified::new(paced, self.cell.clone(), self.needs_login());
+        Counted::new(identified, &self.metrics)
     }
 
     /// The services for clients.
@@ -243,6 +244,11 @@ impl BrokerNode {
     /// Whether clients have to authenticate.
     pub fn needs_login(&self) -> bool {
         self.config.login.is_required
+    }
+
+    /// Whether the console's calls for this user name the visitor's address.
+    pub fn forwards_address(&self, user: Option<&str>) -> Result<bool, ApiError> {
+        self.cell.get()?.forwards_address(user)
     }
 
     /// Whether clients are served; otherwise why not.

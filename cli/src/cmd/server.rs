@@ -14,7 +14,7 @@ use tracing::info;
 use crate::args::OutputArgs;
 use crate::config::{LogSettings, NodeConfig, Overrides, SecuritySettings, TraceSettings};
 use crate::exit::{CommandError, CommandResult, Exit};
-use crate::node::{Departure, Node, Security};
+use crate::node::{Departure, Node, Security, collector_tls};
 use crate::output::{self, OutputFormat};
 use crate::{logging, parent, signals};
 
@@ -129,6 +129,8 @@ async fn serve(config: NodeConfig) -> CommandResult {
 /// All settings in effect, by key.
 fn settings(config: &NodeConfig) -> Vec<(&'static str, Value)> {
     let mut settings = all_settings(config);
+    let sasl_bytes = config.limits.sasl_max_receive_bytes;
+    settings.push(("limits.sasl_max_receive_bytes", sasl_bytes.into()));
     settings.extend(trace_settings(&config.traces));
     settings.extend(config.security.iter().flat_map(security_settings));
     settings.retain(|(key, _)| config.roles.broker || !is_for_brokers_only(key));
@@ -239,14 +241,15 @@ fn log_settings(log: &LogSettings) -> [(&'static str, Value); 8] {
 }
 
 fn trace_settings(traces: &TraceSettings) -> [(&'static str, Value); 2] {
-    let collector = traces.endpoint.as_ref().map(ToString::to_string);
+    let scheme = if traces.tls.is_some() { "https://" } else { "" };
+    let collector = traces.endpoint.as_ref().map(|it| format!("{scheme}{it}"));
     [
         ("traces.endpoint", collector.into()),
         ("traces.sample_ratio", traces.sample_ratio.into()),
     ]
 }
 
-fn security_settings(security: &SecuritySettings) -> [(&'static str, Value); 9] {
+fn security_settings(security: &SecuritySettings) -> [(&'static str, Value); 11] {
     let file = |file: &Option<PathBuf>| {
         let shown = file.as_ref().map(|file| file.display().to_string());
         Value::from(shown)
@@ -254,17 +257,23 @@ fn security_settings(security: &SecuritySettings) -> [(&'static str, Value); 9] 
     let super_users = security.policy.super_users.iter();
     let super_users: Vec<String> = super_users.map(ToString::to_string).collect();
     let clients = &security.clients;
+    let mapping = security.principal_mapping.as_ref().map(ToString::to_string);
     [
         ("security.mode", json!(security.mode)),
         ("security.certificate", file(&security.nodes.certificate)),
         ("security.key", file(&security.nodes.key)),
         ("security.authorities", file(&security.nodes.authorities)),
         ("security.client_certificate", file(&clients.certificate)),
+        (
+            "security.client_certificate_ca",
+            file(&security.client_certificate_ca),
+        ),
         ("security.client_tls", json!(security.client_tls)),
         (
             "security.anonymous_clients",
             security.anonymous_clients.into(),
         ),
+        ("security.principal_mapping_rules", mapping.into()),
         ("security.super_users", super_users.into()),
         (
             "security.tokens.issuer",
@@ -301,7 +310,14 @@ fn value_text(value: &Value) -> String {
 
 fn check_config(config: &NodeConfig, format: OutputFormat) -> CommandResult {
     // Certificates and keys are read as at the start of the node.
-    Security::load(config).map_err(CommandError::usage)?;
+    let security = Security::load(config).map_err(CommandError::usage)?;
+    if let Some(error) = security.certificate_error() {
+        return Err(CommandError::usage(error));
+    }
+    if let Some(error) = security.console_error() {
+        output::note(format_args!("warning: {error}"));
+    }
+    collector_tls(config).map_err(CommandError::usage)?;
     let settings = settings(config);
     let checked = Checked {
         ok: true,

@@ -221,6 +221,10 @@ pub struct LimitsSection {
     pub connections: usize,
     /// The most concurrent calls on one connection.
     pub streams_per_connection: u32,
+    /// The largest Kafka request of a client that has yet to authenticate, in bytes (Kafka's
+    /// `sasl.server.max.receive.size`).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sasl_max_receive_bytes: Option<usize>,
 }
 
 impl Default for LimitsSection {
@@ -228,6 +232,7 @@ impl Default for LimitsSection {
         LimitsSection {
             connections: limits::CONNECTIONS_MAX,
             streams_per_connection: limits::STREAMS_PER_CONNECTION_MAX,
+            sasl_max_receive_bytes: None,
         }
     }
 }
@@ -261,12 +266,25 @@ impl Default for ConsoleSection {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TracesSection {
-    /// The collector, `host:port`. It must accept OTLP over gRPC. Without one there are no traces.
+    /// The collector, `host:port`, or `https://host:port` for TLS. It must accept OTLP over gRPC.
+    /// Without one there are no traces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
     /// The part of the requests that is traced, from 0 to 1, among those whose client does not say
     /// whether they are.
     pub sample_ratio: f64,
+    /// The CA of the collector's certificate. By default the CAs of the operating system.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca: Option<PathBuf>,
+    /// A client certificate for the collector (mTLS).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<PathBuf>,
+    /// The private key of `certificate`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<PathBuf>,
+    /// Headers of each export, as `name=value`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub headers: Option<Vec<String>>,
 }
 
 impl Default for TracesSection {
@@ -274,6 +292,10 @@ impl Default for TracesSection {
         TracesSection {
             endpoint: None,
             sample_ratio: 0.01,
+            ca: None,
+            certificate: None,
+            key: None,
+            headers: None,
         }
     }
 }
@@ -300,10 +322,18 @@ pub struct SecuritySection {
     /// The private key of `client_certificate`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_key: Option<PathBuf>,
+    /// The CA of `client_certificate`, for the console's calls to brokers. It vouches for no user
+    /// and no node. By default the CAs of the operating system.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_certificate_ca: Option<PathBuf>,
     /// Whether clients encrypt their connections: `required`, `allowed`, or `refused` behind a
     /// proxy that does it. By default `required`, and in a transition `allowed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_tls: Option<ClientTlsMode>,
+    /// How the subject of a client's certificate becomes a user (Kafka's
+    /// `ssl.principal.mapping.rules`). By default the user is the common name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub principal_mapping_rules: Option<String>,
     /// The users who may do everything, as `User:NAME`.
     #[serde(default = "admin")]
     pub super_users: Vec<String>,
@@ -328,7 +358,9 @@ impl SecuritySection {
             authorities,
             client_certificate: None,
             client_key: None,
+            client_certificate_ca: None,
             client_tls: None,
+            principal_mapping_rules: None,
             super_users: admin(),
             anonymous_clients: false,
             open_without_rules: false,
@@ -367,7 +399,7 @@ pub struct TokensSection {
     pub keys: String,
     /// The issuer that tokens must name.
     pub issuer: String,
-    /// Tokens must be for one of these audiences.
+    /// Tokens must be for one of these audiences. With an empty list, any or none will do.
     pub audiences: Vec<String>,
     /// The claim with the user's name.
     #[serde(default = "subject")]

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use ottla_access::Policy;
 use ottla_model::NodeId;
-use ottla_tls::Files;
+use ottla_tls::{Files, PrincipalMapping};
+use tonic::metadata::{AsciiMetadataKey, AsciiMetadataValue};
 
 use super::endpoint::Endpoint;
 use super::file::{ClientTlsMode, ConsoleSection, SecurityMode, TokensSection};
@@ -111,6 +112,7 @@ pub struct LogSettings {
 pub struct Limits {
     pub connections: usize,
     pub streams_per_connection: u32,
+    pub sasl_max_receive_bytes: usize,
 }
 
 /// Encryption, identities and permissions; see `[security]`.
@@ -121,7 +123,9 @@ pub struct SecuritySettings {
     pub nodes: Files,
     /// The files for connections of clients.
     pub clients: Files,
+    pub client_certificate_ca: Option<PathBuf>,
     pub client_tls: ClientTlsMode,
+    pub principal_mapping: Option<PrincipalMapping>,
     pub anonymous_clients: bool,
     pub policy: Policy,
     pub tokens: Option<TokensSection>,
@@ -132,4 +136,6 @@ pub struct SecuritySettings {
 pub struct TraceSettings {
     pub endpoint: Option<Endpoint>,
     pub sample_ratio: f64,
+    pub tls: Option<Files>,
+    pub headers: Vec<(AsciiMetadataKey, AsciiMetadataValue)>,
 }

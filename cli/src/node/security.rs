@@ -1,6 +1,7 @@
 //! A node's certificates, and what its ports ask of those who connect. New files are used without a
 //! restart.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -10,7 +11,7 @@ use ottla_auth::TokenRules;
 use ottla_broker::LoginPolicy;
 use ottla_model::NodeId;
 use ottla_shell::Dialer;
-use ottla_tls::{ClientCertificates, NodeRef, NodeTls, ServerTls, TlsError};
+use ottla_tls::{ClientCertificates, Files, NodeRef, NodeTls, ServerOptions, ServerTls, TlsError};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -23,8 +24,6 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 86_400);
 /// The warnings come in each so many of these rounds.
 const EXPIRY_ROUNDS: u64 = 3_600 / 5;
-/// Keys that the issuer sends are fetched in each so many of these rounds.
-const FETCH_ROUNDS: u64 = 60;
 
 /// Everything that a closed node checks others with.
 #[derive(Default)]
@@ -65,9 +64,15 @@ impl Security {
         let is_closed = settings.mode == SecurityMode::Closed;
         let dialing = Arc::new(NodeTls::load(settings.nodes.clone()).map_err(failed)?);
         check_own(&settings, dialing.own(), config.id)?;
-        let certificates = ClientCertificates::Accepted;
-        let nodes = ServerTls::load(settings.nodes.clone(), certificates).map_err(failed)?;
-        let clients = ServerTls::load(settings.clients.clone(), certificates).map_err(failed)?;
+        let server = |files: &Files, prefers_http2| {
+            let options = ServerOptions {
+                principal_mapping: settings.principal_mapping.clone(),
+                prefers_http2,
+            };
+            ServerTls::load_with(files.clone(), ClientCertificates::Accepted, options)
+        };
+        let nodes = server(&settings.nodes, false).map_err(failed)?;
+        let clients = server(&settings.clients, true).map_err(failed)?;
         let tokens = settings
             .tokens
             .as_ref()
@@ -78,8 +83,10 @@ impl Security {
             policy: settings.policy.clone(),
             login: LoginPolicy {
                 is_required: !settings.anonymous_clients,
+                request_bytes_max: config.limits.sasl_max_receive_bytes,
                 is_behind_tls: settings.client_tls == ClientTlsMode::Refused,
                 tokens: tokens.map(|rules| Arc::new(ArcSwap::from_pointee(rules))),
+                unknown_key: Arc::default(),
             },
             closed: Some(Closed {
                 clients: Arc::new(clients),
@@ -90,8 +97,30 @@ impl Security {
         })
     }
 
-    /// Warns of a node that is not closed.
+    /// Why other nodes will refuse this one's certificate.
+    pub fn certificate_error(&self) -> Option<String> {
+        let error = ottla_tls::verify_node(&self.closed.as_ref()?.settings.nodes).err()?;
+        Some(format!("security.certificate: {error}"))
+    }
+
+    /// Why the console will refuse the certificate for clients.
+    pub fn console_error(&self) -> Option<String> {
+        let settings = &self.closed.as_ref()?.settings;
+        let verified = ottla_tls::verify_server(&settings.clients, console_ca(settings).as_ref());
+        let error = verified
+            .err()
+            .filter(|_| settings.clients != settings.nodes)?;
+        Some(format!(
+            "the console cannot call this broker: {error}. Name a private CA in \
+             security.client_certificate_ca, not in security.authorities"
+        ))
+    }
+
+    /// Warns of a node that is not closed, and of certificates that will be refused.
     pub fn warn(&self) {
+        if let Some(error) = self.certificate_error().or_else(|| self.console_error()) {
+            tracing::warn!("{error}");
+        }
         match &self.closed {
             None => tracing::warn!(
                 "this node has no [security] section: everybody who reaches its ports may do \
@@ -143,7 +172,7 @@ impl Security {
                 self.warn_of_expiry();
             }
             let here = Arc::clone(&self);
-            let reloading = spawn_blocking(move || here.reload(round));
+            let reloading = spawn_blocking(move || here.reload());
             match reloading
                 .await
                 .unwrap_or_else(|error| Err(error.to_string()))
@@ -157,13 +186,25 @@ impl Security {
                 Err(error) if error != last => {
                     tracing::warn!(
                         %error,
-                        "cannot use the new certificates; those before stay in use"
+                        "cannot use the new certificates or keys; those before stay in use"
                     );
                     last = error;
                 }
                 Err(_) => {}
             }
             sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    /// Keeps the keys that come from an issuer's address up to date. Ends with the runtime.
+    pub async fn follow_issuer(self: Arc<Self>) {
+        if let (Some(closed), Some(current)) = (&self.closed, &self.login.tokens)
+            && let Some(section) = &closed.settings.tokens
+            && tokens::is_remote(section)
+        {
+            let (section, ca) = (section.clone(), closed.settings.nodes.authorities.clone());
+            let fetch = move || tokens::read(&section, ca.as_deref());
+            tokens::refresh(fetch, current, &self.login.unknown_key).await;
         }
     }
 
@@ -184,8 +225,8 @@ impl Security {
         }
     }
 
-    /// Compares all files with what is in use. Keys of tokens are only fetched in some rounds.
-    fn reload(&self, round: u64) -> Result<bool, String> {
+    /// Compares all files with what is in use.
+    fn reload(&self) -> Result<bool, String> {
         let Some(closed) = &self.closed else {
             return Ok(false);
         };
@@ -193,7 +234,7 @@ impl Security {
         let (Some(tokens), Some(section)) = (&self.login.tokens, &closed.settings.tokens) else {
             return Ok(is_new);
         };
-        if tokens::is_remote(section) && !round.is_multiple_of(FETCH_ROUNDS) {
+        if tokens::is_remote(section) {
             return Ok(is_new);
         }
         let rules = tokens::read(section, closed.settings.nodes.authorities.as_deref())?;
@@ -230,6 +271,12 @@ impl Closed {
         }
         Ok(is_new)
     }
+}
+
+/// The CAs that the console trusts for the client ports of brokers, besides the cluster's.
+pub fn console_ca(settings: &SecuritySettings) -> Option<PathBuf> {
+    let system = || ottla_tls::public_authorities().filter(|_| settings.clients != settings.nodes);
+    settings.client_certificate_ca.clone().or_else(system)
 }
 
 /// Refuses a certificate that other nodes would not accept.

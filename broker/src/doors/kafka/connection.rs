@@ -2,7 +2,6 @@
 //! the responses in the order of the requests.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -12,25 +11,24 @@ use ottla_kafka::messages::api_versions::ApiVersionsRequest;
 use ottla_kafka::messages::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use ottla_kafka::{DecodeError, Message as _, RequestHeader};
 use ottla_shell::Connection;
-use ottla_shell::listener::Accepted;
+use ottla_shell::listener::{Accepted, KAFKA_IDLE_TIMEOUT};
 use ottla_shell::metrics::IntCounter;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::apis::{Answer, Answering, Api, Call, PROTOCOL, api, unknown_api_versions};
-use super::frames::{FrameError, FrameReader, write_pieces};
+use super::frames::{FrameError, FrameReader, LoginLimits, write_pieces};
+use super::login::raw_token;
 use super::pause::{Pause, Toll};
 use super::sessions::FetchSession;
-use crate::base::memory::CallBudget;
+use crate::base::memory::{CallBudget, UnreadRoom};
 use crate::base::{Caller, Listener, certified};
 use crate::service::login::Login;
 use crate::service::{Broker, BrokerCell};
 
 /// The most requests of one connection that are served at once. Further requests wait.
 const IN_FLIGHT_MAX: usize = 16;
-/// A connection without a request for this long is closed, as in Kafka (`connections.max.idle.ms`).
-const IDLE_MAX: Duration = Duration::from_secs(600);
 
 /// Why a connection was closed.
 #[derive(Debug, thiserror::Error)]
@@ -56,7 +54,7 @@ enum Fault {
 }
 
 /// Serves a connection until the client closes it.
-pub async fn serve(cell: BrokerCell, stream: Accepted) {
+pub async fn serve(cell: BrokerCell, login_memory: Arc<UnreadRoom>, stream: Accepted) {
     let connection = stream.connection().clone();
     let peer = connection.peer();
     let broker = match cell.get() {
@@ -67,7 +65,7 @@ pub async fn serve(cell: BrokerCell, stream: Accepted) {
             return;
         }
     };
-    match converse(broker, connection, stream).await {
+    match converse(broker, &login_memory, connection, stream).await {
         Ok(()) => {}
         Err(fault @ (Fault::Frame(FrameError::Broken(_)) | Fault::Idle)) => {
             tracing::debug!(?peer, %fault, "the connection of a Kafka client ended");
@@ -80,21 +78,28 @@ pub async fn serve(cell: BrokerCell, stream: Accepted) {
 
 async fn converse(
     broker: Arc<Broker>,
+    login_memory: &Arc<UnreadRoom>,
     connection: Connection,
     stream: Accepted,
 ) -> Result<(), Fault> {
     let (read, mut write) = tokio::io::split(stream);
     let room = CallBudget::of_call(&broker.incoming, Some(&connection));
     let mut frames = FrameReader::new(read, room);
+    let login = LoginLimits {
+        frame_bytes: broker.config.login.request_bytes_max,
+        budget: CallBudget::of_call(login_memory, Some(&connection)),
+    };
     let (queue, waiting) = mpsc::channel(IN_FLIGHT_MAX);
     let mut client = Client::new(broker, connection.clone());
     let reading = async {
         // Owned, so that the responses end with the requests.
         let queue = queue;
-        while let Some((frame, room)) = timeout(IDLE_MAX, frames.next())
-            .await
-            .map_err(|_| Fault::Idle)??
-        {
+        loop {
+            let next = frames.next(client.must_log_in().then_some(&login));
+            let next = timeout(KAFKA_IDLE_TIMEOUT, next)
+                .await
+                .map_err(|_| Fault::Idle)?;
+            let Some((frame, room)) = next? else { break };
             // The response to a consumer that has to pause left after this wait for a request
             // began.
             client.pause.over().await;
@@ -152,6 +157,8 @@ struct Client {
     budget: CallBudget,
     session: Arc<FetchSession>,
     login: Arc<Login>,
+    /// Whether the last request was `SaslHandshake` version 0.
+    has_raw_sasl: bool,
     pause: Arc<Pause>,
     /// The counters of the APIs that the client has used.
     served: Vec<(i16, IntCounter)>,
@@ -172,6 +179,7 @@ impl Client {
             budget,
             session: Arc::default(),
             login: Arc::default(),
+            has_raw_sasl: false,
             pause: Arc::default(),
             served: Vec::new(),
         }
@@ -197,6 +205,15 @@ impl Client {
         }
     }
 
+    fn principal(&self) -> Option<Principal> {
+        let certified = certified(self.caller.connection.as_ref());
+        self.login.principal(self.broker.clock.wall().0, certified)
+    }
+
+    fn must_log_in(&self) -> bool {
+        self.broker.config.login.is_required && self.principal().is_none()
+    }
+
     /// Notes who the client is. One that has to authenticate first may ask for nothing else.
     fn check_login(&mut self, api: &Api) -> Result<(), Fault> {
         const TO_LOG_IN: [i16; 3] = [
@@ -204,9 +221,7 @@ impl Client {
             SaslHandshakeRequest::KEY,
             SaslAuthenticateRequest::KEY,
         ];
-        let now = self.broker.clock.wall().0;
-        let certified = certified(self.caller.connection.as_ref());
-        let principal = self.login.principal(now, certified);
+        let principal = self.principal();
         let is_open = !self.broker.config.login.is_required || TO_LOG_IN.contains(&api.key);
         if principal.is_none() && !is_open {
             return Err(Fault::NotAuthenticated { api: api.name });
@@ -217,6 +232,10 @@ impl Client {
 
     /// Begins to serve a request.
     async fn begin(&mut self, frame: Bytes) -> Result<Answering, Fault> {
+        if self.has_raw_sasl && self.login.is_in_progress() {
+            let answer = raw_token(&self.login, &self.broker, &self.caller, &frame).await;
+            return Ok(Box::pin(std::future::ready(answer)));
+        }
         let flexible_from = |key| api(key).map(|api| api.flexible_from);
         let read = RequestHeader::read(frame, flexible_from);
         let (header, reader) = read.map_err(Fault::Header)?;
@@ -234,6 +253,7 @@ impl Client {
         };
         self.check_login(api)?;
         self.count(api);
+        self.has_raw_sasl = (key, version) == (SaslHandshakeRequest::KEY, 0);
         let client_id = header.client_id.as_deref().unwrap_or_default();
         if *self.caller.client_id != *client_id {
             self.caller.client_id = Arc::from(client_id);

@@ -54,11 +54,15 @@ pub(super) fn check(given: &SecuritySection) -> Result<SecuritySettings, Problem
             }
         }
     }
+    let mapping = given.principal_mapping_rules.as_deref().map(str::parse);
+    let invalid = |error: String| problem("security.principal_mapping_rules", error);
     Ok(SecuritySettings {
         mode: given.mode,
         nodes,
         clients,
+        client_certificate_ca: given.client_certificate_ca.clone(),
         client_tls: given.client_tls.unwrap_or(usual),
+        principal_mapping: mapping.transpose().or_else(invalid)?,
         anonymous_clients: given.anonymous_clients || given.mode == SecurityMode::Transition,
         policy,
         tokens: given.tokens.clone(),
@@ -77,8 +81,8 @@ fn check_tokens(given: &TokensSection) -> Result<(), Problem> {
     if given.issuer.is_empty() {
         return problem("security.tokens.issuer", "must not be empty");
     }
-    if given.audiences.iter().all(String::is_empty) {
-        let message = "must name at least one; otherwise tokens for other services would be valid";
+    if !given.audiences.is_empty() && given.audiences.iter().all(String::is_empty) {
+        let message = "has only empty names; [] accepts tokens for any audience";
         return problem("security.tokens.audiences", message);
     }
     Ok(())
@@ -95,6 +99,7 @@ impl SecuritySettings {
             ];
             all.into_iter().flatten().for_each(&mut change);
         }
+        self.client_certificate_ca.iter_mut().for_each(&mut change);
         if let Some(tokens) = &mut self.tokens
             && !tokens.keys.starts_with("https://")
         {

@@ -16,7 +16,9 @@ key = "none: required"
 authorities = "none: required"
 client_certificate = "that for nodes"
 client_key = "that for nodes"
+client_certificate_ca = "the system's CAs"
 client_tls = "required"
+principal_mapping_rules = "the common name"
 [tokens]
 keys = "none: required"
 issuer = "none: required"
@@ -56,6 +58,12 @@ fn defaults() -> BTreeMap<String, serde_json::Value> {
     file.node.rack = Some(String::new());
     // Optional keys are written only if they have a value.
     file.traces.endpoint = Some("none".to_owned());
+    file.limits.sasl_max_receive_bytes =
+        Some(parse(MINIMAL).unwrap().limits.sasl_max_receive_bytes);
+    file.traces.ca = Some("the system's CAs".into());
+    file.traces.certificate = Some("none".into());
+    file.traces.key = Some("none".into());
+    file.traces.headers = Some(Vec::new());
     file.console.drills = Some("none".into());
     file.security = Some(toml::from_str(SECURITY).unwrap());
     let serde_json::Value::Object(sections) = serde_json::to_value(&file).unwrap() else {
