@@ -30,9 +30,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How to reach the cluster, by the flags and settings of a tool that only sends requests.
 pub fn of_admin(given: &Given) -> CommandResult<ClientConfig> {
-    let mut properties = Properties::given(given, CONFIG_FILE.name(), None)?;
+    let mut properties = Properties::of_client(given, None)?;
     let config = take(given, &mut properties)?;
-    properties.refuse_rest()?;
+    properties.ignore_rest();
     Ok(config)
 }
 

@@ -148,7 +148,7 @@ struct Settings {
 }
 
 fn client_settings(given: &Given) -> CommandResult<Settings> {
-    let mut properties = Properties::given(given, CONFIG_FILE.name(), Some("command-property"))?;
+    let mut properties = Properties::of_client(given, Some("command-property"))?;
     let config = connection::take(given, &mut properties)?;
     let group = properties.take("group.id");
     let group = given.text("group").map(str::to_owned).or(group);
@@ -185,7 +185,7 @@ fn client_settings(given: &Given) -> CommandResult<Settings> {
             "the isolation level cannot be '{level}'; use read_committed or read_uncommitted"
         )));
     }
-    properties.refuse_rest()?;
+    properties.ignore_rest();
     Ok(Settings {
         config,
         is_earliest,
@@ -322,10 +322,6 @@ mod tests {
             ),
             ("--topic t --isolation-level none", "the isolation level"),
             (
-                "--topic t --command-property fetch.max.wait.ms=1",
-                "fetch.max.wait.ms",
-            ),
-            (
                 "--topic t --command-property security.protocol=TLS",
                 "security.protocol cannot be 'TLS'",
             ),
@@ -333,5 +329,17 @@ mod tests {
             let refused = asked(line).unwrap_err();
             assert!(refused.contains(said), "{line}: {refused}");
         }
+    }
+
+    #[test]
+    fn a_file_may_have_trailing_blanks_and_settings_of_other_clients() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "acks=all\nsecurity.protocol=PLAINTEXT \nauto.offset.reset=earliest\t\n";
+        std::fs::write(&file, text).unwrap();
+        let line = format!("--topic t --command-config {}", file.path().display());
+        assert_eq!(
+            asked(&line).unwrap(),
+            asked("--topic t --from-beginning").unwrap()
+        );
     }
 }

@@ -2,11 +2,18 @@
 //! except for reading the file.
 
 use std::collections::BTreeMap;
+use std::io::Read as _;
 
 use anyhow::Context as _;
 
 use super::flags::Given;
 use crate::exit::{CommandError, CommandResult};
+use crate::output;
+
+/// The largest properties file, keystore or truststore.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+/// What Java takes for white space in a properties file.
+const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
 /// Settings that a tool has not looked at yet. Each tool takes those that it knows.
 #[derive(Debug, Default)]
@@ -24,6 +31,15 @@ impl Properties {
         let pairs = pairs.map(|flag| given.texts(flag)).unwrap_or_default();
         values.extend(pairs.into_iter().map(pair));
         Ok(Properties { values })
+    }
+
+    /// The settings of a client. Kafka trims their values, unlike those of formatters and readers.
+    pub fn of_client(given: &Given, pairs: Option<&str>) -> CommandResult<Properties> {
+        let mut properties = Properties::given(given, "command-config", pairs)?;
+        for value in properties.values.values_mut() {
+            *value = value.trim_matches(|it| it <= ' ').to_owned();
+        }
+        Ok(properties)
     }
 
     pub fn take(&mut self, name: &str) -> Option<String> {
@@ -50,6 +66,15 @@ impl Properties {
         self.values.insert(name.to_owned(), value.to_owned());
     }
 
+    /// Warns of the settings that were not taken. Kafka's clients ignore those that they do not
+    /// know, so that tools and applications can share a file.
+    pub fn ignore_rest(self) {
+        let names: Vec<String> = self.values.into_keys().collect();
+        if let Some(warning) = ignored(&names) {
+            output::note(warning);
+        }
+    }
+
     /// Refuses the settings that were not taken.
     pub fn refuse_rest(self) -> CommandResult {
         match self.values.keys().next() {
@@ -61,6 +86,19 @@ impl Properties {
     }
 }
 
+/// Shows only names that look like settings: a line whose continuation is missing may be a secret.
+fn ignored(names: &[String]) -> Option<String> {
+    let shown = names.iter().map(|name| {
+        let is_plain = name
+            .bytes()
+            .all(|it| matches!(it, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'_'));
+        if is_plain { name.as_str() } else { "…" }
+    });
+    let mut shown: Vec<&str> = shown.collect();
+    shown.dedup();
+    (!shown.is_empty()).then(|| format!("WARN: this tool ignores {}", shown.join(", ")))
+}
+
 /// Splits `key=value`. Without an equals sign the value is empty.
 fn pair(text: &str) -> (String, String) {
     let (key, value) = text.split_once('=').unwrap_or((text, ""));
@@ -69,28 +107,55 @@ fn pair(text: &str) -> (String, String) {
 
 /// Reads a file of Java properties.
 pub fn read_file(path: &str) -> CommandResult<BTreeMap<String, String>> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?;
-    Ok(parse(&text))
+    let values = decode(read_bounded(path)?).and_then(|text| parse(&text));
+    values.map_err(|why| CommandError::usage(format_args!("{path}: {why}")))
+}
+
+pub fn read_bounded(path: &str) -> anyhow::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+        .with_context(|| format!("cannot read {path}"))?;
+    anyhow::ensure!(
+        bytes.len() as u64 <= FILE_BYTES_MAX,
+        "{path} has more than {FILE_BYTES_MAX} bytes"
+    );
+    Ok(bytes)
+}
+
+/// UTF-8 if the file is valid as that, otherwise Java's ISO 8859-1.
+fn decode(bytes: Vec<u8>) -> Result<String, String> {
+    if bytes.contains(&0) {
+        return Err("the file is binary or UTF-16; save it as UTF-8".to_owned());
+    }
+    Ok(match String::from_utf8(bytes) {
+        Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
+        Err(error) => error.into_bytes().into_iter().map(char::from).collect(),
+    })
 }
 
 /// Parses Java properties: a setting a line, with `=`, `:` or blanks after its name. Lines that
 /// begin with `#` or `!` are comments. A backslash at the end of a line continues it.
-fn parse(text: &str) -> BTreeMap<String, String> {
+fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     let mut values = BTreeMap::new();
-    let mut lines = text.lines();
-    while let Some(line) = lines.next() {
-        let mut line = line.trim_start().to_owned();
-        if line.is_empty() || line.starts_with(['#', '!']) {
+    let lines = text.lines().flat_map(|it| it.split('\r'));
+    let mut lines = lines.map(|it| it.trim_start_matches(BLANKS)).zip(1..);
+    while let Some((line, number)) = lines.next() {
+        if line.is_empty() || line == "\\" || line.starts_with(['#', '!']) {
             continue;
         }
+        let mut line = line.to_owned();
         while is_continued(&line) {
             line.pop();
-            line.push_str(lines.next().unwrap_or_default().trim_start());
+            line.extend(lines.next().map(|(next, _)| next));
         }
         let (name, value) = split(&line);
-        values.insert(unescaped(name), unescaped(value));
+        let (name, value) = unescaped(name).zip(unescaped(value)).ok_or_else(|| {
+            format!(r"line {number} has a malformed \uXXXX escape; write a backslash as \\")
+        })?;
+        values.insert(name, value);
     }
-    values
+    Ok(values)
 }
 
 fn is_continued(line: &str) -> bool {
@@ -102,40 +167,40 @@ fn is_continued(line: &str) -> bool {
 fn split(line: &str) -> (&str, &str) {
     let mut is_escaped = false;
     let end = line.find(|character: char| {
-        let ends = !is_escaped && (character.is_whitespace() || "=:".contains(character));
+        let ends = !is_escaped && (BLANKS.contains(&character) || "=:".contains(character));
         is_escaped = character == '\\' && !is_escaped;
         ends
     });
     let (name, rest) = line.split_at(end.unwrap_or(line.len()));
-    let rest = rest.trim_start();
+    let rest = rest.trim_start_matches(BLANKS);
     let rest = rest.strip_prefix(['=', ':']).unwrap_or(rest);
-    (name, rest.trim_start())
+    (name, rest.trim_start_matches(BLANKS))
 }
 
-fn unescaped(text: &str) -> String {
-    let mut plain = String::new();
+/// `None` if a `\u` lacks its four digits. They stand for a unit of UTF-16.
+fn unescaped(text: &str) -> Option<String> {
+    let mut units = Vec::new();
     let mut rest = text.chars();
-    while let Some(character) = rest.next() {
-        if character != '\\' {
-            plain.push(character);
-            continue;
+    while let Some(mut character) = rest.next() {
+        if character == '\\' {
+            character = match rest.next() {
+                Some('n') => '\n',
+                Some('t') => '\t',
+                Some('r') => '\r',
+                Some('f') => '\x0c',
+                Some('u') => {
+                    let unit =
+                        (0..4).try_fold(0, |it, _| Some(it * 16 + rest.next()?.to_digit(16)?));
+                    units.push(u16::try_from(unit?).ok()?);
+                    continue;
+                }
+                Some(other) => other,
+                None => break,
+            };
         }
-        match rest.next() {
-            Some('n') => plain.push('\n'),
-            Some('t') => plain.push('\t'),
-            Some('r') => plain.push('\r'),
-            Some('f') => plain.push('\x0c'),
-            Some('u') => {
-                let digits: String = rest.by_ref().take(4).collect();
-                let code = u32::from_str_radix(&digits, 16).ok();
-                let character = code.and_then(char::from_u32);
-                plain.push(character.unwrap_or(char::REPLACEMENT_CHARACTER));
-            }
-            Some(other) => plain.push(other),
-            None => {}
-        }
+        units.extend_from_slice(character.encode_utf16(&mut [0; 2]));
     }
-    plain
+    Some(String::from_utf16_lossy(&units))
 }
 
 #[cfg(test)]
@@ -145,7 +210,7 @@ mod tests {
     #[test]
     fn a_file_of_properties_is_read_as_java_does() {
         let text = "# a comment\n! another\n\n  a=1\nb : two words \nc\td\\\n    e\nf\\:g=h\\u0041\\t\nempty\n";
-        let values = parse(text);
+        let values = parse(text).unwrap();
         let expected = [
             ("a", "1"),
             ("b", "two words "),
@@ -170,5 +235,27 @@ mod tests {
         let refused = properties.refuse_rest().unwrap_err().to_string();
         assert!(refused.contains("sasl.mechanism"), "{refused}");
         assert_eq!(pair("a=b=c"), ("a".to_owned(), "b=c".to_owned()));
+    }
+
+    #[test]
+    fn line_endings_and_encodings_do_not_matter() {
+        let read = |bytes: &[u8]| decode(bytes.to_vec()).and_then(|it| parse(&it));
+        for (bytes, value) in [
+            (&b"#\ra=1\\\r 2\rb=3"[..], "12"),
+            (b"\xef\xbb\xbfa=\xc3\xa4\\\r\n b\r\n", "äb"),
+            (b"a=\xa0\xe4", "\u{a0}ä"),
+            (br"a=\ud83d\ude00", "\u{1f600}"),
+        ] {
+            assert_eq!(read(bytes).unwrap()["a"], value);
+        }
+        assert!(read(b"\na=C:\\users").unwrap_err().contains("line 2"));
+        assert!(read(b"\xff\xfea\0").unwrap_err().contains("UTF-16"));
+    }
+
+    #[test]
+    fn a_warning_names_ignored_settings_but_no_line_of_a_key() {
+        let names = ["MIGHAgEA", "Zm9v", "acks"].map(str::to_owned);
+        assert_eq!(ignored(&names).unwrap(), "WARN: this tool ignores …, acks");
+        assert_eq!(ignored(&[]), None);
     }
 }

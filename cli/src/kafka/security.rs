@@ -1,4 +1,9 @@
-//! The settings of Kafka's clients for encryption and identity. Certificates must be in PEM form.
+//! The settings of Kafka's clients for encryption and identity.
+
+mod jaas;
+mod jks;
+mod keystore;
+mod pkcs8;
 
 use std::io::Write as _;
 use std::os::fd::IntoRawFd as _;
@@ -8,8 +13,9 @@ use anyhow::Context as _;
 use ottla_client::{Credentials, Security, TlsFiles};
 use rustix::fs::{MemfdFlags, memfd_create};
 
-use super::properties::Properties;
+use super::properties::{Properties, read_bounded};
 use crate::exit::{CommandError, CommandResult};
+use crate::output;
 
 /// Takes the settings that say how to connect.
 pub fn take(properties: &mut Properties) -> CommandResult<Security> {
@@ -36,50 +42,66 @@ pub fn take(properties: &mut Properties) -> CommandResult<Security> {
     })
 }
 
-/// A certificate store: a file of this type, or the certificates themselves.
+/// The file of a keystore or a truststore.
 struct Store {
     /// `truststore` or `keystore`.
     name: &'static str,
-    kind: Option<String>,
-    file: Option<String>,
+    path: String,
+    password: Option<String>,
 }
 
 impl Store {
-    fn take(properties: &mut Properties, name: &'static str) -> Store {
-        // A store in PEM form has no password.
-        properties.take(&format!("ssl.{name}.password"));
-        Store {
+    fn take(properties: &mut Properties, name: &'static str) -> Option<Store> {
+        // The content decides. Java, too, reads PKCS12 if the type is JKS, which is the default.
+        properties.take(&format!("ssl.{name}.type"));
+        let password = properties.take(&format!("ssl.{name}.password"));
+        let path = properties.take(&format!("ssl.{name}.location"))?;
+        Some(Store {
             name,
-            kind: properties.take(&format!("ssl.{name}.type")),
-            file: properties.take(&format!("ssl.{name}.location")),
+            path,
+            password,
+        })
+    }
+
+    fn error(&self, error: &anyhow::Error) -> CommandError {
+        let Store { name, path, .. } = self;
+        CommandError::usage(format_args!("ssl.{name}.location {path}: {error:#}"))
+    }
+
+    /// A PEM file with the trusted certificates.
+    fn trusted(&self) -> anyhow::Result<PathBuf> {
+        let file = read_bounded(&self.path)?;
+        match keystore::as_pem(&file) {
+            Some(_) => Ok(PathBuf::from(&self.path)),
+            None => in_memory(&keystore::trusted(&file, self.password.as_deref())?),
         }
     }
 
-    /// The file, if there is one. Refuses Java's own stores.
-    fn file(&self) -> CommandResult<Option<PathBuf>> {
-        let Store { name, kind, file } = self;
-        let kind = kind.as_deref().unwrap_or("JKS");
-        let Some(file) = file else { return Ok(None) };
-        if kind.eq_ignore_ascii_case("PEM") {
-            return Ok(Some(file.into()));
+    /// A PEM file with the key and its chain. As in Java, a store need not have a key.
+    fn identity(&self, key_password: Option<&str>) -> anyhow::Result<Option<PathBuf>> {
+        let Store { path, password, .. } = self;
+        let file = read_bounded(path)?;
+        if let Some(text) = keystore::as_pem(&file) {
+            return Ok(Some(match keystore::pem_identity(&text, key_password)? {
+                Some(converted) => in_memory(&converted)?,
+                None => path.into(),
+            }));
         }
-        let convert = match *name {
-            "truststore" => format!("keytool -list -rfc -keystore {file} > {name}.pem"),
-            _ => format!(
-                "keytool -importkeystore -srckeystore {file} -destkeystore {name}.p12 \
-                 -deststoretype PKCS12 && openssl pkcs12 -in {name}.p12 -nodes -out {name}.pem"
-            ),
-        };
-        Err(CommandError::usage(format_args!(
-            "ssl.{name}.location names a store of type {kind}, and only PEM is supported; convert \
-             it with `{convert}`, then set ssl.{name}.type=PEM and ssl.{name}.location={name}.pem"
-        )))
+        let (aliases, first) = keystore::identity(&file, password.as_deref(), key_password)?;
+        match &aliases[..] {
+            [] => output::note(format_args!("WARN: {path} has no private key")),
+            [_] => {}
+            [alias, ..] => {
+                output::note(format_args!("WARN: {path} has several keys; using {alias}"))
+            }
+        }
+        first.as_deref().map(in_memory).transpose()
     }
 }
 
 struct Stores {
-    trusted: Store,
-    own: Store,
+    trusted: Option<Store>,
+    own: Option<Store>,
     authorities: Option<String>,
     chain: Option<String>,
     key: Option<String>,
@@ -103,44 +125,70 @@ impl Stores {
 
     fn files(self) -> CommandResult<TlsFiles> {
         if !self.checks_names {
-            return Err(CommandError::usage(
-                "ssl.endpoint.identification.algorithm can only be https: a certificate must be \
-                 valid for the address of its broker",
-            ));
+            output::note(
+                "WARN: ssl.endpoint.identification.algorithm is ignored: host names are always \
+                 verified",
+            );
         }
-        if self.key_password.is_some() {
-            return Err(CommandError::usage(
-                "ssl.key.password is not supported; decrypt the key with `openssl pkcs8 -in KEY \
-                 -out PLAIN`, and let only its user read it",
-            ));
-        }
-        let own = self.own.file()?;
+        let authorities = match (&self.authorities, &self.trusted) {
+            (Some(text), _) => Some(in_memory(&inline_pem(
+                "ssl.truststore.certificates",
+                text,
+            )?)?),
+            (None, Some(store)) => Some(store.trusted().map_err(|it| store.error(&it))?),
+            (None, None) => None,
+        };
+        let identity = self.identity()?;
         Ok(TlsFiles {
-            authorities: match &self.authorities {
-                Some(text) => Some(in_memory("ssl.truststore.certificates", text)?),
-                None => self.trusted.file()?,
-            },
-            certificate: match &self.chain {
-                Some(text) => Some(in_memory("ssl.keystore.certificate.chain", text)?),
-                None => own.clone(),
-            },
-            key: match &self.key {
-                Some(text) => Some(in_memory("ssl.keystore.key", text)?),
-                None => own,
-            },
+            authorities,
+            certificate: identity.clone(),
+            key: identity,
         })
+    }
+
+    /// A PEM file with the client's key and certificate chain.
+    fn identity(&self) -> CommandResult<Option<PathBuf>> {
+        let password = self.key_password.as_deref();
+        let inline = [
+            ("ssl.keystore.key", &self.key),
+            ("ssl.keystore.certificate.chain", &self.chain),
+        ];
+        let mut text = String::new();
+        for (name, value) in inline {
+            text.extend(value.as_ref().map(|it| inline_pem(name, it)).transpose()?);
+        }
+        match &self.own {
+            None if text.is_empty() => return Ok(None),
+            Some(store) if text.is_empty() => {
+                return store.identity(password).map_err(|it| store.error(&it));
+            }
+            // The file has the other half.
+            Some(store) if self.key.is_none() || self.chain.is_none() => {
+                text.extend(keystore::as_pem(&read_bounded(&store.path)?));
+            }
+            _ => {}
+        }
+        let converted = keystore::pem_identity(&text, password).map_err(|error| {
+            CommandError::usage(format_args!(
+                "ssl.keystore.key and ssl.keystore.certificate.chain: {error:#}"
+            ))
+        })?;
+        Ok(Some(in_memory(&converted.unwrap_or(text))?))
     }
 }
 
-/// A file with certificates or a key that are the value of a setting. It is in memory, and lasts as
-/// long as the process.
-fn in_memory(name: &str, text: &str) -> CommandResult<PathBuf> {
-    let Some(text) = pem(text) else {
-        return Err(CommandError::usage(format_args!(
+/// The certificates or the key that are the value of a setting.
+fn inline_pem(name: &str, text: &str) -> CommandResult<String> {
+    pem(text).ok_or_else(|| {
+        CommandError::usage(format_args!(
             "{name} is not in PEM form, which begins with -----BEGIN"
-        )));
-    };
-    let failed = || format!("cannot keep {name} in memory");
+        ))
+    })
+}
+
+/// A file with certificates or a key. It is in memory, and lasts as long as the process.
+fn in_memory(text: &str) -> anyhow::Result<PathBuf> {
+    let failed = || "cannot keep certificates in memory";
     let file = memfd_create("pem", MemfdFlags::CLOEXEC).with_context(failed)?;
     let mut file = std::fs::File::from(file);
     file.write_all(text.as_bytes()).with_context(failed)?;
@@ -181,11 +229,9 @@ impl Login {
                 "sasl.mechanism cannot be {mechanism}; use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512"
             )));
         }
-        let module = self.module.unwrap_or_default();
-        let option = |name: &str| {
-            let found = options(&module).find(|(key, _)| key == name);
-            found.map(|(_, value)| value).filter(|it| !it.is_empty())
-        };
+        let options = jaas::options(&self.module.unwrap_or_default())
+            .map_err(|why| CommandError::usage(format_args!("sasl.jaas.config: {why}")))?;
+        let option = |name: &str| options.get(name).filter(|it| !it.is_empty()).cloned();
         match (option("username"), option("password")) {
             (Some(user), Some(password)) => Ok(Credentials::Password { user, password }),
             _ => Err(CommandError::usage(
@@ -197,41 +243,11 @@ impl Login {
     }
 }
 
-/// The options of a login module: `name=value` or `name="value"`, separated by blanks.
-fn options(module: &str) -> impl Iterator<Item = (String, String)> {
-    let mut rest = module;
-    std::iter::from_fn(move || {
-        let (before, after) = rest.split_once('=')?;
-        let name = before.rsplit(char::is_whitespace).next()?.to_owned();
-        let (value, left) = match after.strip_prefix('"') {
-            Some(quoted) => quoted_value(quoted),
-            None => {
-                let end = after.find(|it: char| it.is_whitespace() || it == ';');
-                let (value, left) = after.split_at(end.unwrap_or(after.len()));
-                (value.to_owned(), left)
-            }
-        };
-        rest = left;
-        Some((name, value))
-    })
-}
-
-/// The text up to the closing quotation mark, and what follows it.
-fn quoted_value(text: &str) -> (String, &str) {
-    let mut value = String::new();
-    let mut characters = text.char_indices();
-    while let Some((at, character)) = characters.next() {
-        match character {
-            '"' => return (value, &text[at + 1..]),
-            '\\' => value.extend(characters.next().map(|(_, escaped)| escaped)),
-            other => value.push(other),
-        }
-    }
-    (value, "")
-}
-
 #[cfg(test)]
 mod tests {
+    use rustls::pki_types::pem::PemObject as _;
+    use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
     use super::*;
 
     fn taken(pairs: &[(&str, &str)]) -> Result<Security, String> {
@@ -270,15 +286,18 @@ mod tests {
     fn certificates_come_from_files_or_from_the_settings_themselves() {
         let section = "-----BEGIN CERTIFICATE----- QUJD\n REVG -----END CERTIFICATE-----";
         let two = format!("{section} {section}");
+        let own = tempfile::NamedTempFile::new().unwrap();
+        let made = rcgen::generate_simple_self_signed([]).unwrap();
+        std::fs::write(&own, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
         let tls = taken(&[
             ("security.protocol", "ssl"),
             ("ssl.truststore.type", "PEM"),
             ("ssl.truststore.certificates", &two),
             ("ssl.keystore.type", "PEM"),
-            ("ssl.keystore.location", "/own.pem"),
+            ("ssl.keystore.location", own.path().to_str().unwrap()),
         ]);
         let tls = tls.unwrap().tls.unwrap();
-        assert_eq!(tls.certificate, Some("/own.pem".into()));
+        assert_eq!(tls.certificate, Some(own.path().into()));
         assert_eq!(tls.key, tls.certificate);
         let kept = std::fs::read_to_string(tls.authorities.unwrap()).unwrap();
         let one = "-----BEGIN CERTIFICATE-----\nQUJDREVG\n-----END CERTIFICATE-----\n";
@@ -292,25 +311,11 @@ mod tests {
         for (pairs, said) in [
             (
                 vec![ssl, ("ssl.truststore.location", "t.jks")],
-                "type JKS, and only PEM is supported; convert it with `keytool -list -rfc",
-            ),
-            (
-                vec![
-                    ssl,
-                    ("ssl.keystore.location", "k.p12"),
-                    ("ssl.keystore.type", "PKCS12"),
-                ],
-                "openssl pkcs12",
-            ),
-            (vec![ssl, ("ssl.key.password", "x")], "openssl pkcs8"),
-            (
-                vec![ssl, ("ssl.endpoint.identification.algorithm", "")],
-                "can only be https",
+                "cannot read t.jks",
             ),
             (vec![sasl], "sasl.mechanism cannot be GSSAPI"),
             (vec![sasl, ("sasl.mechanism", "PLAIN")], "username="),
             (vec![("security.protocol", "TLS")], "cannot be 'TLS'"),
-            (vec![("ssl.cipher.suites", "x")], "ssl.cipher.suites"),
         ] {
             let refused = taken(&pairs).unwrap_err();
             assert!(refused.contains(said), "{pairs:?}: {refused}");
@@ -318,5 +323,110 @@ mod tests {
         // Not needed, and so not looked at.
         let plain = taken(&[("ssl.truststore.location", "t.jks")]);
         assert_eq!(plain, Ok(Security::default()));
+    }
+
+    fn fixture(name: &str) -> String {
+        format!(
+            "{}/src/kafka/security/fixtures/{name}",
+            env!("CARGO_MANIFEST_DIR")
+        )
+    }
+
+    /// Opens a store with its password and that of its key, as far as they are given.
+    fn open(store: &str, name: &str, passwords: &[&str]) -> Result<TlsFiles, String> {
+        let [location, password] = ["location", "password"].map(|it| format!("ssl.{store}.{it}"));
+        let path = fixture(name);
+        let mut pairs = vec![("security.protocol", "SSL"), (&location, &path)];
+        pairs.extend(
+            [&password, "ssl.key.password"]
+                .into_iter()
+                .zip(passwords.iter().copied()),
+        );
+        taken(&pairs).map(|it| it.tls.unwrap())
+    }
+
+    fn certificates(path: PathBuf) -> Vec<CertificateDer<'static>> {
+        CertificateDer::pem_file_iter(path)
+            .unwrap()
+            .map(Result::unwrap)
+            .collect()
+    }
+
+    /// The length of the chain, once rustls has accepted it with the key.
+    fn chain_length(files: TlsFiles) -> usize {
+        let key = PrivateKeyDer::from_pem_file(files.key.unwrap()).unwrap();
+        let chain = certificates(files.certificate.unwrap());
+        let pair = rustls::sign::CertifiedKey::from_der(chain, key, &ottla_tls::crypto());
+        pair.unwrap().cert.len()
+    }
+
+    #[test]
+    fn truststores_of_keytool_and_openssl_are_read() {
+        let expected = certificates(fixture("ca.pem").into());
+        for name in ["trust.jks", "trust.p12", "trust-openssl.p12", "ca.pem"] {
+            let files = open("truststore", name, &["store-pass"]).unwrap();
+            assert_eq!(certificates(files.authorities.unwrap()), expected, "{name}");
+        }
+        let unverified = open("truststore", "trust.jks", &[]).unwrap();
+        assert_eq!(certificates(unverified.authorities.unwrap()), expected);
+    }
+
+    #[test]
+    fn keystores_of_keytool_and_openssl_are_read() {
+        for (name, length) in [
+            ("rsa.jks", 1),
+            ("ec.p12", 1),
+            ("openssl.p12", 2),
+            ("legacy.p12", 2),
+            ("aes.pem", 1),
+            ("des3.pem", 1),
+            ("pbes1.pem", 1),
+        ] {
+            let files = open("keystore", name, &["store-pass", "key-pass"]);
+            assert_eq!(files.map(chain_length), Ok(length), "{name}");
+        }
+        let text = std::fs::read_to_string(fixture("aes.pem"))
+            .unwrap()
+            .replace('\n', " ");
+        let (key, chain) = text.split_at(text.find("-----BEGIN CERT").unwrap());
+        let inline = taken(&[
+            ("security.protocol", "SSL"),
+            ("ssl.keystore.key", key),
+            ("ssl.keystore.certificate.chain", chain),
+            ("ssl.key.password", "key-pass"),
+            ("ssl.endpoint.identification.algorithm", ""),
+        ]);
+        assert_eq!(chain_length(inline.unwrap().tls.unwrap()), 1);
+    }
+
+    #[test]
+    fn an_error_says_which_password_is_wrong() {
+        for (name, passwords, said) in [
+            ("rsa.jks", &["guess"][..], "store's password is wrong"),
+            ("openssl.p12", &["guess"], "store's password is wrong"),
+            ("openssl.p12", &[], "store's password is wrong or missing"),
+            ("rsa.jks", &["store-pass"], "ssl.key.password is wrong"),
+            ("aes.pem", &["", "guess"], "ssl.key.password is wrong"),
+            ("pbes1.pem", &[], "ssl.key.password is wrong or missing"),
+            ("v1.p12", &["store-pass"], "not X.509 version 3"),
+            ("make.sh", &[], "JKS, PKCS12 or PEM"),
+        ] {
+            let error = open("keystore", name, passwords).unwrap_err();
+            assert!(error.contains(name) && error.contains(said), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_truncated_or_corrupt_jks_file_is_refused() {
+        let file = std::fs::read(fixture("rsa.jks")).unwrap();
+        for at in 0..file.len() {
+            assert!(keystore::trusted(&file[..at], None).is_err(), "{at}");
+            let mut corrupt = file.clone();
+            corrupt[at] ^= 0xff;
+            assert!(
+                keystore::trusted(&corrupt, Some("store-pass")).is_err(),
+                "{at}"
+            );
+        }
     }
 }

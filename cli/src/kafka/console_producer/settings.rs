@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_client::{Acks, ClientConfig, Compression, ProducerConfig};
 
 use crate::exit::{CommandError, CommandResult};
-use crate::kafka::connection::{self, CONFIG_FILE};
+use crate::kafka::connection;
 use crate::kafka::flags::Given;
 use crate::kafka::properties::Properties;
 
@@ -21,10 +21,17 @@ const FLAGS: [(&str, &str); 7] = [
     ("retry-backoff-ms", "retry.backoff.ms"),
 ];
 
+/// Properties that cannot be ignored, because they decide where and how records are written.
+const UNSUPPORTED: [&str; 3] = [
+    "partitioner.class",
+    "partitioner.ignore.keys",
+    "transactional.id",
+];
+
 /// How to reach the cluster, and how to write to it.
 pub fn of(given: &Given) -> CommandResult<(ClientConfig, ProducerConfig)> {
     let pairs = Some("command-property");
-    let mut properties = Properties::given(given, CONFIG_FILE.name(), pairs)?;
+    let mut properties = Properties::of_client(given, pairs)?;
     for (flag, name) in FLAGS {
         if let Some(value) = given.text(flag) {
             properties.put(name, value);
@@ -37,11 +44,21 @@ pub fn of(given: &Given) -> CommandResult<(ClientConfig, ProducerConfig)> {
     }
     let connection = connection::take(given, &mut properties)?;
     let settings = take(&mut properties)?;
-    properties.refuse_rest()?;
+    properties.ignore_rest();
     Ok((connection, settings))
 }
 
 fn take(properties: &mut Properties) -> CommandResult<ProducerConfig> {
+    for name in UNSUPPORTED {
+        if properties
+            .take(name)
+            .is_some_and(|it| !["", "false"].contains(&it.as_str()))
+        {
+            return Err(CommandError::usage(format_args!(
+                "the property {name} is not supported; leave it out"
+            )));
+        }
+    }
     let defaults = ProducerConfig::default();
     let acks = match properties.take("acks").as_deref() {
         None => defaults.acks,
@@ -108,6 +125,7 @@ mod tests {
             ("acks", "2"),
             ("compression.type", "zip"),
             ("linger.ms", "x"),
+            ("partitioner.class", "a.B"),
         ] {
             assert!(taken(&[wrong]).is_err(), "{wrong:?}");
         }
