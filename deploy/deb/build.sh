@@ -64,6 +64,7 @@ Architecture: $arch
 Maintainer: $maintainer
 Installed-Size: $(du -sk --exclude=DEBIAN "$stage" | cut -f1)
 Depends: libc6 (>= $glibc), libgcc-s1, adduser
+Recommends: ca-certificates
 Section: net
 Priority: optional
 Description: event-streaming cluster

@@ -1,5 +1,5 @@
-# The image of an Ottla node: the program and the C library that it is linked to, nothing else.
-# Built by build.sh, which puts both into rootfs/.
+# The image of an Ottla node: the program, the C library that it is linked to, and a CA bundle.
+# Built by build.sh, which puts them into rootfs/.
 FROM scratch
 COPY rootfs/ /
 # A new volume takes over the owner of the directory that it is mounted on.
