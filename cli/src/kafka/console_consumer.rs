@@ -336,10 +336,8 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let text = "acks=all\nsecurity.protocol=PLAINTEXT \nauto.offset.reset=earliest\t\n";
         std::fs::write(&file, text).unwrap();
-        let line = format!("--topic t --command-config {}", file.path().display());
-        assert_eq!(
-            asked(&line).unwrap(),
-            asked("--topic t --from-beginning").unwrap()
-        );
+        let path = file.path().display();
+        let given = given(&format!("--bootstrap-server b:1 --command-config {path}")).unwrap();
+        assert!(client_settings(&given).unwrap().is_earliest);
     }
 }
