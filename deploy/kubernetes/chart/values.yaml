@@ -4,6 +4,7 @@ image:
   # By default the version of the chart.
   tag: ""
   pullPolicy: IfNotPresent
+# Only for the operator. Nodes use spec.imagePullSecrets of their OttlaCluster.
 imagePullSecrets: []
 
 # The repository of the nodes' images. A cluster's version is their tag.

@@ -123,6 +123,7 @@ spec:
       terminationGracePeriodSeconds: 120
       securityContext:
         runAsNonRoot: true
+        # On OpenShift, remove these three ids: it assigns them.
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532

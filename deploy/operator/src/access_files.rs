@@ -44,7 +44,7 @@ pub fn files(
                 "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n\
                  sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \
                  username=\"{user}\" password=\"{}\";\n",
-                password.replace('\\', "\\\\\\\\").replace('"', "\\\\\"")
+                jaas_escaped(password)
             ));
             files.insert("user", user.to_owned());
             files.insert("password", (*password).to_owned());
@@ -53,6 +53,19 @@ pub fn files(
     files.insert("client.toml", ottla);
     files.insert("client.properties", kafka);
     files
+}
+
+/// A quoted JAAS value in a properties file, which Java reads as ISO 8859-1.
+fn jaas_escaped(value: &str) -> String {
+    let escaped = value.encode_utf16().map(|unit| match u8::try_from(unit) {
+        Ok(b'\\') => r"\\\\".to_owned(),
+        Ok(b'"') => r#"\\""#.to_owned(),
+        Ok(b'\n') => r"\\n".to_owned(),
+        Ok(b'\r') => r"\\r".to_owned(),
+        Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    });
+    escaped.collect()
 }
 
 /// A value of several lines: each ends with an escaped line break, and is continued.
@@ -74,5 +87,10 @@ mod tests {
         assert_eq!(toml["user"].as_str(), Some("bob"));
         assert!(files["client.properties"].contains("username=\"bob\" password=\"p4ss\";"));
         assert_eq!(files["password"], "p4ss");
+    }
+
+    #[test]
+    fn java_reads_any_password() {
+        assert_eq!(jaas_escaped("a\\\"ä\n"), r#"a\\\\\\"\u00e4\\n"#);
     }
 }

@@ -1,5 +1,7 @@
 //! The Kubernetes objects of a cluster. Pure.
 
+use std::path::Path;
+
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
@@ -16,11 +18,16 @@ use crate::names::{
     REVISION,
 };
 use crate::resources::{ListenerType, OttlaClusterSpec, Pool, Retention};
+use crate::settings::merge;
 
 /// The user of the image.
 const USER: i32 = 65_532;
 /// How long a node may take to hand over and to close its logs.
 const GRACE_SECONDS: i32 = 120;
+/// Where the operator mounts its volumes.
+const CONFIG_DIR: &str = "/etc/ottla";
+const ADMIN_DIR: &str = "/etc/ottla-admin";
+const DATA_DIR: &str = "/var/lib/ottla";
 
 /// An object as the operator wants it.
 #[derive(Debug, Clone, PartialEq)]
@@ -110,12 +117,15 @@ impl Context<'_> {
         objects
     }
 
-    /// Whether Kubernetes may evict a pod, for example before a machine is repaired.
-    pub fn budget(&self, can_spare_one: bool) -> Object {
+    /// Whether Kubernetes may evict a pod, for example before a machine is repaired. With a
+    /// StatefulSet for each node, `maxUnavailable` would not count a missing pod as a disruption.
+    pub fn budget(&self, min_available: usize) -> Object {
         let budget = json!({
             "metadata": self.metadata(json!({})),
             "spec": {
-                "maxUnavailable": i32::from(can_spare_one),
+                "minAvailable": min_available,
+                // The two exclude each other, whoever set this one.
+                "maxUnavailable": null,
                 "selector": {"matchLabels": self.selector()},
                 "unhealthyPodEvictionPolicy": "AlwaysAllow",
             },
@@ -271,14 +281,7 @@ impl Context<'_> {
                 "whenUnsatisfiable": "ScheduleAnyway",
                 "labelSelector": {"matchLabels": self.selector()},
             }],
-            "securityContext": {
-                "runAsNonRoot": true,
-                "runAsUser": USER,
-                "runAsGroup": USER,
-                "fsGroup": USER,
-                "fsGroupChangePolicy": "OnRootMismatch",
-                "seccompProfile": {"type": "RuntimeDefault"},
-            },
+            "securityContext": self.pod_security_context(),
             "containers": [self.container(pool)],
             "volumes": [
                 {"name": "config", "projected": {
@@ -301,8 +304,27 @@ impl Context<'_> {
         if let Some(class) = &pool.priority_class_name {
             spec["priorityClassName"] = json!(class);
         }
+        if let Some(account) = &self.spec.service_account_name {
+            spec["serviceAccountName"] = json!(account);
+        }
+        if !self.spec.image_pull_secrets.is_empty() {
+            spec["imagePullSecrets"] = json!(self.spec.image_pull_secrets);
+        }
+        append(&mut spec["volumes"], &self.spec.volumes);
         let metadata = json!({"labels": labels, "annotations": pool.annotations});
         json!({"metadata": metadata, "spec": spec})
+    }
+
+    fn pod_security_context(&self) -> Value {
+        let mut context = json!({
+            "runAsNonRoot": true,
+            "fsGroupChangePolicy": "OnRootMismatch",
+            "seccompProfile": {"type": "RuntimeDefault"},
+        });
+        let ids = json!({"runAsUser": USER, "runAsGroup": USER, "fsGroup": USER});
+        let given = self.spec.pod_security_context.as_ref();
+        merge(&mut context, given.map_or(ids, |it| json!(it)));
+        context
     }
 
     fn container(&self, pool: &Pool) -> Value {
@@ -332,16 +354,44 @@ impl Context<'_> {
                 "capabilities": {"drop": ["ALL"]},
             },
             "volumeMounts": [
-                {"name": "config", "mountPath": "/etc/ottla", "readOnly": true},
-                {"name": "admin", "mountPath": "/etc/ottla-admin", "readOnly": true},
-                {"name": "data", "mountPath": "/var/lib/ottla"},
+                {"name": "config", "mountPath": CONFIG_DIR, "readOnly": true},
+                {"name": "admin", "mountPath": ADMIN_DIR, "readOnly": true},
+                {"name": "data", "mountPath": DATA_DIR},
             ],
         });
         if let Some(resources) = &pool.resources {
             container["resources"] = json!(resources);
         }
+        append(&mut container["env"], &self.spec.env);
+        append(&mut container["volumeMounts"], &self.spec.volume_mounts);
         container
     }
+}
+
+fn append(list: &mut Value, more: &[impl serde::Serialize]) {
+    if let Value::Array(list) = list {
+        list.extend(more.iter().map(|it| json!(it)));
+    }
+}
+
+/// Refuses mounts that Kubernetes may accept in a StatefulSet, but with which no pod starts. It
+/// refuses duplicate names and paths itself.
+pub fn check_mounts(spec: &OttlaClusterSpec) -> anyhow::Result<()> {
+    for mount in &spec.volume_mounts {
+        let (name, path) = (&mount.name, &mount.mount_path);
+        anyhow::ensure!(
+            spec.volumes.iter().any(|it| it.name == *name),
+            "volumeMounts: {name} is not in volumes"
+        );
+        let is_reserved = [CONFIG_DIR, ADMIN_DIR, DATA_DIR]
+            .iter()
+            .any(|it| Path::new(path).starts_with(it));
+        anyhow::ensure!(
+            !is_reserved,
+            "volumeMounts: {path} is in a volume of the operator; use a path such as /mnt/{name}"
+        );
+    }
+    Ok(())
 }
 
 /// Annotations that say whether a certificate can be kept.
@@ -383,4 +433,78 @@ fn node_labels(member: &Member) -> Value {
         CONTROLLER: member.controller.to_string(),
         BROKER: member.broker.to_string(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::members::{Voters, layout};
+
+    fn spec(mut fields: Value) -> OttlaClusterSpec {
+        fields["pools"] = json!([{"name": "n", "replicas": 1, "storage": {"size": "1Gi"}}]);
+        serde_json::from_value(fields).unwrap()
+    }
+
+    /// The pod of a cluster's only node, and its revision.
+    fn pod(spec: &OttlaClusterSpec) -> (Value, String) {
+        let names = Names {
+            cluster: "demo".to_owned(),
+            namespace: "shop".to_owned(),
+        };
+        let data = ["ca.crt", "ca.key", "since"].map(|it| (it.to_owned(), "1".to_owned()));
+        let context = Context {
+            names: &names,
+            spec,
+            owner: json!({}),
+            image: "ottla:1".to_owned(),
+            authority: &Authority::read(&data.into()).unwrap(),
+        };
+        let layout = layout(&spec.pools, &[], &Voters::Noted(Vec::new()), &[]);
+        let member = &layout.members[0];
+        let file = crate::settings::file(&spec.config, &names, &[], member, "b:1", false).unwrap();
+        let (set, revision) = context.node(member, &spec.pools[0], &layout, &file, &file);
+        (set.value["spec"]["template"]["spec"].clone(), revision)
+    }
+
+    #[test]
+    fn an_upgrade_from_operator_0_2_restarts_no_node() {
+        assert_eq!(pod(&spec(json!({}))).1, "fdd241ddcf3effdd0ccb");
+    }
+
+    #[test]
+    fn a_pod_has_what_the_resource_adds() {
+        let fields = json!({
+            "imagePullSecrets": [{"name": "registry"}],
+            "serviceAccountName": "nodes",
+            "podSecurityContext": {},
+            "env": [{"name": "SSL_CERT_FILE", "value": "/mnt/ca/ca.crt"}],
+            "volumes": [{"name": "ca", "configMap": {"name": "ca"}}],
+            "volumeMounts": [{"name": "ca", "mountPath": "/mnt/ca"}],
+        });
+        let (pod, _) = pod(&spec(fields.clone()));
+        let container = &pod["containers"][0];
+        assert_eq!(pod["imagePullSecrets"], fields["imagePullSecrets"]);
+        assert_eq!(pod["serviceAccountName"], "nodes");
+        assert_eq!(pod["volumes"][3], fields["volumes"][0]);
+        assert_eq!(container["volumeMounts"][3], fields["volumeMounts"][0]);
+        assert_eq!(container["env"][2], fields["env"][0]);
+        let keys: Vec<_> = pod["securityContext"].as_object().unwrap().keys().collect();
+        assert_eq!(
+            keys,
+            ["fsGroupChangePolicy", "runAsNonRoot", "seccompProfile"]
+        );
+    }
+
+    #[test]
+    fn a_mount_needs_a_volume_and_a_path_of_its_own() {
+        let check = |name: &str, path: &str| {
+            check_mounts(&spec(json!({
+                "volumes": [{"name": "ca", "configMap": {"name": "ca"}}],
+                "volumeMounts": [{"name": name, "mountPath": path}],
+            })))
+        };
+        assert!(check("ca", "/etc/ottla-ca").is_ok());
+        assert!(check("ca", "/etc/ottla/ca").is_err());
+        assert!(check("other", "/mnt/ca").is_err());
+    }
 }

@@ -32,6 +32,13 @@ pub enum Change {
 /// The fewest controllers of which the cluster can lose one.
 const SAFE: usize = 3;
 
+/// How many of a cluster's pods must stay ready. One may be evicted only while all replicas are in
+/// sync and all voters are known to answer.
+pub fn min_available(nodes: usize, is_in_sync: bool, quorum: Option<&Quorum>) -> usize {
+    let can_spare_one = is_in_sync && quorum.is_some_and(|it| it.silent.is_empty());
+    nodes.saturating_sub(usize::from(can_spare_one))
+}
+
 impl Quorum {
     pub fn has(&self, id: i32) -> bool {
         self.voters.contains(&id) || self.others.contains(&id)
@@ -170,5 +177,15 @@ mod tests {
         assert_eq!(next(&wanted), Some(Change::Add(5)));
         wanted[2].pod = None;
         assert!(matches!(next(&wanted), Some(Change::Wait(why)) if why.contains("controller 4")));
+    }
+
+    #[test]
+    fn only_a_healthy_cluster_allows_an_eviction() {
+        let mut quorum = Quorum::default();
+        assert_eq!(min_available(6, true, Some(&quorum)), 5);
+        assert_eq!(min_available(6, false, Some(&quorum)), 6);
+        assert_eq!(min_available(6, true, None), 6);
+        quorum.silent.push(2);
+        assert_eq!(min_available(6, true, Some(&quorum)), 6);
     }
 }

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::members::Member;
-use crate::names::{INTERNAL_PORT, Names};
+use crate::names::{CLIENT_PORT, INTERNAL_PORT, Names};
 
 /// The user as whom the operator calls the cluster.
 pub const OPERATOR: &str = "ottla-operator";
@@ -44,6 +44,7 @@ pub fn file(
     controllers: &[i32],
     member: &Member,
     client: &str,
+    has_ipv6: bool,
 ) -> anyhow::Result<String> {
     // An empty section says nothing, so it must not restart a node.
     let is_empty = |it: &Value| it.as_object().is_some_and(Map::is_empty);
@@ -74,20 +75,38 @@ pub fn file(
     if let Some(rack) = &member.rack {
         file["node"]["rack"] = json!(rack);
     }
+    if has_ipv6 {
+        // These accept IPv4, too.
+        let any = |port| format!("[::]:{port}");
+        file["listen"] = json!({"client": any(CLIENT_PORT), "internal": any(INTERNAL_PORT)});
+    }
     Ok(toml::to_string(&file)?)
+}
+
+/// Whether ACLs do not apply to a user.
+pub fn is_super_user(config: &Map<String, Value>, name: &str) -> bool {
+    super_users(config).contains(&json!(format!("User:{name}")))
+}
+
+/// Whether a user is a super user although `security.super_users` does not name it.
+pub fn is_reserved(config: &Map<String, Value>, name: &str) -> bool {
+    name == OPERATOR || (name == ADMIN && configured_super_users(config).is_none())
+}
+
+fn configured_super_users(config: &Map<String, Value>) -> Option<&Vec<Value>> {
+    config.get("security")?.get("super_users")?.as_array()
 }
 
 /// Those that the user names, and the operator.
 fn super_users(config: &Map<String, Value>) -> Vec<Value> {
-    let given = config.get("security").and_then(|it| it.get("super_users"));
-    let given = given.and_then(Value::as_array).cloned();
+    let given = configured_super_users(config).cloned();
     let mut users = given.unwrap_or_else(|| vec![json!(format!("User:{ADMIN}"))]);
     users.push(json!(format!("User:{OPERATOR}")));
     users
 }
 
 /// Puts all values of `from` into `into`, section by section.
-fn merge(into: &mut Value, from: Value) {
+pub fn merge(into: &mut Value, from: Value) {
     match (into, from) {
         (Value::Object(into), Value::Object(from)) => {
             for (key, value) in from {
@@ -124,8 +143,13 @@ mod tests {
             "security": {"super_users": ["User:ann"]},
             "limits": {},
         }));
-        let file = file(&config, &names, &[1, 2], &member, "b2:9092").unwrap();
-        let file: toml::Table = file.parse().unwrap();
+        let [file, ipv6] = [false, true].map(|has_ipv6| {
+            let file = file(&config, &names, &[1, 2], &member, "b2:9092", has_ipv6);
+            file.unwrap().parse::<toml::Table>().unwrap()
+        });
+        assert!(!file.contains_key("listen"));
+        assert_eq!(ipv6["listen"]["client"].as_str(), Some("[::]:9092"));
+        assert_eq!(ipv6["listen"]["internal"].as_str(), Some("[::]:9093"));
         assert_eq!(
             file["log"]["tail_cache_bytes"].as_integer(),
             Some(8_388_608)
@@ -149,6 +173,22 @@ mod tests {
         ] {
             let refused = check(&config(wrong)).unwrap_err();
             assert!(refused.contains(key), "{refused}");
+        }
+    }
+
+    #[test]
+    fn super_users_that_nobody_configured_are_reserved() {
+        let naming = |user| config(json!({"security": {"super_users": [user]}}));
+        for (config, name, expected) in [
+            (Map::new(), ADMIN, (true, true)),
+            (Map::new(), "ann", (false, false)),
+            (naming("User:admin"), ADMIN, (true, false)),
+            (naming("User:ann"), ADMIN, (false, false)),
+            (naming("User:ann"), "ann", (true, false)),
+            (naming("User:ann"), OPERATOR, (true, true)),
+        ] {
+            let found = (is_super_user(&config, name), is_reserved(&config, name));
+            assert_eq!(found, expected, "{name} in {config:?}");
         }
     }
 }

@@ -11,12 +11,15 @@ use super::nodes::Writer;
 use super::steps::{Pass, Report, Seen};
 use super::{CALM, Failed, LATER, SOON, Shared, authority, is_complete, names_of, words};
 use crate::kubernetes::Kubernetes;
-use crate::members::{Voters, layout};
+use crate::members::{Place, Voters, layout};
 use crate::names::Names;
-use crate::objects::Context;
+use crate::objects::{Context, check_mounts};
 use crate::observed::Observed;
 use crate::resources::{Condition, OttlaCluster, OttlaClusterSpec, OttlaClusterStatus, conditions};
 use crate::{listener, settings, upgrade};
+
+/// The reason in the status while a volume cannot grow.
+const RESIZE_FAILED: &str = "VolumeResizeFailed";
 
 /// Brings a cluster one step closer to what it should be.
 pub async fn reconcile(cluster: Arc<OttlaCluster>, shared: Arc<Shared>) -> Result<Action, Failed> {
@@ -51,6 +54,7 @@ pub async fn reconcile(cluster: Arc<OttlaCluster>, shared: Arc<Shared>) -> Resul
         }
     };
     let pause = match (&report.progress, &report.upgrade) {
+        (Some((RESIZE_FAILED, _)), _) => CALM,
         (Some(_), _) => SOON,
         (None, Some((false, ..))) if cluster.spec.finish_upgrades => LATER,
         _ => CALM,
@@ -111,16 +115,9 @@ async fn pass(
 ) -> anyhow::Result<Report> {
     let spec = &cluster.spec;
     settings::check(&spec.config).map_err(anyhow::Error::msg)?;
+    check_mounts(spec)?;
     let observed = observe(kubernetes, names).await?;
-    let places = match &spec.racks {
-        Some(racks) => kubernetes.places(&racks.topology_key).await?,
-        None => Vec::new(),
-    };
-    if let Some(racks) = &spec.racks
-        && places.is_empty()
-    {
-        anyhow::bail!("no Kubernetes node has the label {}", racks.topology_key);
-    }
+    let places = places(kubernetes, spec).await?;
     let owner = cluster.controller_owner_ref(&()).unwrap_or_default();
     let known = authority::ensure(kubernetes, names, &owner, &spec.security).await?;
     let context = Context {
@@ -130,9 +127,7 @@ async fn pass(
         image: image(spec, &shared.repository),
         authority: &known.1,
     };
-    for object in context.shared() {
-        kubernetes.apply(&object).await?;
-    }
+    let has_ipv6 = write_shared(kubernetes, &context).await?;
     let (existing, noted) = observed.members();
     let seen = Seen::look(&context, &observed, &existing).await;
     let quorum = seen.quorum();
@@ -159,6 +154,7 @@ async fn pass(
         context: &context,
         layout: &layout,
         observed: &observed,
+        has_ipv6,
     };
     let written = writer.write().await?;
     let bootstrap = listener::bootstrap(&spec.listener, names, &written.addresses);
@@ -171,7 +167,32 @@ async fn pass(
         authority::advance(kubernetes, known, step, &spec.security).await?;
         report.progress = Some(("RotatesCertificates", format!("the authority: {step:?}")));
     }
+    // Last, so that it does not hold up a rotation of the CA.
+    let resize_error = written.resize_error.map(|it| (RESIZE_FAILED, it));
+    report.progress = report.progress.or(resize_error);
     Ok(report)
+}
+
+async fn places(kubernetes: &Kubernetes, spec: &OttlaClusterSpec) -> anyhow::Result<Vec<Place>> {
+    let Some(racks) = &spec.racks else {
+        return Ok(Vec::new());
+    };
+    let places = kubernetes.places(&racks.topology_key).await?;
+    if places.is_empty() {
+        anyhow::bail!("no Kubernetes node has the label {}", racks.topology_key);
+    }
+    Ok(places)
+}
+
+/// Writes the objects that the cluster has once. Returns whether Kubernetes gave a Service IPv6.
+async fn write_shared(kubernetes: &Kubernetes, context: &Context<'_>) -> kube::Result<bool> {
+    let mut has_ipv6 = false;
+    for object in context.shared() {
+        let applied = kubernetes.apply(&object).await?;
+        let families = applied.data["spec"]["ipFamilies"].as_array();
+        has_ipv6 |= families.is_some_and(|it| it.contains(&json!("IPv6")));
+    }
+    Ok(has_ipv6)
 }
 
 fn image(spec: &OttlaClusterSpec, repository: &str) -> String {

@@ -7,11 +7,12 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 
+use super::words;
 use crate::authority::Subject;
 use crate::kubernetes::Kubernetes;
 use crate::members::{Layout, Member};
 use crate::names::{NODE, QUORUM};
-use crate::objects::{Context, quorum_note};
+use crate::objects::{Context, Object, quorum_note};
 use crate::observed::Observed;
 use crate::plan::Node;
 use crate::resources::{ListenerType, Pool};
@@ -26,6 +27,10 @@ pub struct Written {
     pub addresses: Vec<String>,
     /// What a node waits for before it can be written.
     pub waits: Option<String>,
+    /// Why a node was not written. The others were, so that their certificates are renewed.
+    pub error: Option<String>,
+    /// Why a volume keeps its size. Nothing waits for it.
+    pub resize_error: Option<String>,
 }
 
 pub struct Writer<'a> {
@@ -33,6 +38,8 @@ pub struct Writer<'a> {
     pub context: &'a Context<'a>,
     pub layout: &'a Layout,
     pub observed: &'a Observed,
+    /// Whether the nodes' host names resolve to IPv6 addresses.
+    pub has_ipv6: bool,
 }
 
 impl Writer<'_> {
@@ -45,23 +52,25 @@ impl Writer<'_> {
             let Some(pool) = pools.iter().find(|it| it.name == member.pool) else {
                 continue;
             };
-            let now = Timestamp::now();
+            let pod = self.observed.pod(member.id, Timestamp::now());
             let mut node = Node {
                 id: member.id,
-                revision: String::new(),
-                pod: self.observed.pod(member.id, now),
+                // It stays as it is until it can be written.
+                revision: pod.as_ref().map_or("", |it| &it.revision).to_owned(),
+                pod,
                 joins: member.controller && !self.layout.quorum.contains(&member.id),
             };
             match self.address(member).await? {
                 Some(address) => {
-                    node.revision = self.write_node(member, pool, &address).await?;
+                    match self.write_node(member, pool, &address, &mut written).await {
+                        Ok(revision) => node.revision = revision,
+                        Err(error) => written.error = Some(words(&error)),
+                    }
                     if member.broker {
                         written.addresses.push(address);
                     }
                 }
                 None => {
-                    // It stays as it is until then.
-                    node.revision = node.pod.as_ref().map_or("", |it| &it.revision).to_owned();
                     let message = format!("waits for the address of broker {}", member.id);
                     written.waits = Some(message);
                 }
@@ -96,10 +105,19 @@ impl Writer<'_> {
         member: &Member,
         pool: &Pool,
         address: &str,
+        written: &mut Written,
     ) -> anyhow::Result<String> {
         let Context { names, spec, .. } = self.context;
-        let file =
-            |controllers: &[i32]| settings::file(&spec.config, names, controllers, member, address);
+        let file = |controllers: &[i32]| {
+            settings::file(
+                &spec.config,
+                names,
+                controllers,
+                member,
+                address,
+                self.has_ipv6,
+            )
+        };
         let whole = file(&self.layout.controllers_of(member))?;
         // Nodes that run learn from each other which controllers there are.
         let settings = file(&[])?;
@@ -116,15 +134,28 @@ impl Writer<'_> {
             .node(member, pool, self.layout, &whole, &settings);
         let known = self.observed.volume_size(&names.volume(member.id));
         let size = larger(&pool.storage.size, known.unwrap_or_default());
-        for object in [
-            self.context.volume(member, pool, self.layout, size),
-            self.context.secret(member, &trusted, &own),
-            set,
-        ] {
-            let applied = self.kubernetes.apply(&object).await;
-            applied.with_context(|| format!("{} {}", object.resource.kind, object.name))?;
+        let volume = |size| self.context.volume(member, pool, self.layout, size);
+        if let Err(error) = self.apply(&volume(size)).await {
+            let Some(known) = known.filter(|known| *known != size) else {
+                return Err(error);
+            };
+            self.apply(&volume(known)).await?;
+            written.resize_error = Some(format!(
+                "{}; set storage.size of pool {} back to {known}, or replace the pool",
+                words(&error),
+                pool.name
+            ));
         }
+        self.apply(&self.context.secret(member, &trusted, &own))
+            .await?;
+        self.apply(&set).await?;
         Ok(revision)
+    }
+
+    async fn apply(&self, object: &Object) -> anyhow::Result<()> {
+        let applied = self.kubernetes.apply(object).await;
+        applied.with_context(|| format!("{} {}", object.resource.kind, object.name))?;
+        Ok(())
     }
 
     /// Nodes that leave are not written any more, but their volumes tell the voters, too.
@@ -158,6 +189,7 @@ impl Writer<'_> {
             "localhost".to_owned(),
             "127.0.0.1".to_owned(),
         ];
+        hosts.extend(self.has_ipv6.then(|| "::1".to_owned()));
         hosts.sort();
         hosts.dedup();
         hosts

@@ -18,7 +18,7 @@ use crate::names::LEAVES;
 use crate::objects::{Context, Object, encoded, marks};
 use crate::observed::{Observed, issued};
 use crate::plan::{Leaver, Node, Removal, Restart, lack, removal, restart};
-use crate::quorum::{Change, Quorum};
+use crate::quorum::{Change, Quorum, min_available};
 use crate::resources::NodeStatus;
 use crate::{settings, upgrade};
 
@@ -153,10 +153,7 @@ impl Pass<'_> {
             nodes: self.node_statuses(written),
             ..Report::default()
         };
-        let can_spare_one = view.is_none_or(View::is_in_sync);
-        self.kubernetes
-            .apply(&self.context.budget(can_spare_one))
-            .await?;
+        self.write_budget().await?;
         let restart = restart(&written.nodes, view.and_then(View::active));
         report.unready = match &self.seen {
             Seen::Answers(_, view) => {
@@ -173,7 +170,7 @@ impl Pass<'_> {
                 _ => "waits for the first node".to_owned(),
             }),
         };
-        let runs_wanted = restart == Restart::Done;
+        let runs_wanted = restart == Restart::Done && written.error.is_none();
         report.progress = self.restart(written, restart).await?;
         if let Seen::Answers(ottla, view) = &self.seen {
             if runs_wanted && self.asks_upgrade {
@@ -194,12 +191,23 @@ impl Pass<'_> {
                 report.progress = Some(("Failed", format!("clusterConfig: {error}")));
             }
         }
+        if let Some(error) = &written.error {
+            report.progress = Some(("Failed", error.clone()));
+        }
         if report.progress.is_none() {
             let waits = written.waits.clone().map(|it| ("WaitsForAddresses", it));
             let unready = report.unready.clone().map(|it| ("WaitsForCluster", it));
             report.progress = waits.or(unready);
         }
         Ok(report)
+    }
+
+    async fn write_budget(&self) -> kube::Result<()> {
+        let nodes = self.layout.members.len() + self.layout.leaving.len();
+        let is_in_sync = self.seen.view().is_some_and(View::is_in_sync);
+        let needed = min_available(nodes, is_in_sync, self.seen.quorum().as_ref());
+        self.kubernetes.apply(&self.context.budget(needed)).await?;
+        Ok(())
     }
 
     /// Makes the next step of nodes that join or leave.

@@ -19,7 +19,7 @@ use serde_json::json;
 
 use super::{CALM, Failed, SOON, Shared, authority, connect, names_of, words};
 use crate::access_files::{Proof, files};
-use crate::authority::{Subject, keep_or_issue};
+use crate::authority::{Subject, hash, keep_or_issue};
 use crate::cluster::Ottla;
 use crate::kubernetes::{Kubernetes, texts};
 use crate::names::{CLUSTER, MANAGER};
@@ -28,7 +28,7 @@ use crate::observed::issued;
 use crate::resources::{
     Authentication, OttlaCluster, OttlaUser, OttlaUserSpec, OttlaUserStatus, conditions,
 };
-use crate::rights;
+use crate::{rights, settings};
 
 const FINALIZER: &str = "ottla.io/user";
 const PASSWORD_LENGTH: usize = 32;
@@ -51,39 +51,47 @@ pub async fn reconcile(user: Arc<OttlaUser>, shared: Arc<Shared>) -> Result<Acti
 }
 
 async fn apply(user: &OttlaUser, kubernetes: &Kubernetes) -> Result<Action, Failed> {
-    let before = user.status.clone().unwrap_or_default();
-    let outcome = correct(user, &before, kubernetes).await;
-    let is_done = outcome.is_ok();
-    let (message, password_version) = match outcome {
-        Ok(version) => ("the user is as it should be".to_owned(), version),
-        Err(error) => (words(&error), before.password_version.clone()),
-    };
-    let reason = if is_done { "Done" } else { "Waits" };
-    let wanted = [("Ready", is_done, reason, message)];
+    let mut status = user.status.clone().unwrap_or_default();
+    let outcome = correct(user, &mut status, kubernetes).await;
+    let pause = if outcome.is_ok() { CALM } else { SOON };
+    let (is_ready, reason, message) = outcome.unwrap_or_else(|it| (false, "Waits", words(&it)));
+    let wanted = [("Ready", is_ready, reason, message)];
     let generation = user.metadata.generation.unwrap_or_default();
     let name = user.name_any();
-    let status = OttlaUserStatus {
-        conditions: conditions(&before.conditions, generation, Timestamp::now(), &wanted),
-        secret: name.clone(),
-        password_version,
-    };
+    status.conditions = conditions(&status.conditions, generation, Timestamp::now(), &wanted);
     let written = kubernetes.set_status::<OttlaUser, _>(&name, user.status.as_ref(), &status);
     written.await.map_err(anyhow::Error::from)?;
-    Ok(Action::requeue(if is_done { CALM } else { SOON }))
+    Ok(Action::requeue(pause))
 }
 
-/// Corrects the Secret, the password, the permissions and the quotas. Returns the version of the
-/// Secret whose password the cluster has.
+/// Corrects the Secret, the password, the permissions and the quotas. `status` records each step,
+/// also if a later one fails. Returns whether the user is ready, a reason and a message.
 async fn correct(
     user: &OttlaUser,
-    before: &OttlaUserStatus,
+    status: &mut OttlaUserStatus,
     kubernetes: &Kubernetes,
-) -> anyhow::Result<Option<String>> {
+) -> anyhow::Result<(bool, &'static str, String)> {
+    let name = user.name_any();
     let (cluster, ottla) = connect(kubernetes, &user.spec.cluster).await?;
+    if is_refused(user, &cluster) {
+        let message = format!("the name {name} is reserved for a super user; rename the user");
+        return Ok((false, "ReservedName", message));
+    }
     let secret = write_secret(user, &cluster, kubernetes).await?;
-    let version = correct_password(user, before, &secret, &ottla).await?;
-    correct_rights(&user.name_any(), &user.spec, &ottla).await?;
-    Ok(version)
+    status.secret = name.clone();
+    status.password_version = correct_password(user, status, &secret, &ottla).await?;
+    correct_rights(&name, &user.spec, &ottla).await?;
+    if settings::is_super_user(&cluster.spec.config, &name) {
+        let message = format!("{name} is a super user: permissions do not limit it");
+        return Ok((user.spec.permissions.is_empty(), "SuperUser", message));
+    }
+    Ok((true, "Done", "the user is as it should be".to_owned()))
+}
+
+/// A reserved name gets no credentials. A user that already has them keeps them.
+fn is_refused(user: &OttlaUser, cluster: &OttlaCluster) -> bool {
+    let is_new = user.status.as_ref().is_none_or(|it| it.secret.is_empty());
+    is_new && settings::is_reserved(&cluster.spec.config, &user.name_any())
 }
 
 async fn write_secret(
@@ -155,15 +163,28 @@ async fn correct_password(
         }
         return Ok(None);
     }
-    let version = secret.resource_version();
-    if !is_known || version != before.password_version {
+    if !is_known || !has_password(secret, before.password_version.as_deref()) {
         let password = texts(secret).remove("password").unwrap_or_default();
         let password = Password::new(password);
         let changes = mechanisms.map(|it| set_password(&name, *it, &password, ITERATIONS_DEFAULT));
         let changes: Vec<_> = changes.collect::<Result<_, _>>()?;
         alter(&ottla.client, &changes, true).await?;
     }
-    Ok(version)
+    Ok(Some(password_version(secret)))
+}
+
+/// Changes only with the password, because storing one ends the user's connections. The Secret's
+/// UID keeps those who can read only the status from testing guesses.
+fn password_version(secret: &Secret) -> String {
+    let password = texts(secret).remove("password").unwrap_or_default();
+    hash(&(secret.uid().unwrap_or_default() + &password))
+}
+
+/// Whether a Secret has the password of this version. Operator 0.2 recorded the resourceVersion.
+fn has_password(secret: &Secret, version: Option<&str>) -> bool {
+    version.is_some_and(|it| {
+        it == password_version(secret) || Some(it) == secret.resource_version().as_deref()
+    })
 }
 
 async fn correct_rights(name: &str, spec: &OttlaUserSpec, ottla: &Ottla) -> anyhow::Result<()> {
@@ -184,7 +205,8 @@ async fn clean(user: &OttlaUser, kubernetes: &Kubernetes) -> Result<Action, Fail
         .get_opt(&user.spec.cluster)
         .await;
     let cluster = cluster.map_err(anyhow::Error::from)?;
-    if cluster.is_some_and(|it| it.metadata.deletion_timestamp.is_none()) {
+    if cluster.is_some_and(|it| it.metadata.deletion_timestamp.is_none() && !is_refused(user, &it))
+    {
         remove(user, kubernetes).await?;
     }
     Ok(Action::await_change())
@@ -204,4 +226,24 @@ async fn remove(user: &OttlaUser, kubernetes: &Kubernetes) -> anyhow::Result<()>
     let changes: Vec<_> = mechanisms.map(|it| remove_password(&name, *it)).collect();
     alter(&ottla.client, &changes, true).await?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_another_password_is_stored_again() {
+        let secret = |version: &str, password| -> Secret {
+            let metadata = json!({"uid": "u", "resourceVersion": version});
+            let data = encoded([("password", password), ("ca.crt", version)]);
+            serde_json::from_value(json!({"metadata": metadata, "data": data})).unwrap()
+        };
+        let stored = password_version(&secret("7", "old"));
+        assert!(has_password(&secret("8", "old"), Some(&stored)));
+        assert!(!has_password(&secret("8", "new"), Some(&stored)));
+        assert!(has_password(&secret("7", "old"), Some("7")));
+        assert!(!has_password(&secret("8", "new"), Some("7")));
+        assert!(!has_password(&secret("7", "old"), None));
+    }
 }

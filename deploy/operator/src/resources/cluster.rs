@@ -5,7 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{Affinity, ResourceRequirements, Toleration};
+use k8s_openapi::api::core::v1::{
+    Affinity, CSIVolumeSource, ConfigMapVolumeSource, EnvVar, LocalObjectReference,
+    PodSecurityContext, ResourceRequirements, SecretVolumeSource, Toleration, VolumeMount,
+};
 use kube::{CustomResource, KubeSchema};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
@@ -98,6 +101,48 @@ pub struct OttlaClusterSpec {
     /// What happens to the volumes when the cluster is deleted.
     #[serde(default)]
     pub volumes_on_deletion: Retention,
+    /// Secrets for pulling the nodes' image from a private registry.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub image_pull_secrets: Vec<LocalObjectReference>,
+    /// The service account of the pods. Its token is not mounted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service_account_name: Option<String>,
+    /// The security context of the pods. If it is set, `runAsUser`, `runAsGroup` and `fsGroup` do
+    /// not default to 65532: use `{}` on OpenShift, which assigns them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_security_context: Option<PodSecurityContext>,
+    /// Additional environment variables of the nodes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub env: Vec<EnvVar>,
+    /// Additional volumes of the pods, for files such as a CA bundle or a JWKS.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub volumes: Vec<Volume>,
+    /// Where the nodes mount `volumes`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volume_mounts: Vec<VolumeMount>,
+}
+
+/// A volume with files for the nodes.
+#[derive(KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[x_kube(
+    validation =
+        Rule::new("[has(self.secret), has(self.configMap), has(self.csi)].exists_one(it, it)")
+        .message("set one of secret, configMap and csi")
+)]
+pub struct Volume {
+    /// Its name in `volumeMounts`.
+    pub name: String,
+    /// The files of a Secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret: Option<SecretVolumeSource>,
+    /// The files of a ConfigMap.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config_map: Option<ConfigMapVolumeSource>,
+    /// The files of a CSI driver, such as that of a secret store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub csi: Option<CSIVolumeSource>,
 }
 
 /// Nodes that are equal but for their ids.
@@ -162,14 +207,13 @@ pub enum Role {
 #[derive(KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(
-    validation = Rule::new("quantity(self.size).compareTo(quantity(oldSelf.size)) >= 0")
-        .message("a volume cannot shrink"),
     validation = Rule::new("has(self.class) == has(oldSelf.class) && \
         (!has(self.class) || self.class == oldSelf.class)")
         .message("the storage class cannot change; add another pool")
 )]
 pub struct Storage {
-    /// Its size, such as `100Gi`. It can grow if the storage class allows that.
+    /// Its size, such as `100Gi`. Volumes grow if the storage class allows that. They never shrink:
+    /// a smaller size applies to new nodes only.
     #[schemars(
         length(max = 20),
         regex(pattern = r"^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$")

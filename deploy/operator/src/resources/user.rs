@@ -123,7 +123,7 @@ pub struct OttlaUserStatus {
     pub conditions: Vec<Condition>,
     /// The Secret with what the user needs to connect.
     pub secret: String,
-    /// The version of the Secret whose password the cluster has.
+    /// Identifies the password that the cluster has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password_version: Option<String>,
 }
