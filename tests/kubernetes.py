@@ -2,7 +2,8 @@
 """The operator on a real Kubernetes control plane, while it is killed again and again.
 
 Needs `target/release/ottla` and the operator, micromamba for the control plane, which is kept in
-~/.cache/ottla, and zstd. The nodes are real processes (kubernetes/kubelet.py)."""
+~/.cache/ottla, zstd, and the released versions in OTTLA_RELEASES (see compat.sh). The nodes are real
+processes (kubernetes/kubelet.py)."""
 
 import argparse
 import atexit
@@ -27,6 +28,7 @@ from kubelet import ZONE, Kubelet  # noqa: E402
 
 NAMESPACE = "shop"
 CHART = ROOT / "deploy/kubernetes/chart"
+RELEASES = Path(os.environ.get("OTTLA_RELEASES", ROOT.parent / "shared/compat"))
 BEGAN = time.monotonic()
 NODE_SETTINGS = {"log": {"journal_file_bytes": 16777216, "checkpoint_bytes": 33554432,
                          "tail_cache_bytes": 8388608, "disk_reserve_bytes": 67108864}}
@@ -213,6 +215,7 @@ def manifests(story):
     wrong = [("spec", "pools", [{"name": "n", "roles": ["broker"], "replicas": 1,
                                  "storage": {"size": "1Gi"}}]),
              ("spec", "listener", {"type": "proxy", "host": "b.example.com"}),
+             ("spec", "volumes", [{"name": "without-source"}]),
              ("metadata", "name", "a.b")]
     for section, key, value in wrong:
         cluster = json.loads(json.dumps(CLUSTER))
@@ -228,6 +231,7 @@ def manifests(story):
 def first_record(story):
     story.apply(CLUSTER)
     story.settled()
+    story.level = json.loads(story.run("cluster", "upgrade", "--dry-run", "-o", "json"))["level"]
     story.run("topic", "create", "hello")
     story.run("produce", "hello", text="world\n")
     read = story.run("consume", "hello", "--from-beginning", "--max-messages", "1")
@@ -247,7 +251,8 @@ def topics_and_users(story):
              "metadata": {"name": "steady"}, "spec": spec}
     story.apply(topic)
     permissions = [{"resource": "topic", "name": "steady", "operations": ["read"]}]
-    for name, authentication in (("ann", "certificate"), ("bob", "password")):
+    for name, authentication in (("ann", "certificate"), ("bob", "password"),
+                                 ("admin", "password")):
         story.apply({"apiVersion": "ottla.io/v1alpha1", "kind": "OttlaUser",
                      "metadata": {"name": name}, "spec": {
                          "cluster": "demo", "authentication": authentication,
@@ -259,13 +264,54 @@ def topics_and_users(story):
         refused = story.run("produce", "steady", text="no\n", user=name, check=False)
         if refused.returncode == 0:
             raise Failed(f"{name} may write")
+    story.wait("the refusal of a super user's name", lambda: story.condition(
+        "ottlauser", "admin", "Ready").get("reason") == "ReservedName")
+    if "admin" in story.names("secret"):
+        raise Failed("an OttlaUser got the credentials of a super user")
+    version = story.read("ottlauser", "bob")["status"]["passwordVersion"]
+    story.kubectl("label", "secret", "bob", "team=shop")
+    story.change({"spec": {"quotas": {"consumerByteRate": 2000000}}}, "ottlauser", "bob")
+    story.wait("a new quota", lambda: story.is_ready("ottlauser", "bob"))
+    if story.read("ottlauser", "bob")["status"]["passwordVersion"] != version:
+        raise Failed("a label made the operator store the password again")
     say("a topic and two users are made; each user may only do what the resource says")
 
 
 def setting(story):
-    story.change({"spec": {"config": {"limits": {"connections": 900}}}})
+    story.kubectl("create", "serviceaccount", "nodes")
+    story.kubectl("create", "configmap", "extra", "--from-literal=file=mounted")
+    story.change({"spec": {
+        "config": {"limits": {"connections": 900}}, "podSecurityContext": {},
+        "serviceAccountName": "nodes", "imagePullSecrets": [{"name": "registry"}],
+        "env": [{"name": "EXTRA", "value": "/mnt/extra/file"}],
+        "volumes": [{"name": "extra", "configMap": {"name": "extra"}}],
+        "volumeMounts": [{"name": "extra", "mountPath": "/mnt/extra"}]}})
     story.settled()
-    say("a changed setting restarts the nodes one by one")
+    command = story.kubelet.inside_pod("demo-1-0", "/bin/sh", "-c", 'cat "$EXTRA"')
+    pod = story.read("pod", "demo-1-0")["spec"]
+    found = (subprocess.check_output(command, text=True, timeout=30), pod["serviceAccountName"],
+             pod.get("imagePullSecrets"), pod["securityContext"].get("runAsUser"))
+    if found != ("mounted", "nodes", [{"name": "registry"}], None):
+        raise Failed(f"the pod has {found}")
+    say("changed settings and fields of pods restart the nodes one by one")
+
+
+def ipv6(story):
+    """A cluster whose Service has IPv6. The kubelet has none, so the pod is never scheduled."""
+    story.apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "six-nodes"}, "spec": {
+        "clusterIP": "None", "ipFamilies": ["IPv6"], "selector": {"ottla.io/cluster": "six"}}})
+    pool = {"name": "n", "replicas": 1, "storage": {"size": "1Gi"}, "nodeSelector": {"no": "node"}}
+    story.apply({**CLUSTER, "metadata": {"name": "six"}, "spec": {
+        "version": "one", "pools": [pool], "volumesOnDeletion": "delete"}})
+    story.wait("a pod and a budget", lambda: {"six-1-0", "six"} <= set(story.names("pods,pdb")))
+    file = story.read("pod", "six-1-0")["metadata"]["annotations"]["ottla.io/file"]
+    if 'internal = "[::]:9093"' not in file:
+        raise Failed(f"the node does not listen on IPv6:\n{file}")
+    if story.read("pdb", "six")["spec"].get("minAvailable") != 1:
+        raise Failed("a cluster that does not answer allows an eviction")
+    story.kubectl("delete", "ottlacluster", "six")
+    story.wait("the end of its volume", lambda: "data-six-1" not in story.names("pvc"))
+    say("nodes listen on IPv6 where their Service has it")
 
 
 def scale(story):
@@ -357,12 +403,21 @@ def upgrade(story):
 
 
 def grow(story):
+    story.change({"allowVolumeExpansion": False}, "storageclass", "standard")
+    story.change_pool(0, storage={"size": "3Gi"})
+    story.wait("a refused resize", lambda: story.condition(
+        "ottlacluster", "demo", "Progressing").get("reason") == "VolumeResizeFailed")
+    story.kubectl("delete", "secret", "demo-3")
+    story.wait("a new certificate meanwhile", lambda: "demo-3" in story.names("secret"))
+    story.change_pool(0, storage={"size": "1Gi"})
+    story.settled()
+    story.change({"allowVolumeExpansion": True}, "storageclass", "standard")
     story.change_pool(0, storage={"size": "2Gi"})
     story.wait("larger volumes", lambda: all(
         story.read("pvc", f"data-demo-{node}")["status"]["capacity"]["storage"] == "2Gi"
         for node in (1, 2, 3)))
     story.settled()
-    say("the volumes have grown")
+    say("volumes grow if their class allows it; a refusal stops nothing else")
 
 
 def drift(story):
@@ -371,11 +426,12 @@ def drift(story):
     story.kubectl("delete", "service", "demo-nodes", "demo-bootstrap")
     story.kubectl("delete", "statefulset", "demo-2", "--cascade=orphan")
     story.kubectl("delete", "secret", "demo-3")
-    story.change({"spec": {"maxUnavailable": 3}}, "pdb", "demo")
+    story.change({"spec": {"minAvailable": None, "maxUnavailable": 3}}, "pdb", "demo")
     story.wait("the objects", lambda: {"demo-nodes", "demo-bootstrap"} <= set(
         story.names("service")) and "demo-2" in story.names("statefulset")
         and "demo-3" in story.names("secret")
-        and story.read("pdb", "demo")["spec"]["maxUnavailable"] == 1)
+        and story.read("pdb", "demo")["spec"].get("minAvailable") == 2
+        and story.read("pdb", "demo")["status"]["disruptionsAllowed"] == 1)
 
     def is_corrected():
         described = story.run("cluster", "describe", "-o", "json", check=False)
@@ -433,47 +489,63 @@ def delete(story):
 
 
 def released(story):
-    """The volumes of a cluster that 0.1 made, for which this version has a newer feature level. The
-    program is where tests/compat.sh finds it."""
-    releases = Path(os.environ.get("OTTLA_RELEASES", ROOT.parent / "shared/compat"))
-    packed = sorted(releases.glob("*/ottla.zst"))
-    if not packed:
-        say(f"skipped, because {releases} has no released version: an upgrade is finished")
-        return
-    program = story.directory / "ottla-released"
+    for packed in sorted(RELEASES.glob("*/ottla.zst")):
+        finish_upgrade(story, restore_release(story, packed))
+
+
+def restore_release(story, packed):
+    """Gives the next cluster volumes that a released version wrote. Returns its feature level."""
+    program = story.directory / f"ottla-{packed.parent.name}"
     with program.open("wb") as file:
-        subprocess.run(["zstd", "-dcq", packed[0]], stdout=file, check=True)
+        subprocess.run(["zstd", "-dcq", packed], stdout=file, check=True)
     program.chmod(0o755)
-    old = Cluster(str(program), story.directory / "released", "--nodes", "3")
+    old = Cluster(str(program), story.directory / f"released-{packed.parent.name}", "--nodes", "3")
+    story.kubelet.restored = {f"data-demo-{node['id']}": node["data_dir"] for node in old.nodes}
     try:
         old.run("topic", "create", "hello", "--replication-factor", "3")
         subprocess.run(old.command("produce", "hello"), input="world\n", text=True, check=True,
                        capture_output=True)
+        # The command came with level 2.
+        if "upgrade" not in old.local("cluster", "--help"):
+            return 1
+        return json.loads(old.run("cluster", "upgrade", "--dry-run", "-o", "json"))["level_before"]
     finally:
         old.stop()
-    story.kubelet.restored = {f"data-demo-{node['id']}": node["data_dir"] for node in old.nodes}
-    story.apply(CLUSTER)
+
+
+def finish_upgrade(story, level):
+    """A cluster keeps the feature level of its volumes until the user wants that of this build."""
+    def plan():
+        return json.loads(story.run("cluster", "upgrade", "--dry-run", "-o", "json"))
+
+    def wait_for(reason):
+        story.wait(f"UpgradeFinished with {reason}", lambda: story.condition(
+            "ottlacluster", "demo", "UpgradeFinished").get("reason") == reason)
+    story.apply({**CLUSTER, "spec": {**CLUSTER["spec"], "volumesOnDeletion": "delete"}})
     story.settled(within=240)
-    told = story.condition("ottlacluster", "demo", "UpgradeFinished")
-    if told["status"] != "False" or "consumer groups" not in told["message"]:
-        raise Failed(f"nobody is told of the upgrade: {told}")
+    wait_for("CanFinish" if level < story.level else "Finished")
+    planned = plan()
+    message = story.condition("ottlacluster", "demo", "UpgradeFinished")["message"]
+    if planned["level_before"] != level or not all(it in message for it in planned["gains"]):
+        raise Failed(f"volumes of level {level} gave {planned}, and the status says: {message}")
+    # The quorum can change from level 2 on.
+    voters = 5 if level == 1 else 3
+    if level == 1:
+        story.change_pool(0, replicas=voters)
+        story.wait("a refusal", lambda: "feature level" in story.condition(
+            "ottlacluster", "demo", "Progressing")["message"])
+    story.change({"spec": {"finishUpgrades": True}})
+    wait_for("Finished")
+    story.settled(within=240)
+    quorum(story, *range(1, voters + 1))
+    if plan()["level_before"] != story.level:
+        raise Failed(f"the upgrade is not finished: {plan()}")
     if story.run("consume", "hello", "--from-beginning", "--until-end") != "world\n":
         raise Failed("the record is gone")
-    story.change_pool(0, replicas=5)
-    refused = story.wait("a refusal", lambda: next(
-        (it["message"] for it in [story.condition("ottlacluster", "demo", "Progressing")]
-         if "feature level" in it["message"]), None))
-    story.change({"spec": {"finishUpgrades": True}})
-    story.wait("the end of the upgrade", lambda: story.condition(
-        "ottlacluster", "demo", "UpgradeFinished")["status"] == "True")
-    story.settled(within=240)
-    quorum(story, 1, 2, 3, 4, 5)
-    planned = json.loads(story.run("cluster", "upgrade", "--dry-run", "-o", "json"))
-    if planned["level_before"] != planned["level"]:
-        raise Failed(f"the upgrade is not finished: {planned}")
     story.kubectl("delete", "ottlacluster", "demo")
-    say(f"an upgrade is finished once the user wants it. Before: {told['message']}")
-    say(f"refused until then: {refused}")
+    story.wait("the end of the cluster", lambda: not story.names(
+        "pods,pvc,secret", "-l", "ottla.io/cluster=demo"))
+    say(f"a release at level {level} is upgraded to level {story.level}. Before: {message}")
 
 
 def plain(story):
@@ -495,8 +567,8 @@ def plain(story):
     say("the plain manifests make a cluster")
 
 
-STEPS = [manifests, first_record, topics_and_users, setting, scale, controllers, rename, rotate,
-         upgrade, grow, drift, broken, outside, delete, released, plain]
+STEPS = [manifests, first_record, topics_and_users, setting, ipv6, scale, controllers, rename,
+         rotate, upgrade, grow, drift, broken, outside, delete, released, plain]
 
 
 def main():
@@ -507,6 +579,11 @@ def main():
     parser.add_argument("--only", nargs="*", default=[], help="these steps after the first record")
     parser.add_argument("--calm", action="store_true", help="do not kill the operator")
     arguments = parser.parse_args()
+    if not arguments.only or "released" in arguments.only:
+        if not any(RELEASES.glob("*/ottla.zst")):
+            sys.exit(f"FAILED: {RELEASES} has no released version; set OTTLA_RELEASES")
+        if not shutil.which("zstd"):
+            sys.exit("FAILED: zstd is missing; install it")
     directory = Path(tempfile.mkdtemp(prefix="ottla-kubernetes-"))
     story = Story.__new__(Story)
     story.processes, story.killing = [], threading.Event()

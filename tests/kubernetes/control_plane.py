@@ -90,7 +90,8 @@ class ControlPlane:
             f"--service-account-signing-key-file={self.file('accounts.key')}",
             f"--service-account-key-file={self.file('accounts.key')}",
             "--service-account-issuer=https://kubernetes.default.svc",
-            "--service-cluster-ip-range=10.96.0.0/24", "--endpoint-reconciler-type=none",
+            "--service-cluster-ip-range=10.96.0.0/24,fd00:10:96::/112",
+            "--endpoint-reconciler-type=none",
             "--enable-priority-and-fairness=false"])
         self.wait("the API server", lambda: self.get("/readyz", parse=False) == "ok")
         own("controllers", [
