@@ -12,6 +12,7 @@ import tempfile
 import time
 import venv
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -301,9 +302,12 @@ def install(ottla, names):
 
 
 def tours(cluster, commands):
-    for name, command in commands.items():
-        if "tour" in CLIENTS[name][1]:
-            tour(cluster, name, command)
+    """All at once but Java's, which expects that no other tour has ACLs or users."""
+    names = [name for name in commands if "tour" in CLIENTS[name][1] and name != "java"]
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda name: tour(cluster, name, commands[name]), names))
+    if "java" in commands:
+        tour(cluster, "java", commands["java"])
 
 
 def groups_and_failures(cluster, commands):

@@ -17,6 +17,9 @@ from relay import Relay
 from security import log_in_as_admin
 
 GAP_MAX = 2
+# From the first fetch response to the first record. It includes the client's warm-up, and is well below
+# the request timeout that ends a stall.
+FIRST_RECORD_MAX = 10
 TOPIC = "backlog"
 RECORDS = 3_000
 # More than handshakes and group requests take: a response with records is under way.
@@ -45,12 +48,14 @@ def advertise(cluster, relay):
 
 
 def read_backlog(cluster, relay, name, command, values):
-    """The longest time without a record, from the first fetch response on. Ends early at a stall."""
+    """The longest time between two records. Ends early at a stall."""
     total = sum(len(value) + 1 for value in values)
     before = relay.responses.bytes
     member = run.Member(cluster, command, TOPIC, f"backlog-{name}")
     try:
         run.wait_for(f"{name} fetches", lambda: relay.responses.bytes > before + FETCH_BYTES)
+        run.wait_for(f"{name} reads its first record", lambda: os.path.getsize(member.out.name),
+                     FIRST_RECORD_MAX)
         began = progressed = time.monotonic()
         read = gap = 0
         while read < total and gap <= GAP_MAX:
