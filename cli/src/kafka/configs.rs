@@ -250,6 +250,10 @@ async fn describe(client: &Client, entity: Entity, all: bool) -> CommandResult {
         let partitions = reply.topic.unwrap_or_default().partitions;
         let replicas = partitions.first().map_or(1, |it| it.replicas.len());
         let mut configs = reply.configs;
+        if configs.is_empty() {
+            let denied = anyhow::anyhow!("the configs of topic {name} need DescribeConfigs on it");
+            return Err(denied.into());
+        }
         configs.retain(|config| all || config.is_set);
         configs.sort_by(|a, b| a.name.cmp(&b.name));
         let lines = configs.into_iter().map(|config| line(config, replicas));

@@ -74,6 +74,9 @@ pub fn sentence(verdict: &Verdict) -> Markup {
                 }
             }
         }
+        @for warning in &verdict.warnings {
+            p.warn { "Warning: " (warning.text) "." }
+        }
     }
 }
 

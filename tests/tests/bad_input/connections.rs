@@ -53,8 +53,7 @@ async fn a_connection_that_never_finishes_its_opening_is_closed() {
     let before = harness.state().await;
     let whole = [PREFACE, &SETTINGS].concat();
     let byte_by_byte = whole.iter().map(|byte| vec![*byte]).collect();
-    let cases: [(Vec<Vec<u8>>, Duration); 8] = [
-        (vec![], OPENING),
+    let cases: [(Vec<Vec<u8>>, Duration); 7] = [
         (vec![b"P".to_vec()], OPENING),
         (vec![b"PRI ".to_vec()], OPENING),
         (vec![PREFACE.to_vec()], OPENING),
@@ -64,6 +63,8 @@ async fn a_connection_that_never_finishes_its_opening_is_closed() {
         (vec![whole, HEADERS.to_vec()], SILENCE),
     ];
     let mut waiting = tokio::task::JoinSet::new();
+    // On the client port, a silent connection may be that of an idle Kafka client.
+    waiting.spawn(closed_after(harness.node.internal_port, vec![], OPENING));
     for port in [harness.node.client_port, harness.node.internal_port] {
         for (parts, within) in cases.clone() {
             waiting.spawn(closed_after(port, parts, within));

@@ -176,7 +176,7 @@ fn a_group_moves_to_the_consumer_protocol_and_back_while_its_members_run() {
     );
     coordinator.commit(at(&classic[0]), 6).unwrap();
     assert_eq!(
-        coordinator.commit(Coordinator::at(&classic[0].id, 1), 9),
+        coordinator.commit(Coordinator::at(&classic[0].id, 0), 9),
         Err(ErrorCode::IllegalGeneration)
     );
     coordinator.fail_over();
