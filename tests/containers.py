@@ -102,6 +102,8 @@ def story(engine, directory, ottla):
     began = time.monotonic()
     compose("up", "--detach", "--wait")
     print(f"six containers are healthy after {time.monotonic() - began:.1f} s")
+    # Object stores and token issuers are verified against the public CAs.
+    compose("cp", "broker-4:/etc/ssl/certs/ca-certificates.crt", directory / "bundle")
     engine.inside(ottla, "topic", "create", "t", "--partitions", "3")
     engine.inside(ottla, "produce", "t", input="".join(f"{n}\n" for n in range(RECORDS)))
     compose("kill", "broker-5")
