@@ -51,7 +51,7 @@ pub(crate) fn config(dir: &Path, identity: BrokerIdentity, controller: SocketAdd
         compaction_check_interval: Duration::from_secs(15),
         compaction_bytes_per_second: 1 << 20,
         compaction_memory_bytes: 1 << 20,
-        journal_file_bytes: 1 << 20,
+        journal_file_bytes: 16 << 20,
         checkpoint_bytes: 1 << 20,
         open_segments_max: 64,
         tail_cache_bytes: 1 << 20,
