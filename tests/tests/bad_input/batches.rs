@@ -110,7 +110,7 @@ pub fn not_for_producers() -> Vec<(&'static str, ErrorCode, Bytes)> {
         ("a control batch", record, attributes(0x20)),
         (
             "a transactional batch without a transactional id",
-            ErrorCode::InvalidRequest,
+            ErrorCode::TransactionalIdAuthorizationFailed,
             attributes(0x10),
         ),
         ("a claimed append time", time, attributes(0x08)),
