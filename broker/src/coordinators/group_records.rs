@@ -16,7 +16,8 @@ use ottla_model::{TimestampMs, TopicId};
 #[cfg(test)]
 mod tests;
 
-/// A record as version 0.2 writes it, for clusters that may go back there. `None` if it writes none.
+/// A record as version 0.2 writes it, for clusters that may go back there. `None` if it writes
+/// none.
 pub fn before_level_3(mut record: Record) -> Option<Record> {
     match &mut record {
         Record::Offset {

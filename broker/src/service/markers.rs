@@ -204,7 +204,8 @@ pub async fn write(broker: &Broker, all: &[Ended]) -> Vec<Partitions> {
     for (index, ended) in all.iter().enumerate() {
         for (id, epoch) in &ended.partitions {
             if image.partition(*id).is_none() {
-                // Only the coordinator can tell that it is deleted: this broker's metadata may be behind.
+                // Only the coordinator can tell that it is deleted: this broker's metadata may be
+                // behind.
                 let is_deleted = *epoch == LeaderEpoch::NONE;
                 writes.spawn(std::future::ready((index, *id, is_deleted)));
                 continue;

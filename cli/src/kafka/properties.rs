@@ -151,7 +151,7 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
         }
         let (name, value) = split(&line);
         let (name, value) = unescaped(name).zip(unescaped(value)).ok_or_else(|| {
-            format!(r"line {number} has a malformed \uXXXX escape; write a backslash as \\")
+            format!(r"line {number} has a malformed \uxxxx escape; write a backslash as \\")
         })?;
         values.insert(name, value);
     }

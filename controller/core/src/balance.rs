@@ -3,8 +3,8 @@
 //!
 //! First, replicas leave the brokers that are drained, and internal topics get the replicas that
 //! they lack. Then replicas move from the broker with the highest load to the one with the lowest,
-//! as long as that evens the load. Last, preferred leaders are spread, which copies nothing. No step
-//! lowers the number of racks that a partition is on. The same input gives the same plan.
+//! as long as that evens the load. Last, preferred leaders are spread, which copies nothing. No
+//! step lowers the number of racks that a partition is on. The same input gives the same plan.
 
 mod pace;
 

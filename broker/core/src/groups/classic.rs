@@ -1,9 +1,9 @@
 //! A group of the classic protocol. All members join, the coordinator picks a leader among them,
 //! and the leader assigns the partitions. Every change of the members begins a new generation.
 //!
-//! The group is recorded whenever its phase changes, so a new coordinator continues a rebalance, and
-//! knows every generation and static member id that a client was told. Members that join or leave
-//! during the joining phase are recorded together at its end.
+//! The group is recorded whenever its phase changes, so a new coordinator continues a rebalance,
+//! and knows every generation and static member id that a client was told. Members that join or
+//! leave during the joining phase are recorded together at its end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -16,8 +16,8 @@ const OFFSETS_KEPT_MS: i64 = 7 * 24 * 3_600 * 1_000;
 const EXPIRED_AT_ONCE: usize = 1_000;
 
 impl Groups {
-    /// Deletes the offsets of deleted topics, also of those whose name is in use again. It is called
-    /// before any other step with new metadata, which is never older than that of a record.
+    /// Deletes the offsets of deleted topics, also of those whose name is in use again. It is
+    /// called before any other step with new metadata, which is never older than that of a record.
     pub fn delete_offsets_of_deleted_topics(&mut self, topics: &dyn Topics, effects: &mut Effects) {
         let id_of = |name: &Name| topics.by_name(name).map(|(id, _)| id);
         let before = self.committed_topics.len();

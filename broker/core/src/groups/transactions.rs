@@ -31,8 +31,8 @@ pub struct TransactionPart {
 /// A group, a topic and a partition.
 type Key = (Name, Name, i32);
 
-/// The offsets of open transactions. Of two commits for a partition, the later one in the log holds,
-/// whichever transaction ends last: that is the one that compaction keeps.
+/// The offsets of open transactions. Of two commits for a partition, the later one in the log
+/// holds, whichever transaction ends last: that is the one that compaction keeps.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Unstable {
     /// In the order of the log, and all later than the committed offset. No list is empty.

@@ -189,7 +189,8 @@ impl ProduceFault {
             ProduceFault::ControlBatch | ProduceFault::DeleteHorizonClaimed => {
                 ErrorCode::InvalidRecord
             }
-            // A new leader epoch or a marker voided the confirmation. A retry asks the coordinator again.
+            // A new leader epoch or a marker voided the confirmation. A retry asks the coordinator
+            // again.
             ProduceFault::NotInTransaction { .. } => ErrorCode::ConcurrentTransactions,
             ProduceFault::OutsideTransaction { .. } => ErrorCode::InvalidTxnState,
             ProduceFault::TooManyTransactions => ErrorCode::PolicyViolation,

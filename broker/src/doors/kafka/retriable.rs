@@ -68,8 +68,8 @@ impl Expects {
 mod tests {
     use super::*;
 
-    /// Kafka's numbers after which librdkafka, and Java from 3.9 to 4.4, ask again, by their response
-    /// handlers. franz-go retries all of them.
+    /// Kafka's numbers after which librdkafka, and Java from 3.9 to 4.4, ask again, by their
+    /// response handlers. franz-go retries all of them.
     const RETRIED: [(Expects, &[i16]); 6] = [
         (Expects::Produce, &[3, 5, 6, 7, 19, 20, 56]),
         (Expects::Fetch, &[3, 6, 56, 74, 75, 78]),

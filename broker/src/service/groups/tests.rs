@@ -63,7 +63,8 @@ fn apply(broker: &Broker, records: impl IntoIterator<Item = MetadataRecord>) {
     broker.image.publish(change);
 }
 
-/// Changes the leader of the groups' partition. Its ISR has a broker that never answers if `stalls`.
+/// Changes the leader of the groups' partition. Its ISR has a broker that never answers if
+/// `stalls`.
 fn elect(broker: &Broker, leader: LeaderChange, stalls: bool) {
     let isr = Some((1..=1 + i32::from(stalls)).map(NodeId).collect::<Vec<_>>());
     let change = PartitionChanged {

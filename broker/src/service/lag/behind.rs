@@ -32,8 +32,8 @@ pub struct Behind {
     pub offset: Offset,
 }
 
-/// The groups of this broker that are behind, at most so many. Only groups and topics count that the
-/// caller may see.
+/// The groups of this broker that are behind, at most so many. Only groups and topics count that
+/// the caller may see.
 pub async fn behind(
     broker: &Arc<Broker>,
     caller: Caller,

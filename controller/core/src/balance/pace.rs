@@ -75,7 +75,8 @@ pub fn room(image: &MetadataImage) -> usize {
 }
 
 /// The moves that begin now: to empty the brokers that are drained, to grow internal topics and,
-/// if `evens`, to even the brokers. None may be able to begin yet; `None` if there is nothing to do.
+/// if `evens`, to even the brokers. None may be able to begin yet; `None` if there is nothing to
+/// do.
 pub fn next_moves(
     image: &MetadataImage,
     evens: bool,

@@ -151,7 +151,8 @@ impl ConsumerGroup {
             .collect()
     }
 
-    /// Whether a topic of the member was created, deleted or extended since the targets were computed.
+    /// Whether a topic of the member was created, deleted or extended since the targets were
+    /// computed.
     pub(super) fn is_target_outdated(&self, topics: &dyn Topics, name: &Name) -> bool {
         // With a new epoch, they are computed anyway.
         let Some(member) = self

@@ -32,8 +32,8 @@ fn key(record: &Record) -> Option<((u8, Name, i32), bool)> {
 }
 
 impl Coordinator {
-    /// Compacts the log of the one group: records of open transactions replace nothing, aborted ones
-    /// go, and so do the older tombstones.
+    /// Compacts the log of the one group: records of open transactions replace nothing, aborted
+    /// ones go, and so do the older tombstones.
     pub fn compact(&mut self) {
         let (mut seen, mut endings, mut kept) = (BTreeSet::new(), BTreeMap::new(), Vec::new());
         for record in self.log.drain(..).rev() {
