@@ -139,6 +139,11 @@ class Events:
         keys = {self.random.choice([INPUT, application.output]): None,
                 "__consumer_offsets": application.group,
                 "__transaction_state": f"{application.group}-{self.random.choice('ab')}"}
+        self.move(keys)
+        self.wait_for_commits([application])
+
+    def move(self, keys):
+        """Gives one partition of each topic another leader: that of its key, or any."""
         plan = []
         for topic, key in keys.items():
             partitions = self.partitions(topic)
@@ -155,7 +160,15 @@ class Events:
         wait_for(f"leaders follow {plan}", lambda: all(
             self.partitions(it["topic"])[it["partition"]]["leader"] == it["replicas"][0] for it in plan))
         self.moves.update(topic if key else "data" for topic, key in keys.items())
-        self.wait_for_commits([application])
+
+    def move_coordinator_before_an_assignment(self):
+        python, _ = install("librdkafka")
+        command = [python, HERE / "routine_events" / "late_assignment.py", self.cluster.bootstrap, "late", INPUT]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as consumer:
+            consumer.stdout.readline()
+            self.move({"__consumer_offsets": "late"})
+        if consumer.returncode:
+            fail("a consumer that asked the previous coordinator for its offsets does not consume")
 
     def rolling_restart(self):
         for node in self.cluster.nodes:
@@ -226,6 +239,7 @@ def main():
         events = Events(cluster, options.seed)
         writer = Writer(cluster, INPUT, burst=10, interval=0.1)
         try:
+            events.move_coordinator_before_an_assignment()
             events.applications.extend(Application(cluster, name) for name in names)
             events.run(options.moves, options.rebalances, options.restarts)
             records = writer.stop()

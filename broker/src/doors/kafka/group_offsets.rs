@@ -20,6 +20,10 @@ use super::metadata::text;
 use crate::base::Isolation;
 use crate::service::groups;
 
+/// The offset beside `UNSTABLE_OFFSET_COMMIT`, which only librdkafka reads. If its assignment
+/// changed during the request, it takes -1 for "no commit" and resets, and this for "fetch again".
+const OFFSET_STORED: i64 = -1000;
+
 /// Groups one result for each partition by topic, in the order of the request.
 fn by_topic(
     partitions: impl Iterator<Item = (Text, i32)>,
@@ -85,6 +89,37 @@ fn wanted(topics: Option<&Vec<OffsetFetchTopic>>) -> Option<NamedPartitions> {
     )
 }
 
+fn no_offset(partition_index: i32, error: Option<ErrorCode>) -> FetchedOffset {
+    let is_unstable = error == Some(ErrorCode::UnstableOffsetCommit);
+    FetchedOffset {
+        partition_index,
+        committed_offset: if is_unstable { OFFSET_STORED } else { -1 },
+        metadata: Some(text("")),
+        error_code: error.map_or(errors::NONE, number),
+        ..FetchedOffset::default()
+    }
+}
+
+/// The topics of the response for a group that failed with `code`.
+fn failed(version: i16, asked: Vec<OffsetFetchTopic>, code: ErrorCode) -> Vec<FetchedTopic> {
+    let code = match version {
+        // These versions have errors of partitions only.
+        ..2 => code,
+        // After NOT_COORDINATOR, librdkafka finds the new coordinator but repeats the request only
+        // for unstable partitions. It would never start to consume the others.
+        7.. if code.is_retriable() => ErrorCode::UnstableOffsetCommit,
+        _ => return Vec::new(),
+    };
+    let topics = asked.into_iter().map(|topic| {
+        let indexes = topic.partition_indexes.into_iter();
+        FetchedTopic {
+            name: topic.name,
+            partitions: indexes.map(|it| no_offset(it, Some(code))).collect(),
+        }
+    });
+    topics.collect()
+}
+
 fn fetched(listed: Vec<ListedOffset>) -> Vec<FetchedTopic> {
     let mut topics: BTreeMap<Name, Vec<FetchedOffset>> = BTreeMap::new();
     for (topic, partition_index, value) in listed {
@@ -96,12 +131,7 @@ fn fetched(listed: Vec<ListedOffset>) -> Vec<FetchedTopic> {
                 metadata: Some(text(&value.metadata)),
                 error_code: errors::NONE,
             },
-            unknown => FetchedOffset {
-                partition_index,
-                metadata: Some(text("")),
-                error_code: unknown.err().map_or(errors::NONE, number),
-                ..FetchedOffset::default()
-            },
+            unknown => no_offset(partition_index, unknown.err()),
         };
         topics.entry(topic).or_default().push(offset);
     }
@@ -133,27 +163,9 @@ pub async fn fetch(call: Call, request: OffsetFetchRequest) -> Answer {
         },
         ..OffsetFetchGroup::default()
     };
-    let asked = group.topics.clone();
     let fetched = fetch_group(&call, group, isolation).await;
-    let mut topics = fetched.topics;
-    if fetched.error_code != errors::NONE && call.version < 2 {
-        // These versions have errors of partitions only.
-        let failed = |topic: OffsetFetchTopic| FetchedTopic {
-            name: topic.name,
-            partitions: topic
-                .partition_indexes
-                .into_iter()
-                .map(|partition_index| FetchedOffset {
-                    partition_index,
-                    error_code: fetched.error_code,
-                    ..FetchedOffset::default()
-                })
-                .collect(),
-        };
-        topics = asked.unwrap_or_default().into_iter().map(failed).collect();
-    }
     call.answer(&OffsetFetchResponse {
-        topics,
+        topics: fetched.topics,
         error_code: fetched.error_code,
         ..OffsetFetchResponse::default()
     })
@@ -166,7 +178,10 @@ async fn fetch_group(call: &Call, group: OffsetFetchGroup, isolation: Isolation)
     let (topics, error_code) =
         match groups::offsets(broker, caller, &group.group_id, member, topics, isolation).await {
             Ok(listed) => (fetched(listed), errors::NONE),
-            Err(code) => (Vec::new(), number(code)),
+            Err(code) => {
+                let asked = group.topics.unwrap_or_default();
+                (failed(call.version, asked, code), number(code))
+            }
         };
     FetchedGroup {
         group_id: group.group_id,
@@ -221,6 +236,27 @@ mod tests {
         let partitions = topics[0].partitions.iter();
         let told = partitions.map(|it| (it.committed_offset, it.error_code));
         let unstable = ErrorCode::UnstableOffsetCommit.number();
-        assert_eq!(told.collect::<Vec<_>>(), [(-1, 0), (-1, unstable)]);
+        assert_eq!(told.collect::<Vec<_>>(), [(-1, 0), (-1000, unstable)]);
+    }
+
+    #[test]
+    fn a_coordinator_move_makes_the_requested_partitions_unstable() {
+        let codes = |version, code| {
+            let asked = OffsetFetchTopic {
+                name: text("t"),
+                partition_indexes: vec![0, 1],
+            };
+            let topics = failed(version, vec![asked], code).into_iter();
+            topics
+                .flat_map(|it| it.partitions)
+                .map(|it| it.error_code)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(codes(1, ErrorCode::NotCoordinator), [16, 16]);
+        assert!(codes(6, ErrorCode::NotCoordinator).is_empty());
+        assert_eq!(codes(7, ErrorCode::NotCoordinator), [88, 88]);
+        assert_eq!(codes(9, ErrorCode::CoordinatorNotAvailable), [88, 88]);
+        assert!(codes(9, ErrorCode::GroupAuthorizationFailed).is_empty());
+        assert!(codes(9, ErrorCode::StaleMemberEpoch).is_empty());
     }
 }
