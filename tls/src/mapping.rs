@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use regex::Regex;
+use regex::{Captures, Regex};
 
 /// One rule at the start of a text.
 const RULE: &str = r"^(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))(?:[\s,]|$)";
@@ -62,7 +62,7 @@ impl FromStr for PrincipalMapping {
                 rules.push(Rule::Default);
                 continue;
             };
-            let pattern = compile(pattern.as_str())?;
+            let pattern = compile(&translate(pattern.as_str())?)?;
             rules.push(Rule::Replace {
                 whole: compile(&format!("^(?:{pattern})$"))?,
                 replacement: replacement(&rule[2], &pattern)?,
@@ -97,6 +97,33 @@ fn compile(pattern: &str) -> Result<Regex, String> {
         let reason = error.rsplit("error: ").next().unwrap_or_default();
         format!("invalid pattern '{pattern}': {reason}")
     })
+}
+
+/// Translates a pattern from Java's syntax, whose predefined classes are ASCII only.
+fn translate(java: &str) -> Result<String, String> {
+    const POSIX: &str =
+        "Lower|Upper|ASCII|Alpha|Digit|Alnum|Punct|Graph|Print|Blank|Cntrl|XDigit|Space";
+    let escapes = compile(&format!(r"(?s)\\Q(.*?)(?:\\E|$)|\\[pP]\{{({POSIX})\}}|\\."))?;
+    let translated = escapes.replace_all(java, |escape: &Captures<'_>| {
+        let letter = &escape[0][1..];
+        let class = match (escape.get(1), escape.get(2), letter) {
+            (Some(quoted), ..) => return regex::escape(quoted.as_str()),
+            (_, Some(posix), _) => posix.as_str(),
+            (.., "w" | "W") => "word",
+            (.., "d" | "D") => "digit",
+            (.., "s" | "S") => "space",
+            // Word boundaries here, but literal in Java.
+            (.., "<" | ">") => return letter.to_owned(),
+            _ => return escape[0].to_owned(),
+        };
+        let not = if letter.starts_with(char::is_uppercase) {
+            "^"
+        } else {
+            ""
+        };
+        format!("[[:{not}{}:]]", class.to_lowercase())
+    });
+    Ok(translated.into_owned())
 }
 
 /// Translates a replacement from Java's syntax.
@@ -171,6 +198,23 @@ mod tests {
         ] {
             let mapping: PrincipalMapping = rules.parse().unwrap();
             assert_eq!(mapping.user(subject).as_deref(), user, "{rules}");
+        }
+    }
+
+    #[test]
+    fn patterns_match_as_in_java() {
+        for (pattern, matched, unmatched) in [
+            (r"\w+", "Jo_1", "Jörg"),
+            (r"[\d.]+", "1.2", "١"),
+            (r"\W", "ö", "o"),
+            (r"\p{Alnum}\P{Lower}", "1ö", "öA"),
+            (r"\p{L}", "ö", "1"),
+            (r"\Qa.b\E.", "a.bc", "axbc"),
+            (r"\\w\<", r"\w<", r"\a<"),
+        ] {
+            let mapping: PrincipalMapping = format!("RULE:^{pattern}$/x/").parse().unwrap();
+            assert_eq!(mapping.user(matched).as_deref(), Some("x"), "{pattern}");
+            assert_eq!(mapping.user(unmatched), None, "{pattern}");
         }
     }
 
