@@ -67,7 +67,7 @@ fn of_certificate(fault: &CertificateError) -> String {
         Fault::UnknownIssuer | Fault::BadSignature => {
             "its certificate is from an authority that is not trusted here; \
                                  `authorities` must name the file with the certificate of the \
-                                 cluster's authority"
+                                 cluster's authority (ssl.truststore.location in client.properties)"
                 .to_owned()
         }
         Fault::NotValidForNameContext { presented, .. } => {
@@ -99,7 +99,11 @@ pub(crate) fn why_closed(reason: String, own: Option<&Path>) -> String {
     let expires_at = own.filter(|_| is_closed).and_then(ottla_tls::expires_at);
     match expires_at {
         Some(at) if at < now => of_alert("CertificateExpired"),
-        _ => reason,
+        Some(_) => format!(
+            "{reason}; if this repeats, check that the broker trusts the CA of this \
+             client's certificate"
+        ),
+        None => reason,
     }
 }
 
@@ -127,7 +131,7 @@ fn of_alert(name: &str) -> String {
         "CertificateExpired" => {
             "it refuses this client's certificate, which has expired; get a new one".to_owned()
         }
-        "UnknownCA" | "BadCertificate" | "DecryptError" => {
+        "UnknownCA" | "BadCertificate" | "CertificateUnknown" | "DecryptError" => {
             "it refuses this client's certificate; use one from an authority that the cluster \
              trusts"
                 .to_owned()
@@ -164,6 +168,6 @@ mod tests {
         let refused = "nothing listens there (connection refused)";
         assert_eq!(told(refused), refused);
         write(4000);
-        assert_eq!(told(BROKE), BROKE);
+        assert!(told(BROKE).contains("check that the broker trusts the CA"));
     }
 }
