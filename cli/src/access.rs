@@ -1,5 +1,7 @@
 //! Reads and changes permissions, users and quotas, for the commands of `ottla` and Kafka's tools.
 
+mod warnings;
+
 use anyhow::Context as _;
 use ottla_access::{AccessChange, Mechanism, Rule};
 use ottla_auth::Secret;
@@ -18,6 +20,14 @@ pub async fn rules(client: &Client) -> CommandResult<Vec<Rule>> {
 /// All quotas of the cluster, ordered by whom they are for.
 pub async fn limits(client: &Client) -> CommandResult<Vec<Quota>> {
     Ok(quotas::all(client).await?)
+}
+
+/// Adds ACLs, and warns of those without effect.
+pub async fn add_acls(client: &Client, acls: &[Rule], force: bool) -> CommandResult {
+    let changes: Vec<_> = acls.iter().cloned().map(AccessChange::AddRule).collect();
+    alter(client, &changes, force).await?;
+    warnings::print(client, acls).await;
+    Ok(())
 }
 
 /// Makes all changes or none.

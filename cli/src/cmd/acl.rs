@@ -344,40 +344,13 @@ fn about_name(resource: Resource<'_>) -> Option<String> {
     ))
 }
 
-/// Warns of a distinguished name that no certificate has as its user by default.
-fn about_principal(who: &Who) -> Option<String> {
-    let Who::One(principal) = who else {
-        return None;
-    };
-    let attributes = principal.name().split([',', '+']);
-    let names = attributes.filter(|it| it.trim_start().starts_with("CN="));
-    (names.count() == 1).then(|| {
-        format!(
-            "warning: by default the user of a certificate is its common name alone; {principal} \
-             matches only if the brokers set security.principal_mapping_rules, such as \"DEFAULT\""
-        )
-    })
-}
-
 async fn add(args: AddArgs) -> CommandResult {
     let rules = args.named.rules(&args.operations)?;
     for warning in args.named.resources.each().filter_map(about_name) {
         output::note(warning);
     }
-    let principals = args.named.allow.iter().chain(&args.named.deny);
-    principals
-        .filter_map(about_principal)
-        .for_each(output::note);
     let client = session::open(&args.request).await?;
-    let changes: Vec<_> = rules.iter().cloned().map(AccessChange::AddRule).collect();
-    access::alter(&client, &changes, args.force).await?;
-    let cluster = client.admin().describe_cluster().await;
-    if cluster.is_ok_and(|it| it.is_open) {
-        output::note(
-            "warning: ACLs are stored but not enforced: the broker has no [security] section, or \
-             security.mode is \"transition\"",
-        );
-    }
+    access::add_acls(&client, &rules, args.force).await?;
     print(&args.request, "added", &rules)
 }
 

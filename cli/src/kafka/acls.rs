@@ -187,7 +187,7 @@ fn lines(entries: &Entries) -> String {
 }
 
 async fn add(client: &Client, wanted: &Wanted, force: bool) -> CommandResult {
-    let mut changes = Vec::new();
+    let mut acls = Vec::new();
     let mut text = String::new();
     for (resource, entries) in &wanted.entries {
         if entries.is_empty() {
@@ -201,11 +201,10 @@ async fn add(client: &Client, wanted: &Wanted, force: bool) -> CommandResult {
             "Adding ACLs for resource `{resource}`: \n {} \n\n",
             lines(entries)
         );
-        let rules = entries.iter().map(|entry| entry.rule(&pattern));
-        changes.extend(rules.map(AccessChange::AddRule));
+        acls.extend(entries.iter().map(|entry| entry.rule(&pattern)));
     }
     print_text(&text)?;
-    access::alter(client, &changes, force).await
+    access::add_acls(client, &acls, force).await
 }
 
 async fn remove(client: &Client, wanted: &Wanted, force: bool) -> CommandResult {

@@ -119,6 +119,10 @@ fn whoever_may_not_do_something_is_told_at_once_and_a_removed_user_gets_no_more(
         assert_eq!(cluster.ok(&rule, "").err, "");
     };
     allow("describe");
+    for (user, is_super) in [("admin", true), ("eve", false)] {
+        let deny = format!("acl add --deny User:{user} --operation all --topic u {admin}");
+        assert_eq!(cluster.ok(&deny, "").err.contains("super user"), is_super);
+    }
     let began = Instant::now();
     for (command, input) in [("produce t", "x\n"), ("consume t --from-beginning", "")] {
         let refused = cluster.run(&format!("{command} {bob}"), input);
@@ -139,8 +143,9 @@ fn whoever_may_not_do_something_is_told_at_once_and_a_removed_user_gets_no_more(
 
 #[test]
 fn an_acl_without_effect_is_added_with_a_warning() {
-    let add = "acl add --allow User:CN=app,O=x --operation read --topic t";
+    let add = "acl add --allow User:CN=app,O=x --operation read --topic-prefix *";
     let warnings = Cluster::of(1, "").ok(add, "").err;
+    assert!(warnings.contains("no wildcard"), "{warnings}");
     assert!(warnings.contains("not enforced"), "{warnings}");
     assert!(warnings.contains("principal_mapping_rules"), "{warnings}");
 }
