@@ -1,6 +1,8 @@
 //! Settings as Kafka's clients take them: from a file of Java properties, and as `key=value`. Pure,
 //! except for reading the file.
 
+mod providers;
+
 use std::collections::BTreeMap;
 use std::io::Read as _;
 
@@ -36,6 +38,7 @@ impl Properties {
     /// The settings of a client. Kafka trims their values, unlike those of formatters and readers.
     pub fn of_client(given: &Given, pairs: Option<&str>) -> CommandResult<Properties> {
         let mut properties = Properties::given(given, "command-config", pairs)?;
+        providers::resolve(&mut properties.values)?;
         for value in properties.values.values_mut() {
             *value = value.trim_matches(|it| it <= ' ').to_owned();
         }

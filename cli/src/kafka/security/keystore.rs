@@ -106,10 +106,14 @@ fn entries(file: &[u8], password: Option<&str>) -> anyhow::Result<Entries> {
     let open = |policy| {
         let store = KeyStore::from_pkcs12(file, password.unwrap_or_default(), policy);
         store.map_err(|error| match error {
-            Error::MacError(_) | Error::UnpadError | Error::Pkcs5Error(_) => {
-                anyhow!(WRONG_PASSWORD)
+            Error::MacError(_) => anyhow!(WRONG_PASSWORD),
+            Error::UnpadError | Error::Pkcs5Error(_) => {
+                anyhow!("{WRONG_PASSWORD}, or its key has another password, which is not supported")
             }
-            other => anyhow!("cannot read it as JKS, PKCS12 or PEM ({other})"),
+            other => anyhow!(
+                "cannot read it as JKS, PKCS12 or PEM ({other}); convert other types with \
+                 `keytool -importkeystore`"
+            ),
         })
     };
     let mut store = open(Pkcs12ImportPolicy::Strict)?;
