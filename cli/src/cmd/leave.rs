@@ -210,7 +210,10 @@ impl Plan {
         }
         let targets = targets.iter();
         let targets = targets.map(|(node, count)| format!("{count} to broker {node}"));
-        let targets: Vec<String> = targets.collect();
+        let mut targets: Vec<String> = targets.collect();
+        if targets.is_empty() {
+            targets.push("no other broker gets them".to_owned());
+        }
         let bytes = moves.iter().map(|it| it.bytes).sum();
         output::note(match moves.len() {
             0 => format!("no replica has to leave broker {id}"),

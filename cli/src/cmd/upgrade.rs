@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use ottla_client::Client;
-use ottla_client::v1::{CheckStopResponse, UpgradeClusterResponse};
+use ottla_client::v1::{CheckStopResponse, ClusterView, UpgradeClusterResponse};
 use ottla_model::{ErrorCode, NodeId};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -158,10 +158,35 @@ pub async fn can_stop(args: CanStopArgs) -> CommandResult {
         active_controller: is_active_controller,
     };
     output::print(args.request.output.output, &told, text)?;
+    if let Ok(cluster) = client.admin().describe_cluster().await
+        && let Some(warning) = unavoidable_outage(&cluster, args.id)
+    {
+        output::note(warning);
+    }
     match told.can_stop {
         true => Ok(()),
         false => Err(CommandError::condition_told("the node cannot stop now")),
     }
+}
+
+/// Warns of partitions that need all of their replicas. Waiting does not help them.
+fn unavoidable_outage(cluster: &ClusterView, node: i32) -> Option<String> {
+    let mut topics = cluster.topics.iter().filter(|topic| {
+        let mut stored = topic
+            .partitions
+            .iter()
+            .filter(|it| it.replicas.contains(&node));
+        stored.any(|it| usize::try_from(it.min_insync_replicas) == Ok(it.replicas.len()))
+    });
+    let example = &topics.next()?.name;
+    let others = match topics.count() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    Some(format!(
+        "warning: writes fail while node {node} is down where min.insync.replicas equals the \
+         replication factor: topic {example}{others}"
+    ))
 }
 
 fn text(told: &CanStop) -> String {

@@ -143,3 +143,12 @@ fn an_active_controller_that_stops_goes_once_another_leads() {
         std::thread::sleep(Duration::from_millis(20));
     }
 }
+
+#[test]
+fn can_stop_warns_of_topics_that_need_every_replica() {
+    let cluster = Cluster::of(1, "");
+    assert_eq!(cluster.ok("cluster can-stop 1", "").err, "");
+    cluster.ok("topic create t", "");
+    let warning = cluster.ok("cluster can-stop 1", "").err;
+    assert!(warning.ends_with("topic t\n"), "{warning}");
+}
