@@ -325,6 +325,7 @@ def mirror(cluster, classpath):
     kafka, old = apache_kafka(cluster.data_dir / "apache-kafka", classpath)
     programs = [kafka]
     try:
+        wait_for("Apache Kafka to start", lambda: kafka.says("Kafka Server started"), 240)
         server = ("--bootstrap-server", old)
         topics = "org.apache.kafka.tools.TopicCommand"
         tool(classpath, topics, *server, "--create", "--topic", "orders", "--partitions", 3,
