@@ -14,7 +14,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from faults import KEYS, TOPIC, Writer, audit, wait_for_load
+from faults import TOPIC, Writer, audit, wait_for_load
 from grow import Producer, described, measured, prepare_load
 from harness import fail, running_cluster
 
@@ -26,13 +26,8 @@ LEFT_ALONE = 3
 class SteadyWriter(Writer):
     """Writes 500 records a second: this is about pauses, not about throughput."""
 
-    def write(self):
-        while not self.stopping.is_set():
-            for _ in range(10):
-                self.producer.stdin.write(f"k{self.sent % KEYS}\t{self.sent}\n")
-                self.sent += 1
-            self.producer.stdin.flush()
-            time.sleep(0.02)
+    def __init__(self, cluster):
+        super().__init__(cluster, burst=10)
 
 
 class Latency:
