@@ -17,6 +17,10 @@ use crate::request::Reply;
 pub(crate) fn check_nodes(image: &MetadataImage, needed: u16, what: &str) -> Result<(), ApiError> {
     let since = LEVELS[usize::from(needed) - 1].since;
     let message = match older_node(image, since) {
+        // The controllers of a new cluster report their versions a moment after it is founded.
+        Some(Older { version, .. }) if version.is_empty() && image.level() >= needed => {
+            return Ok(());
+        }
         Some(Older { node, version }) if version.is_empty() => {
             format!("the version of {node} is not known yet; try again when it runs")
         }
@@ -53,19 +57,20 @@ struct Older {
     version: String,
 }
 
-/// A registered node of a version before `than`.
+/// A registered node of a version before `than`, or else one of unknown version.
 fn older_node(image: &MetadataImage, than: (u32, u32)) -> Option<Older> {
     let brokers = image.brokers.values();
     let brokers = brokers.map(|it| ("broker", it.broker, &it.version));
     let controllers = image.controllers.values();
     let controllers = controllers.map(|it| ("controller", it.controller, &it.version));
-    let mut old = brokers
+    let old = brokers
         .chain(controllers)
         .filter(|(_, _, version)| release(version) < than);
-    old.next().map(|(role, id, version)| Older {
-        node: format!("{role} {id}"),
-        version: version.clone(),
-    })
+    old.min_by_key(|(_, _, version)| version.is_empty())
+        .map(|(role, id, version)| Older {
+            node: format!("{role} {id}"),
+            version: version.clone(),
+        })
 }
 
 /// Raises the feature level to the newest, or only checks whether that is possible.

@@ -75,3 +75,15 @@ fn a_cluster_keeps_the_features_of_its_level_when_a_newer_one_exists() {
     assert_eq!(check_nodes(&image, LEVEL_0_2, "groups"), Ok(()));
     assert!(check_nodes(&image, LEVEL_NEWEST, "anything newer").is_err());
 }
+
+#[test]
+fn a_new_cluster_does_not_wait_for_the_versions_of_its_controllers() {
+    let mut fixture = Fixture::with_brokers(2);
+    fixture.must(Request::RegisterController(crate::RegisterController {
+        controller: NodeId(9),
+        directory: ottla_model::DirectoryId::from_random(9),
+        internal_endpoint: ottla_metadata::Endpoint::new("controller-9", 9093),
+        version: String::new(),
+    }));
+    assert_eq!(check_nodes(fixture.image(), LEVEL_0_2, "ACLs"), Ok(()));
+}
