@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use ottla_controller_core::{RegisterController, Request};
 use ottla_metadata::{LEVELS, release};
-use ottla_model::NodeId;
+use ottla_model::{DirectoryId, NodeId};
+use ottla_proto::v1::GreetResponse;
 use tokio::time::sleep;
 
 use crate::active::Decisions;
@@ -90,7 +91,8 @@ impl Versions {
         {
             // Earlier versions do not tell theirs.
             let answer = self.quorum.greet(known.controller, GREET_TIMEOUT).await;
-            let version = answer.map(|answer| answer.version).unwrap_or_default();
+            let version = answer.ok().and_then(|it| version_of(known.directory, it));
+            let version = version.unwrap_or_default();
             all_known &= !(known.version.is_empty() && version.is_empty());
             if version.is_empty() || version == known.version {
                 continue;
@@ -107,5 +109,32 @@ impl Versions {
             }
         }
         all_known
+    }
+}
+
+/// The version that runs on a directory. A response from another directory means that it was
+/// replaced since the image was read, and registering it again would undo the new registration.
+fn version_of(directory: DirectoryId, response: GreetResponse) -> Option<String> {
+    (DirectoryId::from_slice(&response.directory_id) == Some(directory)).then_some(response.version)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_version_of_a_new_directory_is_not_registered_for_the_lost_one() {
+        let response = GreetResponse {
+            directory_id: vec![2; 16].into(),
+            version: "0.3.0".to_owned(),
+            ..GreetResponse::default()
+        };
+        let of = |byte| {
+            version_of(
+                DirectoryId::from_slice(&[byte; 16]).unwrap(),
+                response.clone(),
+            )
+        };
+        assert_eq!((of(1), of(2)), (None, Some("0.3.0".to_owned())));
     }
 }
