@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::fs::{FlockOperation, flock};
@@ -15,9 +16,9 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// A locked directory. The lock is released once all users that may still write have dropped it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct DirLock {
-    _file: File,
+    _file: Arc<File>,
 }
 
 impl DirLock {
@@ -47,7 +48,9 @@ impl DirLock {
             source,
         })?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(DirLock { _file: file }),
+            Ok(()) => Ok(DirLock {
+                _file: Arc::new(file),
+            }),
             Err(rustix::io::Errno::WOULDBLOCK) => Err(StartError::InUse {
                 path: dir.to_owned(),
             }),

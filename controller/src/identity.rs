@@ -11,6 +11,7 @@ use ottla_model::{ClusterId, DirectoryId, NodeId};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
+use crate::dir_lock::DirLock;
 use crate::error::StartError;
 
 const FILE: &str = "meta.json";
@@ -96,9 +97,18 @@ pub struct Identity {
     /// never founds one.
     pub lost_state: bool,
     cluster_id: RwLock<Option<ClusterId>>,
+    _lock: Option<DirLock>,
 }
 
 impl Identity {
+    /// Keeps the directory locked for as long as the identity may be written.
+    pub(crate) fn holding(self, lock: DirLock) -> Identity {
+        Identity {
+            _lock: Some(lock),
+            ..self
+        }
+    }
+
     /// Reads the identity in `dir`, or makes the one that is given.
     ///
     /// # Errors
@@ -138,6 +148,7 @@ impl Identity {
                 directory_id: stored.directory_id,
                 lost_state: stored.lost_state,
                 cluster_id: RwLock::new(stored.cluster_id),
+                _lock: None,
             });
         }
         let entries = disk.list(dir).map_err(io("look for"))?;
@@ -157,6 +168,7 @@ impl Identity {
             directory_id: new.directory_id,
             lost_state: new.lost_state,
             cluster_id: RwLock::new(None),
+            _lock: None,
         };
         identity.write(None).map_err(io("write"))?;
         Ok(identity)

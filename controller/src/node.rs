@@ -241,10 +241,10 @@ async fn open_dir(
     let directory_id = DirectoryId::from_random(rand::random());
     let if_new = aside::identity_after(&disk, &config.data_dir, directory_id)?;
     let identity = Identity::open(Arc::clone(&disk), &dir, config.node_id, if_new)?;
-    let identity = Arc::new(identity);
+    let identity = Arc::new(identity.holding(lock.clone()));
     let feed = Arc::new(Feed::new(config.watch_bytes));
     let retention = i64::try_from(config.history_retention.as_millis()).unwrap_or(i64::MAX);
-    let history = History::open(&dir.join("history"), retention);
+    let history = History::open(&dir.join("history"), retention, Some(lock.clone()));
     let guard = Arc::new(Guard::new(Arc::clone(&identity), fatal));
     let quorum = Quorum::open(QuorumParts {
         disk,

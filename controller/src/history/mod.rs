@@ -26,6 +26,7 @@ pub use images::{IMAGE_BYTES_MAX, Past, Unknown};
 pub use object::requested;
 pub use store::{Page, Question};
 
+use crate::dir_lock::DirLock;
 use crate::feed::CommittedBatch;
 use images::ImageSaver;
 use store::Store;
@@ -44,6 +45,8 @@ pub struct History {
     store: Arc<Mutex<Option<Store>>>,
     queue: Arc<Mutex<Option<SyncSender<Work>>>>,
     written: watch::Receiver<MetadataOffset>,
+    /// Dropped after the store, which writes when it is closed.
+    _lock: Option<DirLock>,
 }
 
 enum Work {
@@ -55,8 +58,8 @@ enum Work {
 
 impl History {
     /// Opens the history in `dir` and starts its thread. Never fails: without a usable directory
-    /// there is no history.
-    pub fn open(dir: &Path, retention_ms: i64) -> History {
+    /// there is no history. `lock` is held until the database is closed.
+    pub fn open(dir: &Path, retention_ms: i64, lock: Option<DirLock>) -> History {
         let store = Arc::new(Mutex::new(None));
         let (sender, receiver) = sync_channel(QUEUE_MAX);
         let (written, read) = watch::channel(MetadataOffset::ZERO);
@@ -66,6 +69,7 @@ impl History {
             store: Arc::clone(&store),
             images: None,
             written,
+            _lock: lock.clone(),
         };
         let started = thread::Builder::new()
             .name("history".to_owned())
@@ -82,6 +86,7 @@ impl History {
             store,
             queue: Arc::new(Mutex::new(queue)),
             written: read,
+            _lock: lock,
         }
     }
 
@@ -121,12 +126,16 @@ impl History {
         *self.queue.lock() = None;
     }
 
-    /// Waits until everything before `end` is written, but not for long.
-    pub async fn reach(&self, end: MetadataOffset, patience: Duration) {
+    /// Waits until everything before `end` is written or known to be missing; false on timeout.
+    /// All batches before `end` must have been added.
+    pub async fn reach(&self, end: MetadataOffset, timeout: Duration) -> bool {
+        if self.written() < end {
+            // The last batches may have been left out, with no later one to show the gap.
+            self.skip_to(end);
+        }
         let mut written = self.written.clone();
         let reached = written.wait_for(|written| *written >= end);
-        // Who asks gets what there is, and sees where it ends.
-        let _ = tokio::time::timeout(patience, reached).await;
+        matches!(tokio::time::timeout(timeout, reached).await, Ok(Ok(_)))
     }
 
     /// The offset up to which events are written or known to be missing.
@@ -156,6 +165,7 @@ struct Writer {
     store: Arc<Mutex<Option<Store>>>,
     images: Option<ImageSaver>,
     written: watch::Sender<MetadataOffset>,
+    _lock: Option<DirLock>,
 }
 
 impl Writer {

@@ -24,7 +24,7 @@ fn a_directory_that_cannot_be_read_is_set_aside() {
     std::fs::create_dir_all(&path).unwrap();
     std::fs::write(path.join("conf"), b"not sled's").unwrap();
     std::fs::write(path.join("db"), b"not sled's either").unwrap();
-    let history = History::open(&path, i64::MAX);
+    let history = History::open(&path, i64::MAX, None);
     let mut log = Log::default();
     add(&history, &mut log, 1_000, topic(1, "t", 1));
     history.flush();
@@ -35,7 +35,7 @@ fn a_directory_that_cannot_be_read_is_set_aside() {
 #[test]
 fn the_metadata_of_each_time_is_as_it_was_then() {
     let dir = tempfile::tempdir().unwrap();
-    let history = History::open(&dir.path().join("history"), i64::MAX);
+    let history = History::open(&dir.path().join("history"), i64::MAX, None);
     let mut log = Log::default();
     let mut then = Vec::new();
     let day = 24 * 3_600 * 1_000;
@@ -68,7 +68,7 @@ fn the_metadata_of_each_time_is_as_it_was_then() {
 #[test]
 fn a_gap_is_not_bridged_and_the_time_after_it_is_known_again() {
     let dir = tempfile::tempdir().unwrap();
-    let history = History::open(&dir.path().join("history"), i64::MAX);
+    let history = History::open(&dir.path().join("history"), i64::MAX, None);
     let mut log = Log::default();
     add(&history, &mut log, 1_000, topic(1, "a", 1));
     log.append(2_000, topic(2, "b", 1));
@@ -86,7 +86,7 @@ fn a_gap_is_not_bridged_and_the_time_after_it_is_known_again() {
 fn old_images_go_but_the_one_that_the_oldest_events_need() {
     let dir = tempfile::tempdir().unwrap();
     let day = 24 * 3_600 * 1_000;
-    let history = History::open(&dir.path().join("history"), 3 * day);
+    let history = History::open(&dir.path().join("history"), 3 * day, None);
     let mut log = Log::default();
     for number in 0..10_u128 {
         let at = 2 * day * (1 + number as i64);
@@ -104,4 +104,20 @@ fn old_images_go_but_the_one_that_the_oldest_events_need() {
     assert_eq!(past.changed, oldest);
     let saved = std::fs::read_dir(dir.path().join("history/images")).unwrap();
     assert!(saved.count() <= 4);
+}
+
+#[tokio::test]
+#[expect(clippy::await_holding_lock, reason = "the lock stalls the writer")]
+async fn a_reader_learns_whether_the_history_has_caught_up() {
+    let dir = tempfile::tempdir().unwrap();
+    let history = History::open(&dir.path().join("history"), i64::MAX, None);
+    let mut log = Log::default();
+    let stalled = history.store.lock();
+    add(&history, &mut log, 1_000, topic(1, "t", 1));
+    assert!(!history.reach(log.end(), Duration::ZERO).await);
+    drop(stalled);
+    // This batch is left out, as with a full queue.
+    log.append(2_000, vec![deleted(1)]);
+    assert!(history.reach(log.end(), Duration::from_secs(60)).await);
+    assert_eq!(history.page(&all(), log.end()).unwrap().gaps.len(), 1);
 }

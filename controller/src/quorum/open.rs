@@ -71,10 +71,11 @@ impl Quorum {
             notes_synced: true,
             ..WalConfig::new(log_id_if_new)
         };
-        let store = LogStore::open(Arc::clone(&disk), Some(lock), &dir.join("log"), wal);
+        let store = LogStore::open(Arc::clone(&disk), Some(lock.clone()), &dir.join("log"), wal);
         let store = store.map_err(StartError::Log)?;
         check_not_lost(&guard, &store, &dir)?;
         let (snapshots, newest) = open_snapshots(disk, dir.join("snapshots"), &store)?;
+        let snapshots = snapshots.holding(lock);
         let damaged = |error: std::io::Error| StartError::Damaged {
             path: dir.join("snapshots"),
             what: error.to_string(),

@@ -12,6 +12,7 @@ use ottla_model::checksum::crc32c;
 use parking_lot::Mutex;
 
 use super::types::SnapshotMeta;
+use crate::dir_lock::DirLock;
 
 const MAGIC: &[u8; 8] = b"OTTLACSN";
 const VERSION: u32 = 1;
@@ -36,6 +37,7 @@ pub struct SnapshotDir {
     /// Held while a snapshot is written: one may be built while another is installed, and both use
     /// the same temporary file.
     writing: Arc<Mutex<()>>,
+    _lock: Option<DirLock>,
 }
 
 impl SnapshotDir {
@@ -51,7 +53,16 @@ impl SnapshotDir {
             disk,
             dir,
             writing: Arc::default(),
+            _lock: None,
         })
+    }
+
+    /// Keeps the controller's directory locked for as long as snapshots may be written.
+    pub fn holding(self, lock: DirLock) -> SnapshotDir {
+        SnapshotDir {
+            _lock: Some(lock),
+            ..self
+        }
     }
 
     /// The newest snapshot that is whole, and how many damaged ones were passed over.

@@ -89,7 +89,7 @@ impl Node {
             guard: Arc::new(Guard::new(Arc::new(identity), on_fatal)),
             config,
             feed: Arc::clone(&feed),
-            history: History::open(&self.dir.path().join("history"), i64::MAX),
+            history: History::open(&self.dir.path().join("history"), i64::MAX, None),
             log_id_if_new: 3,
         });
         Ok(Running {

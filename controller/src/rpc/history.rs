@@ -97,7 +97,11 @@ async fn ready(handler: &ControllerHandler) -> Result<&crate::history::History, 
         return Err(ApiError::new(ErrorCode::NotController, message));
     }
     let end = handler.feed.current().image.offset;
-    handler.history.reach(end, PATIENCE).await;
+    if !handler.history.reach(end, PATIENCE).await {
+        // The broker retries. A partial history would deny events that the client has seen.
+        let message = "this controller's history lags behind the metadata log";
+        return Err(ApiError::new(ErrorCode::NotController, message));
+    }
     Ok(&handler.history)
 }
 

@@ -39,7 +39,7 @@ fn two_replaced_disks_of_three_never_found_a_second_cluster() {
     let mut cluster = Cluster::founded();
     let cluster_id = cluster.status(3).cluster_id;
     for id in 1..=3 {
-        cluster.kill(id);
+        cluster.kill_and_wait(id);
     }
     for id in [1, 2] {
         cluster.lose_directory(id);
@@ -53,7 +53,7 @@ fn two_replaced_disks_of_three_never_found_a_second_cluster() {
     assert_eq!(cluster.status(3).cluster_id, cluster_id);
     assert!((1..=3).all(|id| cluster.running[&id].fatal.lock().is_none()));
     // One of them is found again, and with it the quorum, which takes the other one in.
-    cluster.kill(1);
+    cluster.kill_and_wait(1);
     cluster.find_directory(1);
     cluster.start(1);
     cluster.wait_registered(2);
@@ -62,16 +62,15 @@ fn two_replaced_disks_of_three_never_found_a_second_cluster() {
 
 #[test]
 fn a_directory_of_another_cluster_is_refused() {
-    let ours = Cluster::founded();
+    let mut ours = Cluster::founded();
     let mut others = Cluster::founded();
-    others.kill(3);
+    others.kill_and_wait(3);
     let foreign = ours.data_dir(3);
     let theirs = ours.status(3).cluster_id.unwrap();
+    ours.kill_and_wait(3);
     drop(ours.running);
     std::fs::remove_dir_all(others.data_dir(3)).unwrap();
-    wait_for("the directory to be free", || {
-        std::fs::rename(&foreign, others.data_dir(3)).ok()
-    });
+    std::fs::rename(&foreign, others.data_dir(3)).unwrap();
     others.start(3);
     let fatal = wait_for("the foreign directory to be refused", || {
         others.running[&3].fatal.lock().clone()

@@ -14,6 +14,7 @@ use ottla_proto::v1;
 use ottla_proto::v1::controller_service_client::ControllerServiceClient;
 use ottla_shell::metrics::Metrics;
 use parking_lot::Mutex;
+use rustix::fs::{FlockOperation, flock};
 use tempfile::TempDir;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Server};
@@ -190,20 +191,25 @@ impl Cluster {
         self.running.remove(&id).unwrap();
     }
 
+    /// Kills a node, and waits until none of its threads can write to its directory any more.
+    pub fn kill_and_wait(&mut self, id: i32) {
+        self.kill(id);
+        let lock = std::fs::File::open(self.data_dir(id).join("controller/lock")).unwrap();
+        wait_for("the directory to be unlocked", || {
+            flock(&lock, FlockOperation::NonBlockingLockExclusive).ok()
+        });
+    }
+
     /// A stopped node's directory is gone; it lies in `lost-<id>`.
     pub fn lose_directory(&self, id: i32) {
         let lost = self.dir.path().join(format!("lost-{id}"));
-        wait_for("the directory to be free", || {
-            std::fs::rename(self.data_dir(id), &lost).ok()
-        });
+        std::fs::rename(self.data_dir(id), &lost).unwrap();
     }
 
     /// The directory that was lost is back, in place of the new one of a stopped node.
     pub fn find_directory(&self, id: i32) {
         let lost = self.dir.path().join(format!("lost-{id}"));
-        wait_for("the directory to be free", || {
-            std::fs::remove_dir_all(self.data_dir(id)).ok()
-        });
+        std::fs::remove_dir_all(self.data_dir(id)).unwrap();
         std::fs::rename(lost, self.data_dir(id)).unwrap();
     }
 

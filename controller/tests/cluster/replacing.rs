@@ -22,16 +22,16 @@ fn an_empty_directory_takes_the_place_of_a_lost_one_and_votes() {
     let mut cluster = Cluster::founded();
     let cluster_id = cluster.status(1).cluster_id;
     let lost = cluster.running[&2].node().directory_id();
-    cluster.kill(2);
+    cluster.kill_and_wait(2);
     cluster.lose_directory(2);
     cluster.start(2);
     assert_ne!(cluster.running[&2].node().directory_id(), lost);
     cluster.wait_registered(2);
     assert_eq!(cluster.status(2).cluster_id, cluster_id);
     // It is needed now, for the election and for what is decided after it.
-    cluster.kill(3);
+    cluster.kill_and_wait(3);
     decides(&cluster);
-    cluster.kill(1);
+    cluster.kill_and_wait(1);
     cluster.start(3);
     decides(&cluster);
     assert!(
@@ -46,7 +46,7 @@ fn each_directory_in_turn_may_be_lost() {
     let mut cluster = Cluster::founded();
     let first: Vec<_> = (1..=3).map(|id| directory(&cluster, id)).collect();
     for id in [1, 3, 2, 1] {
-        cluster.kill(id);
+        cluster.kill_and_wait(id);
         let lost = cluster.dir.path().join(format!("lost-{id}"));
         drop(fs::remove_dir_all(lost));
         cluster.lose_directory(id);
@@ -63,16 +63,16 @@ fn a_controller_that_was_away_follows_ones_that_it_knows_by_lost_directories() {
     let mut cluster = Cluster::of(5);
     cluster.start_all();
     cluster.wait_founded();
-    cluster.kill(5);
+    cluster.kill_and_wait(5);
     for id in [1, 2] {
-        cluster.kill(id);
+        cluster.kill_and_wait(id);
         cluster.lose_directory(id);
         cluster.start(id);
         cluster.wait_registered(id);
     }
     // Those who replaced are needed, and one of them leads: node 5 lacks what was decided.
     for id in 1..=4 {
-        cluster.kill(id);
+        cluster.kill_and_wait(id);
     }
     for id in [5, 1, 2] {
         cluster.start(id);
@@ -94,12 +94,12 @@ fn a_new_directory_catches_up_from_a_snapshot() {
     cluster.start_all();
     cluster.wait_founded();
     for id in [2, 3] {
-        cluster.kill(id);
+        cluster.kill_and_wait(id);
         cluster.lose_directory(id);
         cluster.start(id);
         cluster.wait_registered(id);
     }
-    cluster.kill(1);
+    cluster.kill_and_wait(1);
     decides(&cluster);
 }
 
@@ -107,12 +107,12 @@ fn a_new_directory_catches_up_from_a_snapshot() {
 fn the_old_directory_is_refused_with_what_happened_and_what_to_do() {
     let mut cluster = Cluster::founded();
     let cluster_id = cluster.status(1).cluster_id.unwrap();
-    cluster.kill(2);
+    cluster.kill_and_wait(2);
     cluster.lose_directory(2);
     cluster.start(2);
     cluster.wait_registered(2);
     let registered = directory(&cluster, 2);
-    cluster.kill(2);
+    cluster.kill_and_wait(2);
     cluster.find_directory(2);
     cluster.start(2);
     let fatal = wait_for("the old directory to be refused", || {
@@ -190,7 +190,7 @@ fn a_damaged_directory_is_kept_aside_and_the_controller_taken_in_anew() {
     let cluster_id = cluster.status(1).cluster_id;
     for (number, damage) in damages.iter().enumerate() {
         let damaged = directory(&cluster, 2);
-        cluster.kill(2);
+        cluster.kill_and_wait(2);
         damage(&cluster.data_dir(2));
         cluster.start(2);
         let aside = cluster.data_dir(2).join("controller-damaged-1");
@@ -201,7 +201,7 @@ fn a_damaged_directory_is_kept_aside_and_the_controller_taken_in_anew() {
         // No more than three are kept.
         fs::remove_dir_all(aside).unwrap();
     }
-    cluster.kill(3);
+    cluster.kill_and_wait(3);
     decides(&cluster);
 }
 
@@ -209,7 +209,7 @@ fn a_damaged_directory_is_kept_aside_and_the_controller_taken_in_anew() {
 fn controllers_that_all_lost_what_they_held_found_no_cluster() {
     let mut cluster = Cluster::founded();
     for id in 1..=3 {
-        cluster.kill(id);
+        cluster.kill_and_wait(id);
     }
     for id in 1..=3 {
         let path = cluster.data_dir(id).join("controller/meta.json");

@@ -27,7 +27,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, tempfile::TempDir> for Bui
             LogStore::open(Arc::clone(&disk), None, &dir.path().join("log"), config).unwrap();
         let snapshots = SnapshotDir::open(disk, dir.path().join("snapshots")).unwrap();
         let feed = Arc::new(Feed::new(1 << 20));
-        let history = History::open(&dir.path().join("history"), i64::MAX);
+        let history = History::open(&dir.path().join("history"), i64::MAX, None);
         let since = Arc::new(SinceSnapshot::new(u64::MAX, u64::MAX));
         let machine = StateMachine::open(snapshots, None, feed, history, since).unwrap();
         Ok((dir, store, machine))
