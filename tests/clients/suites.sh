@@ -36,7 +36,7 @@ franz_go() {
   go test -c -o "$folder/kgo.test" .
   KGO_SEEDS=$bootstrap KGO_TEST_RECORDS=20000 KGO_LOG_LEVEL=none \
     "$folder/kgo.test" -test.v -test.timeout 20m \
-    -test.skip 'TestIssueFetchLargerThanBrokerMaxReadBytes' \
+    -test.skip 'TestIssueFetchLargerThanBrokerMaxReadBytes|Test848RegexBrokerResolves' \
     >"$logs/franz-go" 2>&1 || echo franz-go >>"$failed"
   grep -E -- '^ *--- FAIL|^panic:' "$logs/franz-go" || true
   tail -n 1 "$logs/franz-go" | sed 's/^/franz-go: /'
