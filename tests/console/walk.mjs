@@ -420,9 +420,12 @@ async function killBroker(browser, visitor, plain, victim) {
 /** A person has the active controller killed, each time with the broker in its process. */
 async function runDrill(browser, plain) {
   const rounds = 3;
-  const hosts = Object.values(options.brokers);
+  // The first round kills the active controller, maybe before the browser has shown the drill's start.
+  const { leader } = await json(brokers[0], "/api/v1/quorum");
+  const hosts = Object.keys(options.brokers).filter((id) => Number(id) !== leader)
+    .map((id) => options.brokers[id]);
   const arrive = (host) => Visitor.arrive(browser, host, { pictures: options.pictures });
-  const visitors = await Promise.all(hosts.slice(0, 2).map(arrive));
+  const visitors = await Promise.all(hosts.map(arrive));
   const pages = await Promise.all(visitors.map((visitor) => visitor.open("/drills")));
   const [page] = pages;
   await page.getByLabel("Failure").selectOption("controller");
@@ -430,11 +433,14 @@ async function runDrill(browser, plain) {
   visitors[0].question = "Start the drill? In each round, nodes of this cluster fail.";
   await page.getByRole("button", { name: "Start the drill" }).click();
   await page.getByText("A drill is running.").waitFor();
-  const body = new URLSearchParams({ target: "broker" });
-  const second = await fetch(`http://${hosts[0]}/drills`, { method: "POST", body });
-  assert.equal(second.status, 409);
 
   // One of two brokers always lives, and both tell the result in the end.
+  await Promise.any(hosts.map(async (host) => {
+    const body = new URLSearchParams({ target: "broker" });
+    const second = await fetch(`http://${host}/drills`, { method: "POST", body });
+    assert.equal(second.status, 409);
+    assert.match(await second.text(), /drill \d+ is running/);
+  }));
   const tells = (text) => pages.map((it) => it.getByText(text).waitFor({ timeout: 180_000 }));
   await Promise.any(tells(/^Round \d of 3 is running/));
   await Promise.all(tells("No acknowledged record was lost, duplicated or reordered."));
