@@ -32,7 +32,15 @@ pub fn binary() -> &'static Path {
 /// Asks for the program as the command's own tests do: with the features that the whole workspace
 /// has while it is tested, so that nothing is built a second time.
 fn build(target: &Path) -> PathBuf {
-    let status = Command::new(env!("CARGO"))
+    let mut cargo = Command::new(env!("CARGO"));
+    // Build scripts watch the variables that cargo sets for a test, and would run again.
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(&name);
+        }
+    }
+    let status = cargo
         .args(["test", "--workspace", "--no-run", "--test", "commands"])
         .arg("--target-dir")
         .arg(target)
