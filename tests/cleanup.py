@@ -9,6 +9,7 @@ import json
 import subprocess
 import threading
 import time
+from pathlib import Path
 
 from harness import fail, running_cluster
 
@@ -154,6 +155,34 @@ def kill_some(cluster, number):
     return victims
 
 
+def wait_for_text(file, text):
+    deadline = time.monotonic() + 60
+    while not (file.exists() and text in file.read_bytes()):
+        if time.monotonic() > deadline:
+            fail(f"{file} does not contain {text}")
+        time.sleep(0.05)
+
+
+def settings_changed_meanwhile(cluster):
+    """A broker starts with the metadata on its disk, and must not apply the retention of that copy."""
+    cluster.run("topic", "create", "extended", "--partitions", "1", "--replication-factor", "1",
+                "--config", "retention.ms=1")
+    subprocess.run(cluster.command("produce", "extended"), input=b"kept\n", check=True)
+    node = cluster.node(cluster.leading_broker("extended"))
+    wait_for_text(Path(node["data_dir"], "broker", "metadata-image"), b"extended")
+    cluster.kill(node["id"])
+    cluster.run("topic", "alter", "extended", "--config", "retention.ms=-1")
+    # Without controllers, the copy is all that the broker has.
+    controllers = [cluster.kill(it["id"]) for it in cluster.with_role("controller")]
+    cluster.restart(node)
+    wait_for_text(cluster.data_dir / f"restarted-{node['id']}.log", b"recovered")
+    for controller in controllers:
+        cluster.restart(controller)
+    cluster.healthy()
+    if cluster.run("consume", "extended", "--from-beginning", "--until-end") != "kept\n":
+        fail("a restarted broker deleted a record because of an outdated retention.ms")
+
+
 def run(cluster, rounds):
     cluster.reconfigure_brokers(INTERVALS)
     for topic, settings in [("compacted", COMPACTED), ("retained", RETAINED), ("trimmed", TRIMMED)]:
@@ -219,6 +248,7 @@ def main():
     arguments = parser.parse_args()
     with running_cluster(arguments.ottla, "ottla-cleanup-") as cluster:
         try:
+            settings_changed_meanwhile(cluster)
             run(cluster, arguments.rounds)
         finally:
             for writer in Writer.all:

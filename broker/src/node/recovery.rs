@@ -47,7 +47,8 @@ use crate::service::produce::BYTES_IN_FLIGHT;
 use crate::service::{Broker, BrokerCell};
 use crate::upkeep::compaction::{CompactionThread, Unreadable};
 use crate::upkeep::damage::DamageReports;
-use crate::upkeep::{periodic, producer_state, scrubber};
+use crate::upkeep::periodic::{self, CaughtUp};
+use crate::upkeep::{producer_state, scrubber};
 
 /// The broker epoch of the last run, if it was shut down cleanly. The file is removed, because this
 /// run may not be.
@@ -141,7 +142,7 @@ impl Starter {
         gauges::register(&self.metrics, &broker);
         self.start_upkeep(&broker, &context, &store)?;
         self.spawn(&broker, &context, store);
-        self.start_compaction(&broker)
+        self.start_cleanup(&broker)
     }
 
     fn context(
@@ -193,8 +194,25 @@ impl Starter {
             .map_err(|error| format!("cannot start the thread of the producers' state: {error}"))
     }
 
+    /// Starts what removes records: retention, the search for stray logs, and compaction.
+    fn start_cleanup(&self, broker: &Broker) -> Result<(), String> {
+        let (sender, caught_up) = tokio::sync::watch::channel(false);
+        let (manager, image) = (|| Arc::clone(&broker.manager), || Arc::clone(&broker.image));
+        let catch_up = periodic::catch_up(Arc::clone(&broker.registration), image(), sender);
+        let every = self.config.retention_check_interval;
+        let space = Arc::clone(&broker.space);
+        let retention = periodic::retention(manager(), space, every, caught_up.clone());
+        let strays = periodic::set_strays_aside(manager(), image(), caught_up.clone());
+        self.tasks.lock().extend([
+            self.runtime.spawn(catch_up),
+            self.runtime.spawn(retention),
+            self.runtime.spawn(strays),
+        ]);
+        self.start_compaction(broker, caught_up)
+    }
+
     /// Starts the thread of compaction, which ends when the store closes.
-    fn start_compaction(&self, broker: &Broker) -> Result<(), String> {
+    fn start_compaction(&self, broker: &Broker, caught_up: CaughtUp) -> Result<(), String> {
         let Some(store) = self.store.get() else {
             return Ok(());
         };
@@ -204,6 +222,7 @@ impl Starter {
             clock: broker.clock,
             interval: self.config.compaction_check_interval,
             stop: Arc::clone(&self.background),
+            caught_up,
             paused: BTreeMap::new(),
             told: Unreadable::default(),
         };
@@ -305,24 +324,14 @@ impl Starter {
         let throughput = periodic::note_throughput(measures, broker.clock, image);
         spawn(self.runtime.spawn(throughput));
         spawn(self.runtime.spawn(Logins::run(Arc::clone(broker))));
-        let manager = || Arc::clone(&broker.manager);
-        let registration = || Arc::clone(&broker.registration);
-        spawn(self.runtime.spawn(periodic::tick(manager())));
-        let every = self.config.retention_check_interval;
-        let space = Arc::clone(&broker.space);
-        spawn(
-            self.runtime
-                .spawn(periodic::retention(manager(), space, every)),
-        );
-        let image = Arc::clone(&broker.image);
-        let strays = periodic::set_strays_aside(manager(), registration(), image);
-        spawn(self.runtime.spawn(strays));
+        let manager = Arc::clone(&broker.manager);
+        spawn(self.runtime.spawn(periodic::tick(manager)));
         let coordinators = Arc::clone(&broker.coordinators);
         spawn(self.runtime.spawn(coordinators.run()));
         let coordinators = Arc::clone(&broker.transactions);
         spawn(self.runtime.spawn(coordinators.run()));
         spawn(self.runtime.spawn(markers::run(Arc::clone(broker))));
-        let registration = registration();
+        let registration = Arc::clone(&broker.registration);
         spawn(self.runtime.spawn(self.health.clone().follow(registration)));
     }
 }

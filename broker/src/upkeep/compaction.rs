@@ -10,6 +10,7 @@ use ottla_log::{CompactionNeed, Compactor, KnownProducers, LogError};
 use ottla_model::TopicIdPartition;
 use ottla_shell::Clock;
 
+use super::periodic::CaughtUp;
 use crate::base::chain;
 use crate::base::stop::Stop;
 use crate::partitions::manager::ReplicaManager;
@@ -25,6 +26,7 @@ pub struct CompactionThread {
     pub clock: Clock,
     pub interval: Duration,
     pub stop: Arc<Stop>,
+    pub caught_up: CaughtUp,
     /// Logs whose compaction failed, and until when they are skipped.
     pub paused: BTreeMap<TopicIdPartition, Instant>,
     /// The batches that cannot be unpacked, as far as they were logged.
@@ -55,6 +57,9 @@ impl Unreadable {
 impl CompactionThread {
     pub fn run(mut self) {
         while !self.stop.wait(self.interval) {
+            if !*self.caught_up.borrow() {
+                continue;
+            }
             let now = Instant::now();
             self.paused.retain(|_, until| *until > now);
             self.told.retain(|id| self.manager.get(id).is_some());

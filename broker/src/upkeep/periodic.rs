@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ottla_model::MetadataOffset;
 use ottla_shell::Clock;
+use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::base::Measures;
@@ -62,8 +63,36 @@ pub async fn tick(manager: Arc<ReplicaManager>) {
     }
 }
 
+/// Whether the metadata is at least as new as this run's registration. Until then it may be the
+/// copy from the disk, whose topics and settings are outdated, so nothing is deleted because of it.
+pub type CaughtUp = watch::Receiver<bool>;
+
+/// Sets [`CaughtUp`].
+pub async fn catch_up(
+    registration: Arc<Registration>,
+    store: Arc<ImageStore>,
+    caught_up: watch::Sender<bool>,
+) {
+    let mut standing = registration.standing();
+    let epoch = match standing.wait_for(|standing| standing.epoch.is_some()).await {
+        Ok(standing) => standing.epoch,
+        Err(_) => return,
+    };
+    let Some(epoch) = epoch else { return };
+    store.wait_for(MetadataOffset(epoch.0).next()).await;
+    caught_up.send_replace(true);
+}
+
 /// Deletes old segments at each interval, and at once when the disk is full.
-pub async fn retention(manager: Arc<ReplicaManager>, space: Arc<DiskSpace>, every: Duration) {
+pub async fn retention(
+    manager: Arc<ReplicaManager>,
+    space: Arc<DiskSpace>,
+    every: Duration,
+    mut caught_up: CaughtUp,
+) {
+    if caught_up.wait_for(|it| *it).await.is_err() {
+        return;
+    }
     let mut ticks = interval(every);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -86,20 +115,15 @@ pub async fn retention(manager: Arc<ReplicaManager>, space: Arc<DiskSpace>, ever
     }
 }
 
-/// Sets stray logs aside, once the metadata is at least as new as this run's registration. Only
-/// then is a log that the metadata does not know certainly a stray.
+/// Sets aside the logs that the metadata does not know.
 pub async fn set_strays_aside(
     manager: Arc<ReplicaManager>,
-    registration: Arc<Registration>,
     store: Arc<ImageStore>,
+    mut caught_up: CaughtUp,
 ) {
-    let mut standing = registration.standing();
-    let epoch = match standing.wait_for(|standing| standing.epoch.is_some()).await {
-        Ok(standing) => standing.epoch,
-        Err(_) => return,
-    };
-    let Some(epoch) = epoch else { return };
-    store.wait_for(MetadataOffset(epoch.0).next()).await;
+    if caught_up.wait_for(|it| *it).await.is_err() {
+        return;
+    }
     let image = store.current();
     if tokio::task::spawn_blocking(move || manager.set_strays_aside(&image))
         .await
