@@ -57,13 +57,16 @@ impl Identity {
         let first = certificate.valid_dns_names().next();
         let first = first.or_else(|| uris().next());
         let parsed = parse_x509_certificate(der).ok();
-        Identity {
-            node: uris().find_map(NodeRef::parse),
-            user: parsed.and_then(|(_, parsed)| match rules {
-                Some(rules) => rules.user(&distinguished_name(parsed.subject())?),
-                None => default_user(parsed.subject(), first),
-            }),
-        }
+        let node = uris().find_map(NodeRef::parse);
+        let user = parsed.and_then(|(_, parsed)| {
+            let subject = parsed.subject();
+            match rules.map(|rules| rules.user(&distinguished_name(subject)?)) {
+                // A node checks its own health with its certificate, whatever the rules match.
+                Some(user) if user.is_some() || node.is_none() => user,
+                _ => default_user(subject, first),
+            }
+        });
+        Identity { node, user }
     }
 }
 
@@ -74,7 +77,11 @@ fn default_user(subject: &X509Name<'_>, alternative: Option<&str>) -> Option<Str
     };
     let name = name.and_then(|it| str::from_utf8(it.attr_value().data).ok());
     let name = name.filter(|name| !name.is_empty());
-    name.or(alternative).map(str::to_owned)
+    match name.or(alternative) {
+        // It could be the user of a subject with several common names.
+        Some(name) if name.matches("CN=").count() > 1 => distinguished_name(subject),
+        name => name.map(str::to_owned),
+    }
 }
 
 #[cfg(test)]
@@ -106,6 +113,24 @@ mod tests {
             "ottla:node:1"
         );
         assert_eq!(user(&subject, Some("RULE:^CN=(.*),CN=Apps$/$1/")), None);
+    }
+
+    #[test]
+    fn one_common_name_cannot_spell_a_subject_with_several() {
+        let spelt = user(&[(DnType::CommonName, "CN=alice,CN=Users")], None);
+        assert_eq!(spelt.unwrap(), r"CN=CN\=alice\,CN\=Users");
+    }
+
+    #[test]
+    fn a_node_that_no_rule_matches_keeps_its_user() {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "node-1");
+        let uri = NodeRef(1).uri().try_into().unwrap();
+        params.subject_alt_names.push(rcgen::SanType::URI(uri));
+        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        let rules = "RULE:^CN=(.*),OU=Apps$/$1/".parse().unwrap();
+        let identity = Identity::mapped(certificate.der(), Some(&rules));
+        assert_eq!(identity.user.unwrap(), "node-1");
     }
 
     #[test]
