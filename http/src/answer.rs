@@ -201,6 +201,9 @@ impl From<ConsumeError> for Failure {
         match error {
             ConsumeError::Client(error) => error.into(),
             ConsumeError::OffsetOutOfRange { .. } => Failure::invalid(error.to_string()),
+            ConsumeError::Refused {
+                error: ref cause, ..
+            } => Failure::coded(cause.code, error.to_string()),
             other => Failure::new(StatusCode::CONFLICT, other.to_string()),
         }
     }

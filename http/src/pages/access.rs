@@ -141,9 +141,20 @@ fn check_names(fields: &Fields) -> Result<(), Failure> {
     }
 }
 
+/// A misspelt field would count as missing, and so make an ACL or a quota hold for more.
+fn check_known(fields: &Fields) -> Result<(), Failure> {
+    let is_known =
+        |name: &str| FIELDS.contains(&name) || ["password", "again", "force"].contains(&name);
+    match fields.iter().find(|(name, _)| !is_known(name)) {
+        Some((name, _)) => Err(Failure::invalid(format!("there is no field '{name}'"))),
+        None => Ok(()),
+    }
+}
+
 async fn wanted(client: &Client, part: &[&str], fields: &Fields) -> Result<Wanted, Failure> {
     if part.last() != Some(&"remove") {
         check_names(fields)?;
+        check_known(fields)?;
     }
     let wanted = match part {
         [] => rules::add(fields)?,
@@ -276,6 +287,13 @@ mod tests {
         assert_eq!(refused, "principal 'bob ' begins or ends with a blank");
         let refused = check(b"user=User:bob").unwrap_err();
         assert_eq!(refused, "write the user 'User:bob' without User:");
+    }
+
+    #[test]
+    fn a_misspelt_field_is_refused() {
+        assert!(check_known(&Fields::parse(b"principal=bob&host=::1&force=true")).is_ok());
+        let refused = check_known(&Fields::parse(b"principal=bob&hots=::1"));
+        assert_eq!(refused.unwrap_err().error, "there is no field 'hots'");
     }
 
     #[test]
