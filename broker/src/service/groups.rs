@@ -383,7 +383,11 @@ pub fn describe(
     group: &Name,
 ) -> Result<Option<GroupDescription>, ErrorCode> {
     permit(broker, caller, Operation::Describe, group)?;
-    shard(broker, group)?.look(|groups| groups.describe(group))
+    let mut described = shard(broker, group)?.look(|groups| groups.describe(group))?;
+    for entry in described.iter_mut().flat_map(|it| &mut it.history) {
+        entry.hide_topics(|topic| !may_describe_topic(broker, caller, topic));
+    }
+    Ok(described)
 }
 
 /// Whether a caller may see that members have partitions of a topic.

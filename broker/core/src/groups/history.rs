@@ -128,6 +128,24 @@ pub fn set_from_outside<'a>(offsets: impl ExactSizeIterator<Item = &'a NewOffset
     what
 }
 
+impl HistoryEntry {
+    /// Leaves out the offsets of topics that a caller may not know of.
+    pub fn hide_topics(&mut self, is_hidden: impl Fn(&str) -> bool) {
+        let Some(offsets) = self.what.strip_prefix(SET) else {
+            return;
+        };
+        // A topic's name has neither commas nor blanks.
+        let shown = offsets.split(", ").map(|offset| {
+            let partition = offset.split(' ').next().unwrap_or_default();
+            match partition.rsplit_once('-') {
+                Some((topic, _)) if !is_hidden(topic) => offset,
+                _ => "a hidden topic",
+            }
+        });
+        self.what = SET.to_owned() + &shown.collect::<Vec<_>>().join(", ");
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -142,6 +160,20 @@ mod tests {
         let described = coordinator.groups.describe(&name("g"));
         let history = described.into_iter().flat_map(|it| it.history);
         history.map(|it| it.what).collect()
+    }
+
+    #[test]
+    fn offsets_of_hidden_topics_are_left_out() {
+        let mut entry = HistoryEntry {
+            at: TimestampMs(0),
+            epoch: 1,
+            what: format!("{SET}a-b-0 to 1, a-1 to -5, a-b-1 to 2 and 3 more"),
+        };
+        entry.hide_topics(|topic| topic == "a");
+        assert_eq!(
+            entry.what,
+            format!("{SET}a-b-0 to 1, a hidden topic, a-b-1 to 2 and 3 more")
+        );
     }
 
     fn leave(coordinator: &mut Coordinator, mut client: Client) {
