@@ -54,6 +54,13 @@ pub async fn trim(
         let outcome = done.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower));
         results.push(outcome.map_err(|code| {
             let error = ApiError::new(code, explain(broker, code, id, part));
+            let (partition, error_code) = (shown(&image, id), code.name());
+            audit!(
+                caller,
+                partition,
+                error_code,
+                "the deletion of records failed"
+            );
             broker.explained(id, error)
         }));
     }
