@@ -126,6 +126,10 @@ TUTORIAL = [
     (CHANGE, "kafka-configs", "--alter --topic test-topic --delete-config retention.ms", ""),
     (LOOK, "kafka-configs", "--describe --topic test-topic --all", ""),
     (LOOK, "kafka-configs", "--describe --topic unknown", ""),
+    (CHANGE, "kafka-configs", "--alter --broker-defaults --add-config log.retention.ms=999999999", ""),
+    (LOOK, "kafka-configs", "--describe --broker-defaults", ""),
+    (CHANGE, "kafka-configs", "--alter --group g --add-config consumer.session.timeout.ms=50000", ""),
+    (LOOK, "kafka-configs", "--describe --group g", ""),
     (CHANGE, "kafka-topics", "--alter --topic test-topic --partitions 2", ""),
     (CHANGE, "kafka-topics", "--alter --topic test-topic --partitions 1", ""),
     (CHANGE, "kafka-configs", "--alter --entity-type users --entity-name bob "

@@ -8,8 +8,11 @@ the controllers that were removed run on without starting an election.
     tests/quorum.py [--ottla target/debug/ottla] [--base-port 27000] [--load 30MB]"""
 
 import argparse
+import base64
 import json
 import signal
+import socket
+import struct
 import subprocess
 import time
 from pathlib import Path
@@ -155,6 +158,33 @@ def shrink(cluster, first, second):
     return wait_for_voters(cluster, sorted([2, 3, second["id"]]))
 
 
+def kafka_error(cluster, api_key, body):
+    """The error code of a request in version 0 with tagged fields and without a cluster id."""
+    host, port = cluster.with_role("broker")[0]["client"].rsplit(":", 1)
+    request = struct.pack(">hhihbb", api_key, 0, 1, 0, 0, 0) + body + b"\0"
+    with socket.create_connection((host, int(port)), 60) as connection:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        return struct.unpack(">iibih", connection.makefile("rb").read(15))[-1]
+
+
+def with_kafkas_protocol(cluster, node, voters):
+    """AddRaftVoter and RemoveRaftVoter, and their refusals of a repeat and of another directory."""
+    def expect(code, api_key, body):
+        if (got := kafka_error(cluster, api_key, body)) != code:
+            fail(f"API {api_key} answered {got}, not {code}")
+
+    add, remove, duplicate_voter, voter_not_found = 80, 81, 126, 127
+    listener = b"\x0bCONTROLLER\x0a127.0.0.1" + struct.pack(">Hb", int(node["internal"].split(":")[1]), 0)
+    adding = struct.pack(">ii16sb", 30_000, node["id"], bytes(16), 2) + listener
+    expect(0, add, adding)
+    now = wait_for_voters(cluster, sorted([*voters, node["id"]]))
+    expect(duplicate_voter, add, adding)
+    directory = next(it["directory_id"] for it in now["voters"] if it["node_id"] == node["id"])
+    expect(voter_not_found, remove, struct.pack(">i16s", node["id"], bytes(16)))
+    expect(0, remove, struct.pack(">i16s", node["id"], base64.urlsafe_b64decode(directory + "==")))
+    wait_for_voters(cluster, voters)
+
+
 def log_of(cluster, node_id):
     node = cluster.node(node_id)
     logs = [node.get("log"), cluster.data_dir / f"restarted-{node_id}.log"]
@@ -223,6 +253,7 @@ def story(cluster, port):
     p99, longest = latency.stop()
     sent = writer.stop()
     audit(cluster, sent)
+    with_kafkas_protocol(cluster, new_controller(cluster, 9, port + 86), [2, 3, second["id"]])
     cluster.healthy(15)
     if longest > WRITERS_MAX_PAUSE_MS:
         fail(f"a write took {longest} ms")

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use http::{HeaderValue, Request, Response, header};
 use ottla_model::limits::{
-    CLIENT_MESSAGE_BYTES_MAX, H2_CONNECTION_WINDOW, H2_FRAME_SIZE, H2_STREAM_WINDOW,
+    FETCH_MESSAGE_BYTES_MAX, H2_CONNECTION_WINDOW, H2_FRAME_SIZE, H2_STREAM_WINDOW,
     INTERNAL_MESSAGE_BYTES_MAX,
 };
 use ottla_proto::v1::admin_service_client::AdminServiceClient;
@@ -156,7 +156,7 @@ impl Connections {
     /// For single calls of the log service.
     pub(crate) fn log(&self, endpoint: &str) -> Result<LogServiceClient<Connection>, Failure> {
         let channel = self.channel(endpoint, Purpose::Calls)?;
-        Ok(LogServiceClient::new(channel).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX))
+        Ok(LogServiceClient::new(channel).max_decoding_message_size(FETCH_MESSAGE_BYTES_MAX))
     }
 
     /// For the produce and fetch streams.

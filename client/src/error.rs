@@ -166,7 +166,7 @@ pub enum ConsumeError {
         reason: String,
     },
     /// A batch has a valid checksum but cannot be decompressed or decoded: its producer wrote it
-    /// like that, and brokers do not unpack batches. Seek to `next_offset` to continue after it.
+    /// like that to a topic without validation. Seek to `next_offset` to continue after it.
     #[error(
         "the batch with offsets {base_offset} to {} of {topic}-{partition}, compressed with \
          {compression}, cannot be unpacked: {reason}; its checksum is valid, so the producer wrote \

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ottla_model::limits::CLIENT_MESSAGE_BYTES_MAX;
+use ottla_model::limits::FETCH_MESSAGE_BYTES_MAX;
 use ottla_proto::messages::{MessageLimits, open_stream};
 use prost::Message;
 use tokio::sync::mpsc;
@@ -15,7 +15,7 @@ use crate::connection::Connections;
 use crate::failure::Failure;
 
 /// The limits of a response. The number of partitions in it is not limited: brokers are trusted.
-const ANSWERS: MessageLimits = MessageLimits::of_bytes(CLIENT_MESSAGE_BYTES_MAX);
+const ANSWERS: MessageLimits = MessageLimits::of_bytes(FETCH_MESSAGE_BYTES_MAX);
 
 /// An event of a stream.
 #[derive(Debug)]

@@ -59,7 +59,7 @@ impl Balancer {
         if !is_able || self.pace.rests(&image, now) {
             return;
         }
-        let config = image.cluster_config();
+        let config = image.cluster_config().clone();
         let sizes = self.sizes.get(&image).await;
         let evens = config.balances && self.pace.evens(config.balance_delay, now);
         let end = image.offset;

@@ -118,7 +118,8 @@ macro_rules! parts {
         }
 
         impl $crate::Wire for $part {
-            #[allow(unused_mut, unused_variables, clippy::manual_range_contains)]
+            #[allow(unused_mut, unused_variables)]
+            #[allow(clippy::manual_range_contains, clippy::double_comparisons)]
             fn read(
                 reader: &mut $crate::Reader,
                 version: $crate::Version,
@@ -144,7 +145,8 @@ macro_rules! parts {
                 Ok(part)
             }
 
-            #[allow(unused_mut, unused_variables, clippy::manual_range_contains)]
+            #[allow(unused_mut, unused_variables)]
+            #[allow(clippy::manual_range_contains, clippy::double_comparisons)]
             fn write(&self, writer: &mut $crate::Writer, version: $crate::Version) {
                 $(
                     if version.number >= $first

@@ -4,6 +4,8 @@ use bytes::{Buf as _, Bytes};
 
 /// The memory that a message may take besides four times its frame.
 const MEMORY_MIN: usize = 4 * 1024 * 1024;
+/// What a frame has beyond this are record batches, which take no further memory.
+const COUNTED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Why a frame is not a valid message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -28,7 +30,7 @@ pub struct Reader {
 
 impl Reader {
     pub fn new(frame: Bytes) -> Reader {
-        let memory = frame.len().saturating_mul(4).saturating_add(MEMORY_MIN);
+        let memory = 4 * frame.len().min(COUNTED_BYTES_MAX) + MEMORY_MIN;
         Reader {
             rest: frame,
             memory,

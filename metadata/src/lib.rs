@@ -16,7 +16,7 @@ pub use delta::{MetadataDelta, ReplayError};
 pub use image::{
     Activation, Activations, BrokerRegistration, ControllerRegistration, LEVEL_0_2, LEVEL_0_3,
     LEVEL_FEATURE, LEVEL_NEWEST, LEVELS, Level, MetadataImage, PartitionImage, TopicImage, Topics,
-    release,
+    overrides, release,
 };
 pub use record::{
     AccessChanged, BrokerChanged, BrokerRegistered, BrokerUnregistered, Cause, ChangeAuthored,

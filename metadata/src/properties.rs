@@ -87,6 +87,7 @@ fn record_for(image: &MetadataImage, step: Step, number: usize) -> MetadataRecor
         9 => ConfigChanged {
             resource: match a % 4 {
                 0 => ConfigResource::Cluster,
+                1 if b > 128 => ConfigResource::Group(format!("g{}", b % 3)),
                 _ => ConfigResource::Topic(some_topic(image, a)),
             },
             name: ["retention.ms", "min.insync.replicas"][usize::from(b % 2)].to_owned(),

@@ -15,6 +15,7 @@ pub enum AdminRequest {
     CreateInternalTopic(TopicName),
     AlterTopic(AlterTopic),
     AlterCluster(AlterCluster),
+    AlterGroup(AlterGroup),
     CreatePartitions(CreatePartitions),
     DeleteTopic(DeleteTopic),
     UnregisterBroker(UnregisterBroker),
@@ -87,6 +88,16 @@ pub struct AlterTopic {
 /// Changes settings of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlterCluster {
+    pub set: Vec<(String, String)>,
+    /// Settings to reset to their defaults.
+    pub unset: Vec<String>,
+    pub validate_only: bool,
+}
+
+/// Changes the settings of a consumer group, which need not exist.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AlterGroup {
+    pub group: String,
     pub set: Vec<(String, String)>,
     /// Settings to reset to their defaults.
     pub unset: Vec<String>,

@@ -84,10 +84,17 @@ impl Compression {
     /// Compresses `data` and appends the result to `out`. Errors come from the encoder, since
     /// writing to memory does not fail.
     pub fn compress(self, data: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
+        self.compress_at(None, data, out)
+    }
+
+    /// Like [`Compression::compress`], at a level of gzip or zstd.
+    pub fn compress_at(self, level: Option<i32>, data: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
         match self {
             Compression::None => out.extend_from_slice(data),
             Compression::Gzip => {
-                let mut encoder = flate2::write::GzEncoder::new(out, flate2::Compression::new(6));
+                let level = level.and_then(|it| u32::try_from(it).ok()).unwrap_or(6);
+                let mut encoder =
+                    flate2::write::GzEncoder::new(out, flate2::Compression::new(level));
                 encoder.write_all(data)?;
                 encoder.finish()?;
             }
@@ -98,7 +105,11 @@ impl Compression {
                 encoder.finish().map_err(io::Error::other)?;
             }
             Compression::Zstd => {
-                let mut encoder = zstd::stream::write::Encoder::new(out, 3)?;
+                let mut encoder = zstd::stream::write::Encoder::new(out, level.unwrap_or(3))?;
+                if level.is_some() {
+                    // Otherwise the high levels take hundreds of megabytes for a small batch.
+                    encoder.set_pledged_src_size(Some(data.len() as u64))?;
+                }
                 encoder.write_all(data)?;
                 encoder.finish()?;
             }
@@ -109,30 +120,33 @@ impl Compression {
     /// Decompresses `data` into at most `limit` bytes. It stops once they are exceeded, whatever
     /// size the data declares.
     pub fn decompress(self, data: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
-        let damaged = |source| DecompressError::Damaged {
-            compression: self,
-            source,
-        };
-        let out = match self {
-            Compression::None => {
-                if data.len() > limit {
-                    return Err(DecompressError::TooLarge {
-                        compression: self,
-                        limit,
-                    });
-                }
-                return Ok(data.to_vec());
-            }
-            Compression::Snappy => return decompress_snappy(data, limit),
-            Compression::Gzip => read_limited(flate2::read::MultiGzDecoder::new(data), limit),
-            Compression::Lz4 => read_limited(lz4_flex::frame::FrameDecoder::new(data), limit),
-            Compression::Zstd => zstd::stream::read::Decoder::new(data)
-                .and_then(|decoder| read_limited(decoder, limit)),
+        let compression = self;
+        if compression == Compression::Snappy {
+            return decompress_snappy(data, limit);
         }
-        .map_err(damaged)?;
-        out.ok_or(DecompressError::TooLarge {
-            compression: self,
-            limit,
+        let read = read_limited(self.decoder(data, limit)?, limit);
+        let out = read.map_err(|source| DecompressError::Damaged {
+            compression,
+            source,
+        })?;
+        out.ok_or(DecompressError::TooLarge { compression, limit })
+    }
+
+    /// The decompressed data as a stream. Snappy has no streaming format, so it is decompressed at
+    /// once, into at most `limit` bytes.
+    pub fn decoder(self, data: &[u8], limit: usize) -> Result<Box<dyn Read + '_>, DecompressError> {
+        Ok(match self {
+            Compression::None => Box::new(data),
+            Compression::Snappy => Box::new(io::Cursor::new(decompress_snappy(data, limit)?)),
+            Compression::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(data)),
+            Compression::Lz4 => Box::new(lz4_flex::frame::FrameDecoder::new(data)),
+            Compression::Zstd => {
+                let decoder = zstd::stream::read::Decoder::with_buffer(data);
+                Box::new(decoder.map_err(|source| DecompressError::Damaged {
+                    compression: self,
+                    source,
+                })?)
+            }
         })
     }
 
@@ -141,24 +155,12 @@ impl Compression {
         let mut out = Vec::new();
         let most = u64::try_from(limit).unwrap_or(u64::MAX);
         // What was read before an error stays in `out`.
-        let _ = match self {
-            Compression::None => data.take(most).read_to_end(&mut out),
-            Compression::Gzip => {
-                let decoder = flate2::read::MultiGzDecoder::new(data);
-                decoder.take(most).read_to_end(&mut out)
-            }
-            Compression::Lz4 => {
-                let decoder = lz4_flex::frame::FrameDecoder::new(data);
-                decoder.take(most).read_to_end(&mut out)
-            }
-            Compression::Zstd => zstd::stream::read::Decoder::new(data)
-                .and_then(|decoder| decoder.take(most).read_to_end(&mut out)),
-            Compression::Snappy => {
-                // Blocks are unpacked whole, up to the limit.
-                let _ = unpack_snappy(data, limit.max(XERIAL_BLOCK), &mut out);
-                Ok(out.len())
-            }
-        };
+        if self == Compression::Snappy {
+            // Blocks are unpacked whole, up to the limit.
+            let _ = unpack_snappy(data, limit.max(XERIAL_BLOCK), &mut out);
+        } else if let Ok(decoder) = self.decoder(data, limit) {
+            let _ = decoder.take(most).read_to_end(&mut out);
+        }
         out
     }
 }

@@ -1,18 +1,17 @@
-//! Settings with Kafka's names, meanings and defaults: of topics, and of the cluster. Values are
-//! checked when they are set.
+//! The registry of settings, with Kafka's names and meanings: of topics, of consumer groups and of
+//! the cluster. Each is declared once; validation, descriptions and the manual follow from that.
 
 mod cluster;
+mod group;
 mod key;
+mod registry;
+mod scope;
 mod topic;
 mod typed;
 
-pub use cluster::{
-    CLUSTER_CONFIGS, ClusterConfig, ClusterConfigError, REFILL_RATE, TRANSACTION_MIN_ISR,
-    check_cluster_config,
-};
+pub use cluster::{ClusterConfig, REFILL_RATE, TRANSACTION_MIN_ISR};
+pub use group::GroupConfig;
 pub use key::{ConfigKey, ConfigType};
-pub use topic::{
-    CleanupPolicy, TOPIC_CONFIGS, TimestampType, TopicConfig, TopicConfigError, check_topic_config,
-    has_topic_default, names_throttled_replicas, topic_config,
-};
+pub use scope::{ConfigError, Overrides, Scope, Setting, Synonym};
+pub use topic::{CleanupPolicy, TimestampType, TopicConfig};
 pub use typed::{shown_value, typed_value};

@@ -15,11 +15,20 @@ pub const METADATA_RECORDS_PER_REQUEST_MAX: usize = 10_000;
 pub const METADATA_RECORDS_PER_ENTRY_MAX: usize = 20_000;
 /// The most metadata requests that wait for the active controller's decision.
 pub const CONTROLLER_QUEUE_MAX: usize = 4_096;
-/// The longest configuration value, in bytes.
-pub const CONFIG_VALUE_BYTES_MAX: usize = 4_096;
+/// The longest configuration value, in bytes, as in Kafka.
+pub const CONFIG_VALUE_BYTES_MAX: usize = i16::MAX as usize;
+/// The most groups with settings of their own.
+pub const CONFIGURED_GROUPS_MAX: usize = 100_000;
 
-/// The largest gRPC message accepted on the client port, in bytes.
+/// The largest request on the client port, in bytes, unless it carries record batches.
 pub const CLIENT_MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The largest produce request, in bytes.
+pub const PRODUCE_MESSAGE_BYTES_MAX: usize = BATCH_BYTES_MAX + 1024 * 1024;
+/// The largest fetch response, in bytes. Its last batch may exceed what was asked for.
+pub const FETCH_MESSAGE_BYTES_MAX: usize = BATCH_BYTES_MAX + CLIENT_MESSAGE_BYTES_MAX;
+/// The largest message from a leader to a follower, in bytes. It may end with a batch of any size,
+/// and so may its part for refills.
+pub const REPLICA_MESSAGE_BYTES_MAX: usize = 2 * BATCH_BYTES_MAX + INTERNAL_MESSAGE_BYTES_MAX;
 /// The largest admin request, in bytes. It has room for the most partitions that one request may
 /// create, each with the most replicas.
 pub const ADMIN_MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -31,14 +40,17 @@ pub const SMALL_MESSAGE_BYTES_MAX: usize = 16 * 1024;
 /// The largest gRPC message accepted on the inter-node port, in bytes.
 pub const INTERNAL_MESSAGE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The largest record batch a topic's `max.message.bytes` can allow, in bytes.
-pub const BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
+pub const BATCH_BYTES_MAX: usize = 100 * 1024 * 1024;
+/// The largest batch that fits all buffers and journal files, and that nodes of every version
+/// accept, in bytes. Coordinators write no larger ones.
+pub const ORDINARY_BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The default of `max.message.bytes`, in bytes (Kafka's).
 pub const BATCH_BYTES_DEFAULT: usize = 1_048_588;
 /// The most records in one batch.
 pub const RECORDS_PER_BATCH_MAX: usize = 1_000_000;
-/// The most bytes that a batch of a compacted topic may decompress to. Compaction must decompress
-/// it.
-pub const COMPACTED_UNPACKED_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The most bytes that a produced batch may decompress to. Compaction and lookups by time hold that
+/// much in memory.
+pub const DECOMPRESSED_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// The most partitions in one produce or fetch message.
 pub const PARTITIONS_PER_MESSAGE_MAX: usize = 10_000;
 /// The most records that the response to a produce request names as the reason of refusals.
@@ -73,7 +85,7 @@ pub const ANSWER_BYTES_IN_FLIGHT: usize = 64 * 1024 * 1024;
 /// The same limit for one host.
 pub const ANSWER_BYTES_PER_HOST: usize = ANSWER_BYTES_IN_FLIGHT / 2;
 /// The most bytes of produce requests that are partly received.
-pub const INCOMING_BYTES_IN_FLIGHT: usize = 128 * 1024 * 1024;
+pub const INCOMING_BYTES_IN_FLIGHT: usize = 256 * 1024 * 1024;
 /// The same limit for one host.
 pub const INCOMING_BYTES_PER_HOST: usize = INCOMING_BYTES_IN_FLIGHT / 2;
 /// The most fields of a request. Each entry of a repeated field counts.
@@ -109,16 +121,15 @@ const _: () = assert!(
     METADATA_RECORDS_PER_REQUEST_MAX * (REPLICATION_FACTOR_MAX * 6 + 4) <= ADMIN_MESSAGE_BYTES_MAX
 );
 const _: () = assert!(1_000 * (TOPIC_NAME_BYTES_MAX + 3) <= CLUSTER_MESSAGE_BYTES_MAX);
-const _: () = assert!(BATCH_BYTES_DEFAULT <= BATCH_BYTES_MAX);
-const _: () = assert!(BATCH_BYTES_MAX <= COMPACTED_UNPACKED_BYTES_MAX);
-const _: () = assert!(BATCH_BYTES_MAX < CLIENT_MESSAGE_BYTES_MAX);
-const _: () = assert!(FETCH_BYTES_MAX + BATCH_BYTES_MAX <= CLIENT_MESSAGE_BYTES_MAX);
-const _: () = assert!(BATCH_BYTES_MAX + REPLICATION_MESSAGE_BYTES < INTERNAL_MESSAGE_BYTES_MAX);
-const _: () = assert!(BATCH_BYTES_MAX <= REPLICATION_WINDOW_BYTES);
-const _: () = assert!(FETCH_BYTES_MAX + BATCH_BYTES_MAX <= FETCH_BYTES_PER_STREAM);
+const _: () = assert!(BATCH_BYTES_DEFAULT <= ORDINARY_BATCH_BYTES_MAX);
+const _: () = assert!(BATCH_BYTES_MAX <= DECOMPRESSED_BYTES_MAX);
+const _: () = assert!(FETCH_BYTES_MAX + ORDINARY_BATCH_BYTES_MAX <= CLIENT_MESSAGE_BYTES_MAX);
+const _: () = assert!(ORDINARY_BATCH_BYTES_MAX <= REPLICATION_WINDOW_BYTES);
+const _: () = assert!(FETCH_BYTES_MAX + ORDINARY_BATCH_BYTES_MAX <= FETCH_BYTES_PER_STREAM);
+const _: () = assert!(FETCH_MESSAGE_BYTES_MAX <= FETCH_BYTES_PER_HOST);
 const _: () = assert!(FETCH_BYTES_PER_STREAM <= FETCH_BYTES_PER_CONNECTION);
 const _: () = assert!(FETCH_BYTES_PER_CONNECTION_AT_FIRST <= FETCH_BYTES_PER_CONNECTION);
 const _: () = assert!(FETCH_BYTES_PER_CONNECTION <= FETCH_BYTES_PER_HOST);
 const _: () = assert!(FETCH_BYTES_MAX <= VIEW_BYTES_PER_HOST);
-const _: () = assert!(CLIENT_MESSAGE_BYTES_MAX <= INCOMING_BYTES_PER_HOST);
+const _: () = assert!(PRODUCE_MESSAGE_BYTES_MAX <= INCOMING_BYTES_PER_HOST);
 const _: () = assert!(METADATA_RECORDS_PER_REQUEST_MAX <= METADATA_RECORDS_PER_ENTRY_MAX);

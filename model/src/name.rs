@@ -25,8 +25,16 @@ pub enum TopicNameError {
         "the topic name has the character {character:?} at byte {position}; only letters, digits, '.', '_' and '-' are allowed"
     )]
     Character { character: char, position: usize },
-    #[error("topic names that begin with '__' are reserved for internal topics")]
+    #[error("the name is reserved for an internal topic")]
     Reserved,
+}
+
+/// Whether this is the name of a topic for the brokers' own records, here or in Kafka.
+pub fn is_internal_topic(name: &str) -> bool {
+    matches!(
+        name,
+        "__consumer_offsets" | "__transaction_state" | "__share_group_state"
+    )
 }
 
 impl TopicName {
@@ -62,15 +70,16 @@ impl TopicName {
         self.0.replace('.', "_")
     }
 
-    /// Whether this is the name of an internal topic (`__…`).
+    /// Whether this is the name of a topic for the brokers' own records.
     pub fn is_internal(&self) -> bool {
-        self.0.starts_with("__")
+        is_internal_topic(&self.0)
     }
 
-    /// Refuses the names of internal topics for new topics of users. Kafka allows them and hides
-    /// some of these topics, so their users do not find them in the list.
+    /// Refuses the names of internal topics for new topics of users, and names that collide with
+    /// them.
     pub fn check_not_reserved(&self) -> Result<(), TopicNameError> {
-        match self.is_internal() {
+        let key = self.collision_key();
+        match is_internal_topic(&key) || key == "__cluster_metadata" {
             true => Err(TopicNameError::Reserved),
             false => Ok(()),
         }
@@ -127,9 +136,16 @@ mod tests {
     }
 
     #[test]
-    fn names_with_two_leading_underscores_are_reserved() {
+    fn only_the_names_of_internal_topics_are_reserved() {
         let check = |text| TopicName::new(text).unwrap().check_not_reserved();
-        assert_eq!(check("__offsets"), Err(TopicNameError::Reserved));
+        for name in [
+            "__consumer_offsets",
+            "_.transaction.state",
+            "__cluster_metadata",
+        ] {
+            assert_eq!(check(name), Err(TopicNameError::Reserved));
+        }
+        assert_eq!(check("__debezium-heartbeat.shop"), Ok(()));
         assert_eq!(check("_a"), Ok(()));
         assert_eq!(check("a__b"), Ok(()));
     }

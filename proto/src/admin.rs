@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 use ottla_model::admin::{
-    AdminReply, AdminRequest, AlterCluster, AlterTopic, CreatePartitions, CreateTopic, DeleteTopic,
-    DrainBroker, ElectLeaders, Elected, Election, Reassign, TopicCreated, UnregisterBroker,
-    Upgraded,
+    AdminReply, AdminRequest, AlterCluster, AlterGroup, AlterTopic, CreatePartitions, CreateTopic,
+    DeleteTopic, DrainBroker, ElectLeaders, Elected, Election, Reassign, TopicCreated,
+    UnregisterBroker, Upgraded,
 };
 use ottla_model::error::ApiError;
 use ottla_model::name::TopicName;
@@ -128,6 +128,16 @@ pub fn alter_cluster(wire: v1::AlterClusterRequest) -> AlterCluster {
         set: configs(set),
         unset,
         validate_only,
+    }
+}
+
+/// Reads a request to change settings of a group.
+pub fn alter_group(wire: v1::AlterGroupConfigsRequest) -> AlterGroup {
+    AlterGroup {
+        group: wire.group,
+        set: configs(wire.set),
+        unset: wire.unset,
+        validate_only: wire.validate_only,
     }
 }
 
@@ -324,6 +334,12 @@ pub fn to_wire(request: &AdminRequest) -> Ask {
             validate_only: alter.validate_only,
         }),
         AdminRequest::AlterCluster(alter) => Ask::AlterCluster(v1::AlterClusterRequest {
+            set: config_entries(&alter.set),
+            unset: alter.unset.clone(),
+            validate_only: alter.validate_only,
+        }),
+        AdminRequest::AlterGroup(alter) => Ask::AlterGroupConfigs(v1::AlterGroupConfigsRequest {
+            group: alter.group.clone(),
             set: config_entries(&alter.set),
             unset: alter.unset.clone(),
             validate_only: alter.validate_only,

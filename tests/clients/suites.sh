@@ -36,7 +36,7 @@ franz_go() {
   go test -c -o "$folder/kgo.test" .
   KGO_SEEDS=$bootstrap KGO_TEST_RECORDS=20000 KGO_LOG_LEVEL=none \
     "$folder/kgo.test" -test.v -test.timeout 20m \
-    -test.skip 'TestIssueFetchLargerThanBrokerMaxReadBytes|Test848RegexBrokerResolves' \
+    -test.skip 'Test848RegexBrokerResolves' \
     >"$logs/franz-go" 2>&1 || echo franz-go >>"$failed"
   grep -E -- '^ *--- FAIL|^panic:' "$logs/franz-go" || true
   tail -n 1 "$logs/franz-go" | sed 's/^/franz-go: /'
@@ -82,7 +82,7 @@ librdkafka() {
   alter() { "$ottla" cluster alter --bootstrap "$bootstrap" "$@" >/dev/null; }
   alter --config num.partitions=4 --config auto.create.topics.enable=true
   # 0139 and 0150 do not use the cluster.
-  local left_out='0077|0081|0109|0115|0119|0139|0150'
+  local left_out='0081|0109|0115|0119|0139|0150'
   { ls 0*-*.c 0*-*.cpp | cut -c 1-4 | sort -u | grep -v -E "$left_out"; partly; } |
     xargs -P 3 -I {} bash -c 'one {}'
   alter --config auto.create.topics.enable=false

@@ -29,7 +29,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use node::{Node, PATIENCE};
 use ottla_model::ErrorCode;
-use ottla_model::limits::{BATCH_BYTES_MAX, CLIENT_MESSAGE_BYTES_MAX, PARTITIONS_PER_MESSAGE_MAX};
+use ottla_model::limits::{
+    ORDINARY_BATCH_BYTES_MAX, PARTITIONS_PER_MESSAGE_MAX, PRODUCE_MESSAGE_BYTES_MAX,
+};
 use ottla_proto::status::from_status;
 use ottla_proto::v1;
 use ottla_proto::v1::admin_service_client::AdminServiceClient;
@@ -218,7 +220,11 @@ async fn batches_that_are_wrong_are_refused_and_nothing_is_appended() {
     let before = harness.state().await;
     for (case, batch) in batches::damaged() {
         let result = harness.produce(batch).await;
-        assert_error(result.error.as_ref(), ErrorCode::CorruptMessage, case);
+        let code = match case {
+            "a wrong checksum" => ErrorCode::CorruptMessage,
+            _ => ErrorCode::InvalidRecord,
+        };
+        assert_error(result.error.as_ref(), code, case);
     }
     for (case, code, batch) in batches::not_for_producers() {
         let result = harness.produce(batch).await;
@@ -231,12 +237,12 @@ async fn batches_that_are_wrong_are_refused_and_nothing_is_appended() {
         ErrorCode::MessageTooLarge,
         "a batch above the topic's",
     );
-    let too_large = batches::good(&vec![7; BATCH_BYTES_MAX]);
+    let too_large = batches::good(&vec![7; ORDINARY_BATCH_BYTES_MAX]);
     let result = harness.produce(too_large).await;
     assert_error(
         result.error.as_ref(),
         ErrorCode::MessageTooLarge,
-        "a batch above any topic's",
+        "a batch far above the topic's",
     );
     harness.assert_unharmed_since(before).await;
 }
@@ -402,7 +408,7 @@ async fn requests_beyond_a_limit_are_refused() {
     let status = harness.admin.describe_topic(long).await;
     assert_eq!(status.expect_err("a refusal").code(), Code::OutOfRange);
 
-    let batch = Bytes::from(vec![0; CLIENT_MESSAGE_BYTES_MAX]);
+    let batch = Bytes::from(vec![0; PRODUCE_MESSAGE_BYTES_MAX]);
     let request = produce_request(partition(TOPIC, 0), batch);
     let stream = harness.log.produce(futures::stream::iter([request])).await;
     let mut answers = stream.expect("a stream").into_inner();

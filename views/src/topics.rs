@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_client::v1::{DescribeTopicResponse, DescribedConfig, PartitionView};
 use ottla_client::{Admin, ClientError, ListedOffset, OffsetSpec};
-use ottla_model::config::TopicConfig;
+use ottla_model::config::{Scope, TopicConfig};
 use ottla_model::{PartitionIndex, TopicId};
 use serde::Serialize;
 
@@ -63,6 +63,9 @@ pub struct DescribedSetting {
     pub name: String,
     pub value: String,
     pub is_set: bool,
+    /// The value comes from a setting of the cluster.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_inherited: bool,
     /// The value in effect, if it is not `value`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub effective: Option<String>,
@@ -136,7 +139,9 @@ type Listed = BTreeMap<PartitionIndex, Result<ListedOffset, ClientError>>;
 
 impl DescribedSetting {
     fn new(config: DescribedConfig, partitions: &[DescribedPartition]) -> DescribedSetting {
+        let key = Scope::Topic.key(&config.name);
         let mut setting = DescribedSetting {
+            is_inherited: !config.is_set && key.is_ok_and(|key| key.default != config.value),
             name: config.name,
             value: config.value,
             is_set: config.is_set,
@@ -145,7 +150,7 @@ impl DescribedSetting {
         };
         if setting.name == MIN_ISR {
             let in_effect = min_isr_in_effect(partitions);
-            if setting.is_set {
+            if setting.is_set || setting.is_inherited {
                 let replicas = partitions.iter().map(|p| p.replicas.len()).min();
                 let clamped = replicas.and_then(|few| in_effect_instead(&setting.value, few));
                 setting.effective = clamped.and(in_effect);
@@ -156,9 +161,21 @@ impl DescribedSetting {
         setting
     }
 
+    /// Whether a table for people has it: not one without effect that nobody set.
+    pub fn is_listed(&self) -> bool {
+        self.is_set
+            || !Scope::Topic
+                .key(&self.name)
+                .is_ok_and(|key| !key.has_effect)
+    }
+
     /// Where the value comes from, and the value in effect if it is another.
     pub fn source(&self) -> String {
-        let source = if self.is_set { "topic" } else { "default" };
+        let source = match (self.is_set, self.is_inherited) {
+            (true, _) => "topic",
+            (false, true) => "cluster",
+            (false, false) => "default",
+        };
         match &self.effective {
             Some(effective) => {
                 format!("{source}; above the replication factor, so {effective} is in effect")

@@ -353,6 +353,13 @@ impl CallBudget {
         self.reserve_shared(permits, most).await
     }
 
+    /// Reserves room for a response with a batch that is larger than the limits of a stream and a
+    /// connection. Only the shared limits count it.
+    pub async fn reserve_oversized(&self, bytes: usize) -> Result<Unread, ApiError> {
+        let bytes = bytes.min(FETCH_BYTES_PER_HOST);
+        self.reserve_shared(Vec::new(), bytes).await
+    }
+
     /// Adds the reservations of the shared limits to those of the call's own.
     async fn reserve_shared(
         &self,

@@ -12,6 +12,7 @@ pub mod memory;
 pub mod meters;
 pub mod net;
 mod offset_at;
+pub mod pattern;
 pub mod stop;
 pub mod throughput;
 mod trace_context;

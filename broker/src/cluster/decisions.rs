@@ -106,6 +106,7 @@ fn is_unknown_to_it(request: &AdminRequest, error: &ApiError) -> bool {
     let is_new = matches!(
         request,
         AdminRequest::AlterCluster(_)
+            | AdminRequest::AlterGroup(_)
             | AdminRequest::CreateInternalTopic(_)
             | AdminRequest::AlterAccess(_)
             | AdminRequest::Reassign(_)

@@ -11,7 +11,7 @@ use ottla_access::Principal;
 use ottla_broker_core::partition::Acks;
 use ottla_metadata::{BrokerRegistration, Endpoint};
 use ottla_model::error::ApiError;
-use ottla_model::limits::CLIENT_MESSAGE_BYTES_MAX;
+use ottla_model::limits::{CLIENT_MESSAGE_BYTES_MAX, FETCH_MESSAGE_BYTES_MAX};
 use ottla_model::{ErrorCode, NodeId, Offset, TimestampMs, TopicIdPartition};
 use ottla_proto::status::from_status;
 use ottla_proto::v1;
@@ -65,7 +65,7 @@ impl Peers {
             *known = open();
         }
         let client = LogServiceClient::new(known.1.clone())
-            .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX)
+            .max_decoding_message_size(FETCH_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
         let address = caller.address.map(|address| address.to_string());
         // ACLs depend on the address, so no client id may make the header unreadable.

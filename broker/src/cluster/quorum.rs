@@ -1,7 +1,9 @@
 //! The state of the controllers' quorum.
 
+use ottla_access::Principal;
+use ottla_metadata::Endpoint;
 use ottla_model::error::ApiError;
-use ottla_model::{DirectoryId, ErrorCode};
+use ottla_model::{DirectoryId, ErrorCode, NodeId};
 use ottla_proto::status::{from_status, to_status};
 use ottla_proto::v1;
 use tokio::time::Instant;
@@ -48,6 +50,36 @@ impl From<v1::QuorumReplica> for QuorumReplica {
     }
 }
 
+/// A controller that is to get a vote, with its internal address, or to lose it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum VoterChange {
+    Add(NodeId, Endpoint),
+    Remove(NodeId),
+}
+
+impl From<VoterChange> for v1::AlterQuorumRequest {
+    fn from(change: VoterChange) -> v1::AlterQuorumRequest {
+        use v1::alter_quorum_request::Change;
+        let change = match change {
+            VoterChange::Add(node, Endpoint { host, port }) => Change::Add(v1::AddController {
+                node_id: node.0,
+                endpoint: Some(v1::Endpoint {
+                    host,
+                    port: port.into(),
+                }),
+            }),
+            VoterChange::Remove(node) => Change::Remove(v1::RemoveController {
+                node_id: node.0,
+                force: false,
+            }),
+        };
+        v1::AlterQuorumRequest {
+            change: Some(change),
+            validate_only: false,
+        }
+    }
+}
+
 /// What a controller of an earlier version answers to a call that it does not know.
 fn known(status: Status) -> Status {
     if status.code() != Code::Unimplemented || from_status(&status).is_some() {
@@ -65,8 +97,14 @@ impl Controllers {
     pub async fn change_quorum(
         &self,
         deadline: Instant,
-        request: v1::ChangeQuorumRequest,
+        author: Option<&Principal>,
+        request: v1::AlterQuorumRequest,
     ) -> Result<v1::AlterQuorumResponse, ApiError> {
+        let author = author.filter(|it| !it.is_anonymous());
+        let request = v1::ChangeQuorumRequest {
+            request: Some(request),
+            principal: author.map_or_else(String::new, ToString::to_string),
+        };
         let change = |mut client: ControllerClient| {
             let request = request.clone();
             async move { client.change_quorum(request).await.map_err(known) }

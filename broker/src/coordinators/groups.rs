@@ -7,7 +7,7 @@ use ottla_kafka::group_records::GroupRecord;
 use ottla_metadata::LEVEL_0_3;
 use ottla_model::batch::{BatchBuilder, BatchHeader, BuildError, NewRecord, decode_records};
 use ottla_model::compression::Compression;
-use ottla_model::limits::BATCH_BYTES_MAX;
+use ottla_model::limits::ORDINARY_BATCH_BYTES_MAX;
 use ottla_model::{Instant, LeaderEpoch, ProducerId, TimestampMs};
 
 use super::group_records::{before_level_3, from_wire, to_wire};
@@ -33,7 +33,7 @@ impl Machine for Groups {
     }
 
     fn take_over(&mut self, moment: &Moment<'_>, _: LeaderEpoch) {
-        Groups::take_over(self, moment.now);
+        Groups::take_over(self, moment.now, &ImageTopics::all(moment.image));
     }
 
     fn next_deadline(&self) -> Instant {
@@ -49,6 +49,7 @@ impl Machine for Groups {
 
     fn on_metadata(&mut self, moment: &Moment<'_>) -> Option<Effects> {
         let mut effects = Effects::at(moment.wall);
+        self.reconfigure(moment.now, moment.image.cluster_config());
         self.delete_offsets_of_deleted_topics(&ImageTopics::all(moment.image), &mut effects);
         Some(effects)
     }
@@ -164,7 +165,7 @@ fn read(batch: &Bytes) -> Result<Vec<Record>, ReadFault> {
     }
     let is_transactional = header.is_some_and(|it| it.attributes.is_transactional());
     let mut records = Vec::new();
-    for record in decode_records(batch, 4 * BATCH_BYTES_MAX)? {
+    for record in decode_records(batch, 4 * ORDINARY_BATCH_BYTES_MAX)? {
         let Some(key) = &record.key else {
             continue;
         };

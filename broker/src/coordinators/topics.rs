@@ -1,17 +1,17 @@
 //! The metadata of topics, as coordinators look at it.
 
 use bytes::Bytes;
-use ottla_broker_core::groups::{ConsumerFormat, Context, Name, Partitions, Subscription, Topics};
+use ottla_broker_core::groups::{
+    ConsumerFormat, Context, Name, Partitions, Settings, Subscription, Topics,
+};
 use ottla_kafka::Text;
 use ottla_kafka::consumer_protocol::{self, Assignment, TopicPartitions};
 use ottla_metadata::MetadataImage;
 use ottla_model::TopicId;
-use regex::Regex;
+use ottla_model::config::{ClusterConfig, GroupConfig};
 
 use super::machine::Moment;
-
-/// The largest compiled regular expression, in bytes.
-const REGEX_BYTES_MAX: usize = 1 << 20;
+use crate::base::pattern::whole_match;
 
 /// The topics of an image.
 pub struct ImageTopics<'a> {
@@ -28,10 +28,7 @@ impl Topics for ImageTopics<'_> {
     }
 
     fn matching(&self, regex: &str) -> Result<Vec<Name>, String> {
-        let whole = regex::RegexBuilder::new(&format!("^(?:{regex})$"))
-            .size_limit(REGEX_BYTES_MAX)
-            .build();
-        let whole: Regex = whole.map_err(|error| format!("invalid regular expression: {error}"))?;
+        let whole = whole_match(regex)?;
         let names = self.image.topics.iter().map(|topic| topic.name.as_str());
         Ok(names
             .filter(|name| whole.is_match(name) && (self.is_visible)(name))
@@ -43,6 +40,16 @@ impl Topics for ImageTopics<'_> {
         self.image
             .topic(id)
             .map(|topic| Name::from(topic.name.as_str()))
+    }
+}
+
+impl Settings for ImageTopics<'_> {
+    fn cluster(&self) -> &ClusterConfig {
+        self.image.cluster_config()
+    }
+
+    fn group(&self, name: &str) -> GroupConfig {
+        self.image.group_config(name)
     }
 }
 
@@ -63,6 +70,7 @@ impl ImageTopics<'_> {
             random: rand::random(),
             topics: self,
             format: self,
+            settings: self,
         }
     }
 

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_broker_core::transactions::{
-    Context, Effects, Name, Producer, Record, Reply, State, TIMEOUT_MAX_MS, TransactionNumber,
-    Transactions, Value, Version,
+    Context, Effects, Name, Producer, Record, Reply, State, TransactionNumber, Transactions, Value,
+    Version,
 };
 use ottla_kafka::transaction_records::{TransactionPartitions, TransactionValue, decode, encode};
 use ottla_kafka::{Id, Text};
 use ottla_metadata::MetadataImage;
 use ottla_model::batch::{BatchBuilder, BatchHeader, BuildError, NewRecord, decode_records};
 use ottla_model::compression::Compression;
-use ottla_model::limits::BATCH_BYTES_MAX;
+use ottla_model::limits::ORDINARY_BATCH_BYTES_MAX;
 use ottla_model::{
     Instant, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, TimestampMs, TopicId,
     TopicIdPartition,
@@ -52,18 +52,24 @@ impl Coordinator {
         moment: &Moment<'_>,
         step: impl FnOnce(&mut Transactions, &Context, &mut Effects),
     ) -> Option<Effects> {
-        let context = Context {
-            now: moment.now,
-            wall: moment.wall,
-            producer: self.spare?,
-            timeout_max_ms: TIMEOUT_MAX_MS,
-        };
+        let context = context(moment, self.spare?);
         let mut effects = Effects::default();
         step(&mut self.transactions, &context, &mut effects);
         if effects.used_producer {
             self.spare = None;
         }
         Some(effects)
+    }
+}
+
+fn context(moment: &Moment<'_>, producer: ProducerId) -> Context {
+    let config = moment.image.cluster_config();
+    Context {
+        now: moment.now,
+        wall: moment.wall,
+        producer,
+        timeout_max_ms: config.transaction_timeout_max_ms,
+        id_expiration_ms: config.transactional_id_expiration_ms,
     }
 }
 
@@ -79,7 +85,7 @@ impl Machine for Coordinator {
         if BatchHeader::decode(batch).is_some_and(|it| it.attributes.is_control()) {
             return Ok(records);
         }
-        for record in decode_records(batch, 4 * BATCH_BYTES_MAX)? {
+        for record in decode_records(batch, 4 * ORDINARY_BATCH_BYTES_MAX)? {
             let Some(key) = &record.key else {
                 continue;
             };
@@ -101,12 +107,7 @@ impl Machine for Coordinator {
         self.epoch = epoch;
         // It changes no producer.
         let producer = self.spare.unwrap_or(ProducerId::NONE);
-        self.transactions.take_over(&Context {
-            now: moment.now,
-            wall: moment.wall,
-            producer,
-            timeout_max_ms: TIMEOUT_MAX_MS,
-        });
+        self.transactions.take_over(&context(moment, producer));
     }
 
     fn next_deadline(&self) -> Instant {
@@ -131,7 +132,7 @@ impl Machine for Coordinator {
         for record in &effects.records {
             let value = record.value.as_ref().map(|it| to_wire(it, moment.image));
             let (key, value) = encode(&Text::from(&*record.id), value.as_ref());
-            if builder.uncompressed_bytes() + key.len() > BATCH_BYTES_MAX / 4 {
+            if builder.uncompressed_bytes() + key.len() > ORDINARY_BATCH_BYTES_MAX / 4 {
                 let full = std::mem::replace(&mut builder, BatchBuilder::new(Compression::None));
                 writes.push(Write::plain(full.build()?));
             }

@@ -11,7 +11,7 @@ use ottla_log::LogStore;
 use ottla_model::error::ApiError;
 use ottla_model::limits::{
     ADMIN_MESSAGE_BYTES_MAX, CLIENT_MESSAGE_BYTES_MAX, CLUSTER_MESSAGE_BYTES_MAX,
-    INTERNAL_MESSAGE_BYTES_MAX, SMALL_MESSAGE_BYTES_MAX,
+    FETCH_MESSAGE_BYTES_MAX, INTERNAL_MESSAGE_BYTES_MAX, SMALL_MESSAGE_BYTES_MAX,
 };
 use ottla_model::{BrokerEpoch, ClusterId};
 use ottla_proto::messages::{PRODUCE_PATH, ReadByItself};
@@ -149,7 +149,7 @@ impl BrokerNode {
         let cell = self.cell.clone();
         let service = LogServiceServer::new(LogRpc { cell, listener })
             .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
+            .max_encoding_message_size(FETCH_MESSAGE_BYTES_MAX);
         HoldUntilSent::new(ReadByItself::new(service, PRODUCE_PATH))
     }
 

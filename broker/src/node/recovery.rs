@@ -44,6 +44,7 @@ use crate::service::lag::LogEnds;
 use crate::service::logins::Logins;
 use crate::service::markers;
 use crate::service::produce::BYTES_IN_FLIGHT;
+use crate::service::validation::Validators;
 use crate::service::{Broker, BrokerCell};
 use crate::upkeep::compaction::{CompactionThread, Unreadable};
 use crate::upkeep::damage::DamageReports;
@@ -134,6 +135,7 @@ impl Starter {
             address_warning: AddressWarning::default(),
             fenced_since: FencedSince::default(),
             produce_bytes: Arc::new(Semaphore::new(BYTES_IN_FLIGHT)),
+            validators: Validators::default(),
             known_passwords: KnownPasswords::default(),
             logins: Logins::default(),
             refusals: Refusals::default(),

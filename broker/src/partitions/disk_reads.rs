@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_log::{PartitionLog, ReadOutcome};
 use ottla_model::batch::{BatchHeader, decode_records};
 use ottla_model::error::ApiError;
-use ottla_model::limits::BATCH_BYTES_MAX;
+use ottla_model::limits::DECOMPRESSED_BYTES_MAX;
 use ottla_model::{Offset, TimestampMs};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -24,9 +24,6 @@ const READS_MAX: usize = 4;
 
 /// The most segments without records that one fetch reads of a partition.
 const EMPTY_READS_MAX: usize = 64;
-
-/// The most bytes of a batch that is unpacked to find a record.
-const UNPACKED_BYTES_MAX: usize = 4 * BATCH_BYTES_MAX;
 
 /// What consumers' reads from the disk have in common.
 #[derive(Debug)]
@@ -171,7 +168,7 @@ fn first_record(
     header: &BatchHeader,
     from: Offset,
 ) -> Option<(Offset, TimestampMs)> {
-    match decode_records(batch, UNPACKED_BYTES_MAX) {
+    match decode_records(batch, DECOMPRESSED_BYTES_MAX) {
         Ok(records) => {
             let found = records.into_iter().find(|record| record.offset >= from);
             found.map(|record| (record.offset, record.timestamp))

@@ -388,7 +388,7 @@ fn assignment(image: &MetadataImage, topic: &TopicImage, partition: &PartitionIm
         eligible: image.eligible_replicas(partition),
         // Coordinators bound their records themselves: a refused one would stop all their groups.
         max_message_bytes: if topic.name.is_internal() {
-            ottla_model::limits::BATCH_BYTES_MAX
+            ottla_model::limits::ORDINARY_BATCH_BYTES_MAX
         } else {
             topic.config.max_message_bytes
         },

@@ -92,6 +92,11 @@ pub fn change_in_words(request: &AdminRequest) -> Option<String> {
         AdminRequest::AlterCluster(it) if !it.validate_only => {
             Some(format!("cluster: {}", settings(&it.set, &it.unset)))
         }
+        AdminRequest::AlterGroup(it) if !it.validate_only => Some(format!(
+            "group {}: {}",
+            it.group,
+            settings(&it.set, &it.unset)
+        )),
         AdminRequest::CreatePartitions(it) if !it.validate_only => {
             Some(format!("topic {}: {} partitions", it.name, it.total))
         }

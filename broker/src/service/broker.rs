@@ -14,6 +14,7 @@ use super::brokers::FencedSince;
 use super::identify::KnownPasswords;
 use super::lag::LogEnds;
 use super::logins::Logins;
+use super::validation::Validators;
 use crate::base::Measures;
 use crate::base::config::BrokerConfig;
 use crate::base::memory::UnreadRoom;
@@ -58,6 +59,7 @@ pub struct Broker {
     pub fenced_since: FencedSince,
     /// Bytes that producers may still have in flight.
     pub produce_bytes: Arc<Semaphore>,
+    pub validators: Validators,
     pub known_passwords: KnownPasswords,
     pub logins: Logins,
     pub refusals: Refusals,

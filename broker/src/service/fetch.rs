@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use ottla_access::{LimitKey, Operation};
 use ottla_broker_core::producers::Aborted;
 use ottla_metadata::MetadataImage;
 use ottla_model::error::ApiError;
-use ottla_model::limits::FETCH_BYTES_MAX;
+use ottla_model::limits::{FETCH_BYTES_MAX, FETCH_BYTES_PER_STREAM};
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -108,11 +109,15 @@ pub async fn fetch(
     let changed = Arc::new(Notify::new());
     let traces = broker.config.traces.as_ref();
     let mut times = FetchTimes::new(began.into_std(), traces.is_some());
+    let mut oversized = None;
     loop {
         // Registered before reading, so that no change in between is missed.
         let image = broker.image.current();
         let replicas = find(broker, caller, &image, request, &changed);
-        let mut unread = budget.reserve(max_bytes).await?;
+        let mut unread = match oversized.take() {
+            Some(bytes) => budget.reserve_oversized(bytes).await?,
+            None => budget.reserve(max_bytes).await?,
+        };
         let mut room = max_bytes.min(unread.bytes());
         // Only whole batches are returned, so with less room the response may stay below
         // `min_bytes`.
@@ -135,6 +140,15 @@ pub async fn fetch(
             room = room.saturating_sub(read.bytes());
             parts.push(read);
             times.read();
+        }
+        if read_bytes > unread.bytes().max(FETCH_BYTES_PER_STREAM) {
+            // What has no room is not kept while the fetch waits for some: it is read again.
+            let reserved = budget.reserve_oversized(read_bytes).now_or_never();
+            let Some(reserved) = reserved.transpose()? else {
+                oversized = Some(read_bytes + FETCH_BYTES_MAX);
+                continue;
+            };
+            unread = reserved;
         }
         let ends_wait = |part: &FetchedPart| part.error.is_some() || part.nearer.is_some();
         let must_tell = parts.iter().any(ends_wait);

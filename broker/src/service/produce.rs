@@ -7,17 +7,17 @@ use bytes::Bytes;
 use ottla_access::{LimitKey, Operation};
 use ottla_broker_core::partition::{Acks, ProduceAck};
 use ottla_metadata::MetadataImage;
-use ottla_model::batch::{BatchHeader, TimestampWindow, validate_produced};
-use ottla_model::config::{TimestampType, TopicConfig};
+use ottla_model::batch::BatchHeader;
+use ottla_model::config::TopicConfig;
 use ottla_model::error::ApiError;
-use ottla_model::limits::{BATCH_BYTES_MAX, REFUSED_RECORDS_MAX};
-use ottla_model::{ErrorCode, LeaderEpoch, TimestampMs, TopicIdPartition};
+use ottla_model::limits::REFUSED_RECORDS_MAX;
+use ottla_model::{ErrorCode, LeaderEpoch, TopicIdPartition};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::Broker;
 use super::joining::{InTransaction, join};
 use super::lookup::{PartitionError, PartitionRef};
-use super::records::{RefusedRecord, refused, require_keys};
+use super::records::RefusedRecord;
 use super::traced::ProduceTrace;
 use crate::base::{Caller, TraceContext};
 use crate::partitions::pending::{AllAppended, PendingAppends};
@@ -110,20 +110,21 @@ fn stopping() -> ApiError {
 
 /// Hands each partition's batch to its replica, and returns when all are handed over. Requests that
 /// are submitted one after the other are appended in that order.
-pub async fn submit(
+pub async fn submit<'a>(
     broker: &Arc<Broker>,
     caller: &Caller,
-    request: Produce<'_>,
+    mut request: Produce<'a>,
 ) -> Result<Submitted, ApiError> {
     let began = Instant::now();
     let traces = broker.config.traces.as_ref();
     let mut trace = traces.and_then(|it| ProduceTrace::begin(it, caller, &request, began));
-    let granted = admit(broker, caller, &request).await;
-    if let Some(trace) = &mut trace {
-        trace.admitted(granted.as_ref().err());
-    }
-    let granted = granted?;
     let bytes: usize = request.parts.iter().map(|part| part.batch.len()).sum();
+    let image = broker.image.current();
+    let admitted = admit(broker, caller, &image, &mut request.parts).await;
+    if let Some(trace) = &mut trace {
+        trace.admitted(admitted.as_ref().err());
+    }
+    let (granted, accepted) = admitted?;
     let pause = broker.count_use(caller, LimitKey::ProducerByteRate, bytes as f64);
 
     let (pending, results) = PendingAppends::new(request.parts.len(), granted);
@@ -133,14 +134,12 @@ pub async fn submit(
     let mut parts = Vec::with_capacity(request.parts.len());
     let mut names_left = REFUSED_RECORDS_MAX;
     let deadline = broker.clock.now() + request.timeout.min(TIMEOUT_MAX);
-    let (image, wall) = (broker.image.current(), broker.clock.wall());
-    let accepted = request.parts.into_iter().map(|mut part| {
+    let with_room = |(part, accepted): (ProducePart<'a>, Accepted)| {
         let room = broker.space.admit(part.batch.len());
-        let accepted = room.map_err(PartitionError::from);
-        let accepted = accepted.and_then(|()| accept(broker, caller, &image, wall, &mut part));
-        (part, accepted)
-    });
-    let mut accepted: Vec<_> = accepted.collect();
+        (part, room.map_err(PartitionError::from).and(accepted))
+    };
+    let accepted = request.parts.into_iter().zip(accepted);
+    let mut accepted: Vec<_> = accepted.map(with_room).collect();
     let writers = join(broker, caller, request.transaction, &mut accepted).await;
     for (index, ((part, accepted), writer)) in accepted.into_iter().zip(writers).enumerate() {
         match accepted {
@@ -186,13 +185,46 @@ pub async fn submit(
     })
 }
 
-/// Waits for room for the batches of a request.
+/// The replica and the header of a valid batch.
+type Accepted = Result<(Arc<Replica>, BatchHeader), PartitionError>;
+
+/// Validates the batches of a request, and waits for room for them.
 async fn admit(
     broker: &Broker,
     caller: &Caller,
-    request: &Produce<'_>,
+    image: &MetadataImage,
+    parts: &mut [ProducePart<'_>],
+) -> Result<(OwnedSemaphorePermit, Vec<Accepted>), ApiError> {
+    let mut replicas = Vec::with_capacity(parts.len());
+    let batches = parts.iter().map(|part| {
+        let found = find(broker, caller, image, part.at);
+        replicas.push(found.as_ref().ok().map(|(replica, _)| Arc::clone(replica)));
+        found.map(|(_, config)| (part.batch.clone(), config))
+    });
+    let batches = batches.collect();
+    let validated = broker
+        .validators
+        .validate(batches, broker.clock.wall())
+        .await?;
+    let results = parts.iter_mut().zip(replicas).zip(validated.batches);
+    let accepted = results.map(|((part, replica), valid)| {
+        let (batch, header) = valid?;
+        part.batch = batch;
+        Ok((replica.ok_or_else(stopping)?, header))
+    });
+    let accepted = accepted.collect();
+    let bytes = parts.iter().map(|part| part.batch.len()).sum();
+    let granted = reserve(broker, caller, bytes).await?;
+    drop(validated.worker);
+    Ok((granted, accepted))
+}
+
+/// Waits for room for this many bytes of batches.
+async fn reserve(
+    broker: &Broker,
+    caller: &Caller,
+    bytes: usize,
 ) -> Result<OwnedSemaphorePermit, ApiError> {
-    let bytes: usize = request.parts.iter().map(|part| part.batch.len()).sum();
     let share = u32::try_from(bytes.clamp(1, BYTES_IN_FLIGHT)).unwrap_or(u32::MAX);
     let budget = Arc::clone(&broker.produce_bytes);
     let granted = tokio::time::timeout(BUDGET_PATIENCE, async {
@@ -210,53 +242,28 @@ async fn admit(
     granted.map_err(|_| stopping())
 }
 
-/// Finds the replica, and validates the batch.
-fn accept(
+/// The replica that the caller may write to, and the settings of its topic.
+fn find(
     broker: &Broker,
     caller: &Caller,
     image: &MetadataImage,
-    wall: TimestampMs,
-    part: &mut ProducePart<'_>,
-) -> Result<(Arc<Replica>, BatchHeader), PartitionError> {
-    broker.permit_topic(caller, Operation::Write, part.at.topic)?;
-    let replica = broker.replica(image, part.at)?;
-    let topic = image.topic(replica.id.topic);
-    if topic.is_some_and(|topic| topic.name.is_internal()) {
+    at: PartitionRef<'_>,
+) -> Result<(Arc<Replica>, Arc<TopicConfig>), PartitionError> {
+    broker.permit_topic(caller, Operation::Write, at.topic)?;
+    let replica = broker.replica(image, at)?;
+    let topic = super::lookup::topic(image, at.topic)?;
+    if topic.name.is_internal() {
         let message = "clients cannot write to an internal topic";
         return Err(ApiError::new(ErrorCode::InvalidTopic, message).into());
     }
-    let config = topic.map(|topic| &topic.config);
-    let window = config.and_then(|config| window(config, wall));
-    let size = part.batch.len();
-    if size > BATCH_BYTES_MAX {
-        let message = format!("the batch has {size} bytes; the limit is {BATCH_BYTES_MAX}");
-        return Err(ApiError::new(ErrorCode::MessageTooLarge, message).into());
-    }
-    let header = validate_produced(&mut part.batch, window);
-    let header = header.map_err(|error| refused(&part.batch, window, &error))?;
-    if config.is_some_and(|config| config.cleanup.compact) {
-        require_keys(&part.batch)?;
-    }
-    Ok((replica, header))
-}
-
-/// The timestamps that a topic accepts from producers; `None` if it uses append time.
-fn window(config: &TopicConfig, now: TimestampMs) -> Option<TimestampWindow> {
-    match config.timestamp_type {
-        TimestampType::CreateTime => Some(TimestampWindow {
-            now,
-            before_max_ms: config.timestamp_before_max_ms,
-            after_max_ms: config.timestamp_after_max_ms,
-        }),
-        TimestampType::LogAppendTime => None,
-    }
+    Ok((replica, Arc::clone(&topic.config)))
 }
 
 #[cfg(test)]
 mod tests {
-    use ottla_model::PartitionIndex;
     use ottla_model::batch::{BatchBuilder, NewRecord};
     use ottla_model::compression::Compression;
+    use ottla_model::{PartitionIndex, TimestampMs};
 
     use super::super::lookup::TopicRef;
     use super::*;

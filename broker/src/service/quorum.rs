@@ -2,16 +2,31 @@
 
 use ottla_access::{Operation, Resource};
 use ottla_model::error::ApiError;
+use tokio::time::Instant;
 
 use super::Broker;
 use super::audit::audit;
 use crate::base::Caller;
 use crate::cluster::controllers::Controllers;
+use crate::cluster::quorum::VoterChange;
 
 /// The controllers, for somebody who may change the quorum.
 pub fn controllers<'a>(broker: &'a Broker, caller: &Caller) -> Result<&'a Controllers, ApiError> {
     broker.permit(caller, Operation::Alter, Resource::cluster())?;
     Ok(&broker.controllers)
+}
+
+/// Adds or removes a voter.
+pub async fn change(
+    broker: &Broker,
+    caller: &Caller,
+    deadline: Instant,
+    change: VoterChange,
+) -> Result<(), ApiError> {
+    let author = caller.principal.as_ref();
+    let changed = controllers(broker, caller)?.change_quorum(deadline, author, change.into());
+    note_change(caller, &changed.await?.steps);
+    Ok(())
 }
 
 /// Writes a change to the audit log. One that had nothing left to do is none.

@@ -5,10 +5,13 @@
 //! each key.
 
 use bytes::Bytes;
-use ottla_model::ErrorCode;
-use ottla_model::batch::{ProducedError, TimestampWindow, UnpackedBatch};
+use ottla_model::TimestampMs;
+use ottla_model::batch::{
+    BatchHeader, ProducedError, TimestampWindow, UnpackedBatch, validate_produced,
+};
+use ottla_model::config::TopicConfig;
 use ottla_model::error::ApiError;
-use ottla_model::limits::{COMPACTED_UNPACKED_BYTES_MAX, REFUSED_RECORDS_MAX};
+use ottla_model::limits::{DECOMPRESSED_BYTES_MAX, REFUSED_RECORDS_MAX};
 
 use super::lookup::PartitionError;
 
@@ -20,79 +23,55 @@ pub struct RefusedRecord {
     pub message: String,
 }
 
-/// Refuses a validated batch if a record has no key or cannot be read.
-pub fn require_keys(batch: &Bytes) -> Result<(), PartitionError> {
-    let refuse = |message: String| ApiError::new(ErrorCode::InvalidRecord, message);
-    let unpacked = UnpackedBatch::open(batch, COMPACTED_UNPACKED_BYTES_MAX).map_err(|error| {
-        refuse(format!(
-            "the topic is compacted, but the batch cannot be unpacked to check its keys: {error}"
-        ))
-    })?;
-    let mut index = 0;
-    let mut keyless = Vec::new();
-    let walked = unpacked.for_each(&mut |record| {
-        if record.key.is_none() && keyless.len() < REFUSED_RECORDS_MAX {
-            keyless.push(RefusedRecord {
-                index,
-                message: "the record has no key, but the topic is compacted".to_owned(),
-            });
+/// Validates a batch for a topic, which may change it. A refusal names the records at fault.
+pub fn validate(
+    batch: &mut Bytes,
+    config: &TopicConfig,
+    now: TimestampMs,
+) -> Result<BatchHeader, PartitionError> {
+    validate_produced(batch, config, now).map_err(|error| {
+        let records = match error.is_about_single_records() {
+            true => at_fault(batch, config, now),
+            false => Vec::new(),
+        };
+        let message = match (&error, records.first()) {
+            (ProducedError::NoKey, Some(first)) => {
+                format!("record {}: {}", first.index, first.message)
+            }
+            _ => error.to_string(),
+        };
+        PartitionError {
+            records,
+            ..ApiError::new(error.code(), message).into()
         }
-        index += 1;
-    });
-    walked.map_err(|malformed| refuse(format!("record {malformed} of the batch is malformed")))?;
-    let Some(first) = keyless.first().map(|record| record.index) else {
-        return Ok(());
-    };
-    let error = refuse(format!(
-        "record {first} of the batch has no key, but the topic is compacted: every record needs one"
-    ));
-    Err(PartitionError {
-        records: keyless,
-        ..error.into()
     })
 }
 
-/// The refusal of a batch, with the records whose timestamps the topic does not accept.
-pub fn refused(
-    batch: &Bytes,
-    window: Option<TimestampWindow>,
-    error: &ProducedError,
-) -> PartitionError {
-    let records = match window {
-        Some(window) if error.is_about_single_records() => untimely(batch, window),
-        _ => Vec::new(),
-    };
-    PartitionError {
-        records,
-        ..ApiError::new(error.code(), error.to_string()).into()
-    }
-}
-
-fn untimely(batch: &Bytes, window: TimestampWindow) -> Vec<RefusedRecord> {
-    let Ok(unpacked) = UnpackedBatch::open(batch, COMPACTED_UNPACKED_BYTES_MAX) else {
+fn at_fault(batch: &Bytes, config: &TopicConfig, now: TimestampMs) -> Vec<RefusedRecord> {
+    let Ok(unpacked) = UnpackedBatch::open(batch, DECOMPRESSED_BYTES_MAX) else {
         return Vec::new();
     };
+    let window = TimestampWindow::of(config, now);
     let mut index = 0;
-    let mut untimely = Vec::new();
+    let mut refused = Vec::new();
     let walked = unpacked.for_each(&mut |record| {
-        if let Err(error) = window.check(record.timestamp)
-            && untimely.len() < REFUSED_RECORDS_MAX
-        {
-            let message = error.to_string();
-            untimely.push(RefusedRecord { index, message });
+        let fault = match record.key {
+            None if config.cleanup.compact => Some(ProducedError::NoKey),
+            _ => window.and_then(|window| window.check(record.timestamp).err()),
+        };
+        if let Some(fault) = fault.filter(|_| refused.len() < REFUSED_RECORDS_MAX) {
+            let message = fault.to_string();
+            refused.push(RefusedRecord { index, message });
         }
         index += 1;
     });
-    match walked {
-        Ok(()) => untimely,
-        Err(_) => Vec::new(),
-    }
+    walked.map_or_else(|_| Vec::new(), |()| refused)
 }
 
 #[cfg(test)]
 mod tests {
-    use ottla_model::TimestampMs;
-    use ottla_model::batch::{BatchBuilder, NewRecord, validate_produced};
+    use ottla_model::ErrorCode;
+    use ottla_model::batch::{BatchBuilder, NewRecord};
     use ottla_model::compression::Compression;
 
     use super::*;
@@ -108,6 +87,11 @@ mod tests {
             builder.push(&record).unwrap();
         }
         builder.build().unwrap()
+    }
+
+    fn require_keys(batch: &Bytes) -> Result<BatchHeader, PartitionError> {
+        let config = TopicConfig::resolve([("cleanup.policy", "compact")]);
+        validate(&mut batch.clone(), &config, TimestampMs(0))
     }
 
     fn indexes(refused: &PartitionError) -> Vec<i32> {
@@ -131,27 +115,18 @@ mod tests {
 
     #[test]
     fn all_records_outside_the_window_are_found_however_they_are_packed() {
-        let window = TimestampWindow {
-            now: TimestampMs(1_000),
-            before_max_ms: 100,
-            after_max_ms: 100,
-        };
+        let config = TopicConfig::resolve([
+            ("message.timestamp.before.max.ms", "100"),
+            ("message.timestamp.after.max.ms", "100"),
+        ]);
         for compression in Compression::ALL {
             let times = [1_000, 899, 900, -1, 1_100, 1_101];
             let mut batch = batch(compression, &times.map(|time| (None, time)));
-            let error = validate_produced(&mut batch, Some(window)).unwrap_err();
-            let refused = refused(&batch, Some(window), &error);
+            let refused = validate(&mut batch, &config, TimestampMs(1_000)).unwrap_err();
             assert_eq!(refused.error.code, ErrorCode::InvalidTimestamp);
             assert_eq!(indexes(&refused), [1, 5]);
             let message = &refused.records[1].message;
             assert!(message.contains("1101"), "{message}");
         }
-    }
-
-    #[test]
-    fn a_batch_that_cannot_be_unpacked_is_refused() {
-        let mut bytes = batch(Compression::Zstd, &[(None, 0)]).to_vec();
-        bytes[61..].fill(0xee);
-        assert!(require_keys(&Bytes::from(bytes)).is_err());
     }
 }

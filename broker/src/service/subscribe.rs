@@ -21,7 +21,7 @@ use crate::base::{Caller, Isolation, OffsetAt};
 use crate::cluster::peers::At;
 
 /// The most bytes to which a batch may decompress.
-const UNPACKED_MAX: usize = 64 * 1024 * 1024;
+const UNPACKED_MAX: usize = ottla_model::limits::DECOMPRESSED_BYTES_MAX;
 /// The bytes that are read of one partition at a time.
 pub const READ_BYTES: usize = 256 * 1024;
 const MAX_WAIT: Duration = Duration::from_secs(1);

@@ -1,13 +1,11 @@
-//! Topics and their settings, and the changes of the cluster that clients request.
+//! Topics, and the changes of the cluster that clients request.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
 use futures::future::join_all;
 use ottla_access::{Operation, Resource};
 use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_model::admin::{AdminReply, AdminRequest, CreateTopic};
-use ottla_model::config::{CLUSTER_CONFIGS, ConfigKey, ConfigType, TOPIC_CONFIGS};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, TopicName};
 use tokio::time::Instant;
@@ -23,45 +21,6 @@ use crate::cluster::decisions::{Refused, decide};
 const CREATION_PATIENCE: Duration = Duration::from_secs(5);
 /// The most topics that one request creates on their first use.
 const CREATED_AT_ONCE_MAX: usize = 100;
-
-/// A setting of a topic or of the cluster, with its value.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Setting<'t> {
-    pub name: &'static str,
-    /// Empty for a default that depends on the topic or the cluster.
-    pub value: &'t str,
-    /// Whether the value was set rather than being the default.
-    pub is_set: bool,
-    /// Empty if the default depends on the topic or the cluster.
-    pub default: &'static str,
-    pub kind: ConfigType,
-    pub doc: &'static str,
-}
-
-/// All settings of a topic.
-pub fn settings(topic: &TopicImage) -> impl Iterator<Item = Setting<'_>> {
-    with_values(TOPIC_CONFIGS, |name| topic.configs.get(name))
-}
-
-/// Whether a caller may see the settings of a topic. Describe alone does not allow that.
-pub fn shows_settings(broker: &Broker, caller: &Caller, topic: &str) -> bool {
-    broker.permits(caller, Operation::DescribeConfigs, Resource::topic(topic))
-}
-
-/// All settings of the cluster.
-pub fn cluster_settings(image: &MetadataImage) -> impl Iterator<Item = Setting<'_>> {
-    with_values(CLUSTER_CONFIGS, |name| image.configs.get(name))
-}
-
-/// The settings of the cluster, for a caller who wants to know them.
-pub fn configured_cluster<'i>(
-    broker: &Broker,
-    caller: &Caller,
-    image: &'i MetadataImage,
-) -> Result<impl Iterator<Item = Setting<'i>> + use<'i>, ApiError> {
-    broker.permit(caller, Operation::DescribeConfigs, Resource::cluster())?;
-    Ok(cluster_settings(image))
-}
 
 /// The topics that a caller may know of.
 pub fn seen<'i>(
@@ -86,49 +45,6 @@ pub fn permitted<'i>(
 ) -> Result<&'i TopicImage, ApiError> {
     broker.permit_topic(caller, operation, named)?;
     topic(image, named)
-}
-
-fn with_values<'t>(
-    keys: &'static [ConfigKey],
-    set: impl Fn(&str) -> Option<&'t String>,
-) -> impl Iterator<Item = Setting<'t>> {
-    keys.iter().map(move |key| {
-        let set = set(key.name);
-        Setting {
-            name: key.name,
-            value: set.map_or(key.default, String::as_str),
-            is_set: set.is_some(),
-            default: key.default,
-            kind: key.config_type(),
-            doc: key.doc,
-        }
-    })
-}
-
-impl<'t> Setting<'t> {
-    /// The value in effect for a topic, also where the default depends on the topic.
-    pub fn value_for(&self, topic: &TopicImage) -> Cow<'t, str> {
-        match self.value.is_empty() {
-            true => default_for(self.name, topic).into(),
-            false => self.value.into(),
-        }
-    }
-
-    /// The default for a topic.
-    pub fn default_value_for(&self, topic: &TopicImage) -> Cow<'static, str> {
-        match self.default.is_empty() {
-            true => default_for(self.name, topic).into(),
-            false => self.default.into(),
-        }
-    }
-}
-
-fn default_for(name: &str, topic: &TopicImage) -> String {
-    let replicas = topic.partitions.front().map_or(1, |it| it.replicas.len());
-    match name {
-        "min.insync.replicas" => (replicas / 2 + 1).to_string(),
-        _ => String::new(),
-    }
 }
 
 /// Creates the topics of these names that do not exist, if the cluster has
@@ -217,7 +133,11 @@ pub async fn change_permitted(
 }
 
 /// Refuses a caller that may not make a change.
-fn permit_change(broker: &Broker, caller: &Caller, request: &AdminRequest) -> Result<(), ApiError> {
+pub fn permit_change(
+    broker: &Broker,
+    caller: &Caller,
+    request: &AdminRequest,
+) -> Result<(), ApiError> {
     let cluster = Resource::cluster();
     let (operation, resource) = match request {
         // Whoever may create topics in the cluster may create each, and whoever may create this one
@@ -242,6 +162,7 @@ fn permit_change(broker: &Broker, caller: &Caller, request: &AdminRequest) -> Re
             (Operation::Delete, Resource::topic(delete.name.as_str()))
         }
         AdminRequest::AlterCluster(_) => (Operation::AlterConfigs, cluster),
+        AdminRequest::AlterGroup(alter) => (Operation::AlterConfigs, Resource::group(&alter.group)),
         AdminRequest::UnregisterBroker(_)
         | AdminRequest::DrainBroker(_)
         | AdminRequest::Upgrade { .. }

@@ -43,7 +43,7 @@ fn resource(id: &str) -> Resource<'_> {
 }
 
 /// Refuses a caller that may not write with a transactional id.
-pub(super) fn permit_write(broker: &Broker, caller: &Caller, id: &str) -> Result<(), ApiError> {
+pub fn permit_write(broker: &Broker, caller: &Caller, id: &str) -> Result<(), ApiError> {
     broker.permit(caller, Operation::Write, resource(id))
 }
 

@@ -3,16 +3,16 @@
 
 use std::str::FromStr;
 
-use ottla_model::limits::BATCH_BYTES_MAX;
+use ottla_model::limits::ORDINARY_BATCH_BYTES_MAX;
 use ottla_model::units::{Amount, AmountUnit, parse_bytes, show_bytes};
 
 /// Parses the size of a batch, or of a value that must fit into one.
 pub fn batch_bytes(text: &str) -> Result<usize, String> {
     let bytes = parse_bytes(text).map_err(|error| error.to_string())?;
     let fitting = usize::try_from(bytes).ok();
-    let fitting = fitting.filter(|bytes| *bytes <= BATCH_BYTES_MAX);
+    let fitting = fitting.filter(|bytes| *bytes <= ORDINARY_BATCH_BYTES_MAX);
     fitting.ok_or_else(|| {
-        let most = show_bytes(BATCH_BYTES_MAX as u64);
+        let most = show_bytes(ORDINARY_BATCH_BYTES_MAX as u64);
         format!("{} exceeds the largest batch, {most}", show_bytes(bytes))
     })
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use ottla_client::Client;
 use ottla_client::v1::{ClusterView, ControllerView, DescribeQuorumResponse, DescribedConfig};
-use ottla_model::config::shown_value;
+use ottla_model::config::{Scope, shown_value};
 use ottla_proto::convert::endpoint_text;
 use ottla_views::health::{Unanswered, Verdict};
 use ottla_views::observe::{self, Expected};
@@ -305,10 +305,15 @@ async fn describe(request: RequestArgs) -> CommandResult {
             }
             let mut settings = Table::new(["SETTING", "VALUE", "SOURCE"]);
             for setting in &cluster.configs {
+                let key = Scope::Cluster.key(&setting.name).ok();
+                // `ottla topic describe` shows the built-in defaults of topics.
+                if !setting.is_set && key.is_some_and(|it| it.default_of.is_some()) {
+                    continue;
+                }
                 settings.row([
                     setting.name.clone(),
                     match setting.value.as_str() {
-                        "" => "min(3, brokers)".to_owned(),
+                        "" => key.map_or("", |it| it.default_in_words).to_owned(),
                         value => shown_value(&setting.name, value),
                     },
                     match setting.is_set {

@@ -24,7 +24,7 @@ use crate::node;
 use crate::output::{self, OutputFormat, counted, stdout_error};
 
 /// The most bytes that the records of one batch may decompress to.
-const UNPACKED_MAX: usize = 16 * BATCH_BYTES_MAX;
+const UNPACKED_MAX: usize = 2 * BATCH_BYTES_MAX;
 
 /// Commands under `ottla log`.
 #[derive(Debug, Subcommand)]

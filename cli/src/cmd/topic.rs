@@ -11,7 +11,7 @@ use futures::future::join_all;
 use ottla_client::v1::TopicSummary;
 use ottla_client::{Client, ClientError};
 use ottla_model::ErrorCode;
-use ottla_model::config::{TOPIC_CONFIGS, topic_config};
+use ottla_model::config::Scope;
 use ottla_views::topics::id_text;
 use serde::Serialize;
 
@@ -101,11 +101,11 @@ fn with_meant(error: CommandError, settings: &[String]) -> CommandError {
     let told = error.to_string();
     let mut unknown = settings
         .iter()
-        .filter(|name| topic_config(name).is_none() && told.contains(&format!("'{name}'")));
+        .filter(|name| Scope::Topic.key(name).is_err() && told.contains(&format!("'{name}'")));
     let Some(unknown) = unknown.next() else {
         return error;
     };
-    let known = TOPIC_CONFIGS.iter().map(|key| key.name);
+    let known = Scope::Topic.keys().iter().map(|key| key.name);
     match nearest(unknown, known.clone()) {
         Some(meant) => error.advised(format!("did you mean {meant}?")),
         None if told.contains("known are") => error,

@@ -312,7 +312,7 @@ fn log(file: &ConfigFile) -> Result<LogSettings, Problem> {
     const GIB: u64 = 1 << 30;
     let given = &file.log;
     // With room for only one of the largest batches, a journal file would be mostly padding.
-    let least = 2 * limits::BATCH_BYTES_MAX as u64;
+    let least = 2 * limits::ORDINARY_BATCH_BYTES_MAX as u64;
     let journal_file_bytes = within(
         "log.journal_file_bytes",
         given.journal_file_bytes,
@@ -330,7 +330,7 @@ fn log(file: &ConfigFile) -> Result<LogSettings, Problem> {
         tail_cache_bytes: within(
             "log.tail_cache_bytes",
             given.tail_cache_bytes,
-            limits::BATCH_BYTES_MAX as u64,
+            limits::ORDINARY_BATCH_BYTES_MAX as u64,
             1_024 * GIB,
         )?,
         disk_reserve_bytes: within(
@@ -369,12 +369,7 @@ fn log(file: &ConfigFile) -> Result<LogSettings, Problem> {
 fn client_limits(file: &ConfigFile) -> Result<Limits, Problem> {
     let given = &file.limits;
     Ok(Limits {
-        connections: within(
-            "limits.connections",
-            given.connections,
-            1,
-            limits::CONNECTIONS_MAX,
-        )?,
+        connections: within("limits.connections", given.connections, 1, 1_000_000)?,
         streams_per_connection: within(
             "limits.streams_per_connection",
             given.streams_per_connection,

@@ -1,12 +1,12 @@
-//! `kafka-configs`: describes and changes the settings of topics, and the quotas and passwords of
-//! clients. Brokers have their settings in files, so there is nothing to describe or change here.
+//! `kafka-configs`: describes and changes the settings of topics, groups and the cluster, and the
+//! quotas and passwords of clients. A single broker has its settings in its file.
 
 mod changes;
 mod clients;
 
 use ottla_client::Client;
 use ottla_client::v1::DescribedConfig;
-use ottla_model::config::{CLUSTER_CONFIGS, TopicConfig, topic_config};
+use ottla_model::config::{ClusterConfig, Overrides, Scope, Setting, Synonym, TopicConfig};
 use ottla_model::{ErrorCode, NodeId};
 
 use self::changes::Changes;
@@ -17,11 +17,9 @@ use crate::exit::{CommandError, CommandResult};
 use crate::output::print_text;
 use crate::session;
 
-const NO_GROUPS: &str = "Ottla has no settings of groups yet";
-
 static SYNTAX: Syntax = Syntax {
     tool: "kafka-configs",
-    about: "describe and change the settings of topics, users, clients and addresses",
+    about: "describe and change the settings of topics, groups, brokers, users, clients and addresses",
     commands: &[],
     flags: &[
         BOOTSTRAP,
@@ -31,6 +29,7 @@ static SYNTAX: Syntax = Syntax {
         Flag::switch("alter", "Change settings"),
         Flag::switch("all", "Show the defaults, too"),
         Flag::value("topic", "NAME", "The topic"),
+        Flag::value("group", "ID", "The consumer group"),
         Flag::value("broker", "ID", "The broker"),
         Flag::switch("broker-defaults", "The defaults of all brokers"),
         Flag::value("user", "NAME", "The user"),
@@ -48,13 +47,13 @@ static SYNTAX: Syntax = Syntax {
         Flag::value(
             "entity-type",
             "TYPE",
-            "topics, brokers, users, clients (also after users) or ips",
+            "topics, groups, brokers, users, clients (also after users) or ips",
         )
         .repeated(),
         Flag::value(
             "entity-name",
             "NAME",
-            "The name of the topic, user, client or address, or the id of the broker",
+            "The name of the topic, group, user, client or address, or the id of the broker",
         )
         .repeated(),
         Flag::switch(
@@ -77,7 +76,6 @@ static SYNTAX: Syntax = Syntax {
             "force",
             "Also remove your own last password; nothing is ever asked",
         ),
-        Flag::refused("group", NO_GROUPS),
         Flag::refused("client-metrics", "Ottla collects no metrics of clients"),
         Flag::refused(
             "broker-logger",
@@ -92,6 +90,7 @@ static SYNTAX: Syntax = Syntax {
 enum Entity {
     Topic(String),
     AllTopics,
+    Group(String),
     Broker(i32),
     BrokerDefaults,
     AllBrokers,
@@ -110,7 +109,9 @@ pub async fn run(arguments: &[String]) -> CommandResult {
     }
     let changes = Changes::of(&given)?;
     match entity {
-        Entity::Topic(name) => alter(&Client::connect(config).await?, &name, changes).await,
+        Entity::Topic(_) | Entity::Group(_) | Entity::BrokerDefaults => {
+            alter(&Client::connect(config).await?, entity, changes).await
+        }
         Entity::Clients(wanted) => {
             let client = Client::connect(config).await?;
             clients::alter(&client, &wanted, changes, given.has("force")).await
@@ -118,11 +119,10 @@ pub async fn run(arguments: &[String]) -> CommandResult {
         Entity::AllTopics => Err(CommandError::usage(
             "An entity name must be specified with --alter of topics",
         )),
-        Entity::Broker(_) | Entity::BrokerDefaults | Entity::AllBrokers => {
-            Err(CommandError::usage(
-                "the settings of a broker are in its configuration file; change them there",
-            ))
-        }
+        Entity::Broker(_) | Entity::AllBrokers => Err(CommandError::usage(
+            "the settings of a broker are in its configuration file; change them there, or use \
+             --entity-default for the defaults of all brokers",
+        )),
     }
 }
 
@@ -157,6 +157,7 @@ fn entity(given: &Given) -> CommandResult<Entity> {
     let generic = ["entity-type", "entity-name", "entity-default"];
     let specific = [
         "topic",
+        "group",
         "broker",
         "broker-defaults",
         "user",
@@ -182,6 +183,9 @@ fn entity(given: &Given) -> CommandResult<Entity> {
     if let Some(topic) = given.text("topic") {
         return Ok(Entity::Topic(topic.to_owned()));
     }
+    if let Some(group) = given.text("group") {
+        return Ok(Entity::Group(group.to_owned()));
+    }
     if given.has("broker-defaults") {
         return Ok(Entity::BrokerDefaults);
     }
@@ -198,6 +202,10 @@ fn entity(given: &Given) -> CommandResult<Entity> {
         )),
         (Some("topics"), Some(name)) => Ok(Entity::Topic(name.to_owned())),
         (Some("topics"), None) => Ok(Entity::AllTopics),
+        (Some("groups"), Some(name)) => Ok(Entity::Group(name.to_owned())),
+        (Some("groups"), None) => Err(CommandError::usage(
+            "An entity name must be specified with groups",
+        )),
         (Some("brokers"), None) if given.has("entity-default") => Ok(Entity::BrokerDefaults),
         (Some("brokers"), None) => Ok(Entity::AllBrokers),
         (Some("brokers"), Some(name)) => match name.parse() {
@@ -207,7 +215,7 @@ fn entity(given: &Given) -> CommandResult<Entity> {
             ))),
         },
         (Some(other), _) => Err(CommandError::usage(format_args!(
-            "--entity-type {other} is not supported; use topics, brokers, users, clients or ips"
+            "--entity-type {other} is not supported; use topics, groups, brokers, users, clients or ips"
         ))),
     }
 }
@@ -218,6 +226,18 @@ async fn describe(client: &Client, entity: Entity, all: bool) -> CommandResult {
     let topics = match entity {
         Entity::Clients(wanted) => return clients::describe(client, &wanted).await,
         Entity::Topic(name) => vec![name],
+        Entity::Group(name) => {
+            let own = client.admin().group_configs(&name).await?;
+            let cluster = client.admin().cluster_configs().await.unwrap_or_default();
+            let lines = lines(
+                &Scope::Group.describe(&set(&own), &set(&cluster)),
+                Scope::Group,
+                all,
+            );
+            return Ok(print_text(&format!(
+                "{kind} configs for group {name} are:\n{lines}"
+            ))?);
+        }
         Entity::AllTopics => cluster.topics().map(|it| it.name.to_string()).collect(),
         Entity::Broker(id) => {
             let is_known = all || cluster.brokers.contains_key(&NodeId(id));
@@ -232,13 +252,18 @@ async fn describe(client: &Client, entity: Entity, all: bool) -> CommandResult {
                 .keys()
                 .filter(|_| entity == Entity::AllBrokers);
             let brokers = brokers.map(|id| format!("{kind} configs for broker {id} are:\n"));
-            let mut configs = client.admin().cluster_configs().await?;
-            configs.retain(|config| all || config.is_set);
-            let lines: String = configs.iter().map(default_line).collect();
+            let configs = client.admin().cluster_configs().await?;
+            let mut settings = ClusterConfig::describe(&set(&configs), cluster.brokers.len());
+            for setting in settings.iter_mut().filter(|it| it.source.is_some()) {
+                setting.synonyms.truncate(1);
+            }
+            let lines = lines(&settings, Scope::Cluster, all);
             let defaults = format!("Default configs for brokers in the cluster are:\n{lines}");
             return Ok(print_text(&brokers.chain([defaults]).collect::<String>())?);
         }
     };
+    // Without the permission for them, inherited values are shown without their source.
+    let of_cluster = client.admin().cluster_configs().await.unwrap_or_default();
     for name in topics {
         let described = client.admin().describe_topic(&name).await;
         let reply = match described {
@@ -249,15 +274,19 @@ async fn describe(client: &Client, entity: Entity, all: bool) -> CommandResult {
         };
         let partitions = reply.topic.unwrap_or_default().partitions;
         let replicas = partitions.first().map_or(1, |it| it.replicas.len());
-        let mut configs = reply.configs;
+        let configs = reply.configs;
         if configs.is_empty() {
             let denied = anyhow::anyhow!("the configs of topic {name} need DescribeConfigs on it");
             return Err(denied.into());
         }
-        configs.retain(|config| all || config.is_set);
-        configs.sort_by(|a, b| a.name.cmp(&b.name));
-        let lines = configs.into_iter().map(|config| line(config, replicas));
-        let lines: String = lines.collect();
+        let mut settings = TopicConfig::describe(&set(&configs), &set(&of_cluster), replicas);
+        for setting in &mut settings {
+            let described = configs.iter().find(|it| it.name == setting.key.name);
+            if let Some(described) = described.filter(|it| !it.value.is_empty()) {
+                setting.value.clone_from(&described.value);
+            }
+        }
+        let lines = lines(&settings, Scope::Topic, all);
         print_text(&format!("{kind} configs for topic {name} are:\n{lines}"))?;
     }
     Ok(())
@@ -268,48 +297,53 @@ fn nothing(kind: &str, name: impl std::fmt::Display) -> String {
     format!("The {kind} '{name}' doesn't exist and doesn't have dynamic config.\n")
 }
 
-/// A topic's setting, with its own value and its default.
-fn line(mut config: DescribedConfig, replicas: usize) -> String {
-    let default = topic_config(&config.name).map_or("", |key| key.default);
-    let default = match default {
-        // It depends on the number of replicas.
-        "" => TopicConfig::resolve([])
-            .min_insync_replicas_for(replicas)
-            .to_string(),
-        default => default.to_owned(),
+fn set(configs: &[DescribedConfig]) -> Overrides<'_> {
+    let set = configs.iter().filter(|it| it.is_set);
+    set.map(|it| (&*it.name, &*it.value)).collect()
+}
+
+/// The settings that were set in this scope, or all, each with its synonyms.
+fn lines(settings: &[Setting], own: Scope, all: bool) -> String {
+    let synonym = |it: &Synonym| {
+        let source = match it.source {
+            Some(Scope::Topic) => "DYNAMIC_TOPIC_CONFIG",
+            Some(Scope::Group) => "DYNAMIC_GROUP_CONFIG",
+            Some(Scope::Cluster) => "DYNAMIC_DEFAULT_BROKER_CONFIG",
+            None => "DEFAULT_CONFIG",
+        };
+        format!("{source}:{}={}", it.name, it.value)
     };
-    if config.value.is_empty() {
-        config.value.clone_from(&default);
-    }
-    with_synonyms(&config, "DYNAMIC_TOPIC_CONFIG", &default)
-}
-
-/// A setting of the cluster, which Kafka has as a default of all brokers.
-fn default_line(config: &DescribedConfig) -> String {
-    let mut keys = CLUSTER_CONFIGS.iter();
-    let default = keys
-        .find(|key| key.name == config.name)
-        .map_or("", |key| key.default);
-    with_synonyms(config, "DYNAMIC_DEFAULT_BROKER_CONFIG", default)
-}
-
-fn with_synonyms(config: &DescribedConfig, source: &str, default: &str) -> String {
-    let DescribedConfig { name, value, .. } = config;
-    let own = match config.is_set {
-        true => format!("{source}:{name}={value}, "),
-        false => String::new(),
+    let line = |it: &Setting| {
+        let value = it.key.printed(&it.value).unwrap_or("null".into());
+        let synonyms: Vec<_> = it.synonyms.iter().map(synonym).collect();
+        let (name, synonyms) = (it.key.name, synonyms.join(", "));
+        format!("  {name}={value} sensitive=false synonyms={{{synonyms}}}\n")
     };
-    format!("  {name}={value} sensitive=false synonyms={{{own}DEFAULT_CONFIG:{name}={default}}}\n")
+    let shown = settings.iter().filter(|it| all || it.source == Some(own));
+    shown.map(line).collect()
 }
 
-async fn alter(client: &Client, topic: &str, changes: Changes) -> CommandResult {
-    let admin = client.admin();
-    if let Err(error) = admin.alter_topic(topic, changes.set, changes.unset).await {
+async fn alter(client: &Client, entity: Entity, changes: Changes) -> CommandResult {
+    let (admin, Changes { set, unset }) = (client.admin(), changes);
+    let (altered, what) = match entity {
+        Entity::Topic(name) => (
+            admin.alter_topic(&name, set, unset).await,
+            format!("config for topic {name}"),
+        ),
+        Entity::Group(name) => (
+            admin.alter_group_configs(&name, set, unset).await,
+            format!("config for group {name}"),
+        ),
+        _ => (
+            admin.alter_cluster(set, unset).await,
+            "default config for brokers in the cluster".to_owned(),
+        ),
+    };
+    if let Err(error) = altered {
         let error = session::refused(client, error).await;
         return Err(error.context("Error while executing config command"));
     }
-    let done = format!("Completed updating config for topic {topic}.\n");
-    Ok(print_text(&done)?)
+    Ok(print_text(&format!("Completed updating {what}.\n"))?)
 }
 
 #[cfg(test)]
@@ -333,6 +367,7 @@ mod tests {
             described("--entity-type brokers --entity-name 1"),
             Ok(Entity::Broker(1))
         );
+        assert_eq!(described("--group g"), Ok(Entity::Group("g".to_owned())));
         assert_eq!(described("--broker-defaults"), Ok(Entity::BrokerDefaults));
         let both =
             described("--entity-type clients --entity-default --entity-type users --entity-name u");
@@ -341,7 +376,8 @@ mod tests {
         for (line, said) in [
             ("", "At least one entity type"),
             ("--topic t --entity-type topics", "specific entity flags"),
-            ("--entity-type groups", "groups is not supported"),
+            ("--entity-type groups", "name must be specified"),
+            ("--entity-type things", "things is not supported"),
             (
                 "--entity-type topics --entity-type users",
                 "may be specified together",
@@ -355,7 +391,6 @@ mod tests {
                 "--entity-type brokers --entity-name x",
                 "valid integer broker id",
             ),
-            ("--group g", "--group is not supported"),
             ("--topic t --add-config a=b", "can't be used"),
         ] {
             let refused = described(line).unwrap_err();
@@ -385,19 +420,18 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_is_shown_with_its_default() {
-        let mut config = DescribedConfig {
-            name: "retention.ms".to_owned(),
-            value: "1000".to_owned(),
-            is_set: true,
-            ..DescribedConfig::default()
-        };
+    fn a_setting_is_shown_with_its_synonyms() {
+        let own = Overrides::from([("segment.bytes", "4096")]);
+        let cluster = Overrides::from([("log.segment.bytes", "8192")]);
         assert_eq!(
-            line(config.clone(), 3),
-            "  retention.ms=1000 sensitive=false synonyms={DYNAMIC_TOPIC_CONFIG:retention.ms=1000, \
-             DEFAULT_CONFIG:retention.ms=604800000}\n"
+            lines(
+                &TopicConfig::describe(&own, &cluster, 3),
+                Scope::Topic,
+                false
+            ),
+            "  segment.bytes=4096 sensitive=false synonyms={DYNAMIC_TOPIC_CONFIG:segment.bytes=4096, \
+             DYNAMIC_DEFAULT_BROKER_CONFIG:log.segment.bytes=8192, \
+             DEFAULT_CONFIG:log.segment.bytes=1073741824}\n"
         );
-        (config.value, config.is_set) = ("604800000".to_owned(), false);
-        assert!(line(config, 3).contains("synonyms={DEFAULT_CONFIG:retention.ms=604800000}"));
     }
 }

@@ -28,7 +28,8 @@ fn unpackable() -> Bytes {
 #[test]
 fn a_batch_that_cannot_be_unpacked_stops_its_partition_alone_and_says_how_to_go_on() {
     let cluster = Cluster::start();
-    cluster.ok("topic create t --partitions 2", "");
+    let create = "topic create t --partitions 2 --config compression.validation.enable=false";
+    cluster.ok(create, "");
     cluster.ok("produce t --partition 0", "a\n");
     cluster.append("t", 0, unpackable());
     cluster.ok("produce t --partition 0", "b\n");

@@ -1,6 +1,7 @@
 //! Changes and describes the cluster. Any broker accepts the calls. If one does not respond, the
 //! next one is tried, until the client's request timeout.
 
+mod configs;
 mod connections;
 mod delete_records;
 mod history;
@@ -166,64 +167,6 @@ impl Admin {
             c.describe_topic(r).await
         })
         .await
-    }
-
-    /// Changes settings of a topic, and resets others to their defaults.
-    ///
-    /// # Errors
-    /// `INVALID_CONFIG` for an unknown setting or an invalid value. Nothing is changed then.
-    pub async fn alter_topic(
-        &self,
-        name: &str,
-        set: Vec<(String, String)>,
-        unset: Vec<String>,
-    ) -> Result<(), ClientError> {
-        let request = v1::AlterTopicRequest {
-            name: name.to_owned(),
-            set: entries(set),
-            unset,
-            validate_only: false,
-        };
-        self.call("altering the topic", request, |mut c, r| async move {
-            c.alter_topic(r).await
-        })
-        .await
-        .map(|v1::AlterTopicResponse {}| ())
-    }
-
-    /// Changes settings of the whole cluster, and resets others to their defaults.
-    ///
-    /// # Errors
-    /// `INVALID_CONFIG` for an unknown setting or an invalid value. Nothing is changed then.
-    pub async fn alter_cluster(
-        &self,
-        set: Vec<(String, String)>,
-        unset: Vec<String>,
-    ) -> Result<(), ClientError> {
-        let request = v1::AlterClusterRequest {
-            set: entries(set),
-            unset,
-            validate_only: false,
-        };
-        self.call("altering the cluster", request, |mut c, r| async move {
-            c.alter_cluster(r).await
-        })
-        .await
-        .map(|v1::AlterClusterResponse {}| ())
-    }
-
-    /// All settings of the whole cluster.
-    ///
-    /// # Errors
-    /// If no broker answers in time.
-    pub async fn cluster_configs(&self) -> Result<Vec<v1::DescribedConfig>, ClientError> {
-        let request = v1::DescribeClusterConfigsRequest {};
-        let what = "describing the settings of the cluster";
-        let describe = |mut c: AdminServiceClient<Connection>, r| async move {
-            c.describe_cluster_configs(r).await
-        };
-        let response = self.call(what, request, describe).await?;
-        Ok(response.configs)
     }
 
     /// Increases the number of partitions of a topic to `total`. New records of a key may then go

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ottla_model::compression::Compression;
-use ottla_model::limits::{BATCH_BYTES_MAX, CLIENT_MESSAGE_BYTES_MAX, PRODUCER_BATCHES};
+use ottla_model::limits::{CLIENT_MESSAGE_BYTES_MAX, ORDINARY_BATCH_BYTES_MAX, PRODUCER_BATCHES};
 
 /// When a record counts as written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -90,7 +90,7 @@ impl Default for ProducerConfig {
 impl ProducerConfig {
     /// Sets values outside their range to the nearest valid one.
     pub(crate) fn within_limits(mut self) -> ProducerConfig {
-        self.batch_bytes = self.batch_bytes.clamp(1, BATCH_BYTES_MAX);
+        self.batch_bytes = self.batch_bytes.clamp(1, ORDINARY_BATCH_BYTES_MAX);
         self.idempotent &= self.acks == Acks::All;
         let in_flight_max = if self.idempotent {
             PRODUCER_BATCHES

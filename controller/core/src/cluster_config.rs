@@ -2,57 +2,61 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::{ConfigChanged, ConfigResource};
+use ottla_metadata::{ConfigResource, MetadataImage, overrides};
 use ottla_model::admin::AlterCluster;
-use ottla_model::config::check_cluster_config;
+use ottla_model::config::{ClusterConfig, GroupConfig, Overrides, Scope, TopicConfig};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId};
 
 use crate::draft::Draft;
 use crate::internal_topic;
 use crate::request::Reply;
-use crate::topic_config::check_settings;
+use crate::settings::Changes;
+use crate::topic_config::Reconfiguration;
 
-/// Changes settings of the cluster. Defaults for topics hold for those that are created afterwards.
+/// Changes settings of the cluster. Its defaults hold at once for all topics and groups without a
+/// value of their own.
 pub(crate) fn alter_cluster(
     draft: &mut Draft,
     gone: &BTreeSet<NodeId>,
-    request: AlterCluster,
+    request: &AlterCluster,
 ) -> Result<Reply, ApiError> {
-    check_settings(&request.set, |name, value| {
-        check_cluster_config(name, Some(value)).map_err(|error| error.to_string())
-    })?;
-    for name in &request.unset {
-        let is_set_too = request.set.iter().any(|(other, _)| other == name);
-        let fault = match check_cluster_config(name, None) {
-            Err(error) => error.to_string(),
-            Ok(()) if is_set_too => {
-                format!("the cluster setting {name} is both set and returned to its default")
-            }
-            Ok(()) => continue,
-        };
-        let error = ApiError::new(ErrorCode::InvalidConfig, fault);
-        return Err(error.in_field(format!("configs[{name}]")));
-    }
-    if request.validate_only {
-        return Ok(Reply::Done);
-    }
-    let set = request
-        .set
-        .into_iter()
-        .map(|(name, value)| (name, Some(value)));
-    let unset = request.unset.into_iter().map(|name| (name, None));
-    for (name, value) in set.chain(unset) {
-        if draft.image().configs.get(&name) != value.as_ref() {
-            internal_topic::apply_cluster_setting(draft, gone, &name, value.as_deref())?;
-            draft.push(ConfigChanged {
-                resource: ConfigResource::Cluster,
-                name,
-                value,
-            })?;
+    let image = draft.image();
+    let changes = Changes::check(image, Scope::Cluster, &request.set, &request.unset)?;
+    let before = overrides(&image.configs);
+    let after = changes.applied_to(before.clone());
+    check_groups(image, &after).map_err(|it| ApiError::new(ErrorCode::InvalidConfig, it))?;
+    let records = changes.records(&ConfigResource::Cluster, &before);
+    let topics = image.topics.iter();
+    let topics = topics.map(|it| (it, TopicConfig::inherit(&overrides(&it.configs), &after)));
+    let reconfiguration = Reconfiguration::of(records.clone(), topics)?;
+    if !request.validate_only {
+        reconfiguration.write(draft, gone)?;
+        for record in records {
+            internal_topic::apply_cluster_setting(
+                draft,
+                gone,
+                &record.name,
+                record.value.as_deref(),
+            )?;
         }
     }
     Ok(Reply::Done)
+}
+
+/// Refuses settings under which no member could join a group, or stay in it.
+fn check_groups(image: &MetadataImage, cluster: &Overrides<'_>) -> Result<(), String> {
+    let config = ClusterConfig::resolve(cluster.clone());
+    if config.session_timeout_min > config.session_timeout_max {
+        return Err(
+            "group.min.session.timeout.ms would be above group.max.session.timeout.ms".into(),
+        );
+    }
+    GroupConfig::resolve(&Overrides::new(), cluster).check()?;
+    image.group_configs.iter().try_for_each(|(group, own)| {
+        let checked = GroupConfig::resolve(&overrides(own), cluster).check();
+        checked.map_err(|message| format!("for group {group}, {message}"))
+    })
 }
 
 #[cfg(test)]

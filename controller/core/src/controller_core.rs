@@ -19,8 +19,8 @@ use crate::reassignment::reassign;
 use crate::request::{RegisterBroker, Reply, Request};
 use crate::session::{GiveWay, Sessions, cut_off_after};
 use crate::{
-    access, cluster_config, draining, fencing, internal_topic, producer_ids, quorum, registration,
-    release, topic, topic_config, unregistration,
+    access, cluster_config, draining, fencing, group_config, internal_topic, producer_ids, quorum,
+    registration, release, topic, topic_config, unregistration,
 };
 
 #[cfg(test)]
@@ -368,10 +368,9 @@ impl Active {
             Request::CreateInternalTopic(name) => {
                 plain(internal_topic::create(draft, random, &name))
             }
-            Request::AlterTopic(request) => plain(topic_config::alter_topic(draft, gone, request)),
-            Request::AlterCluster(request) => {
-                plain(cluster_config::alter_cluster(draft, gone, request))
-            }
+            Request::AlterTopic(request) => plain(topic_config::alter_topic(draft, gone, &request)),
+            Request::AlterCluster(it) => plain(cluster_config::alter_cluster(draft, gone, &it)),
+            Request::AlterGroup(request) => plain(group_config::alter_group(draft, request)),
             Request::AlterAccess(changes) => plain(access::alter(draft, random, changes)),
             Request::Authored { principal, change } => {
                 let answer = self.answer(now, random, *change, draft)?;

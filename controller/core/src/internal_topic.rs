@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use ottla_metadata::{LEVEL_0_2, MetadataImage, TopicImage};
 use ottla_model::admin::AlterTopic;
-use ottla_model::config::{TRANSACTION_MIN_ISR, TopicConfig};
+use ottla_model::config::{ClusterConfig, Overrides, TRANSACTION_MIN_ISR, TopicConfig};
 use ottla_model::error::ApiError;
 use ottla_model::name::TopicName;
 use ottla_model::{ErrorCode, NodeId, TopicId};
@@ -25,7 +25,7 @@ struct InternalTopic {
     name: &'static str,
     /// What it is for.
     keeps: &'static str,
-    partitions: usize,
+    partitions: fn(&ClusterConfig) -> usize,
     configs: &'static [(&'static str, &'static str)],
 }
 
@@ -39,13 +39,13 @@ const INTERNAL_TOPICS: &[InternalTopic] = &[
     InternalTopic {
         name: "__consumer_offsets",
         keeps: "consumer groups",
-        partitions: 50,
+        partitions: |cluster| cluster.offsets_partitions,
         configs: OF_COORDINATORS,
     },
     InternalTopic {
         name: TRANSACTIONS,
         keeps: "transactions",
-        partitions: 50,
+        partitions: |cluster| cluster.transactions_partitions,
         configs: OF_COORDINATORS,
     },
 ];
@@ -65,18 +65,18 @@ pub(crate) fn create(draft: &mut Draft, random: u128, name: &TopicName) -> Resul
     check_level(image, LEVEL_0_2, wanted.keeps)?;
     let factor = replication_factor(image, name).unwrap_or(1);
     check_replication_factor(image, factor)?;
-    let assignments = place(image, None, wanted.partitions, factor, seed(random));
+    let partitions = (wanted.partitions)(image.cluster_config());
+    let assignments = place(image, None, partitions, factor, seed(random));
     let topic = TopicId::from_random(random);
     let reply = Reply::TopicCreated {
         topic,
-        partitions: i32::try_from(wanted.partitions).unwrap_or(i32::MAX),
+        partitions: i32::try_from(partitions).unwrap_or(i32::MAX),
         replication_factor: i16::try_from(factor).unwrap_or(i16::MAX),
     };
-    let own = |(name, value): &(&str, &str)| (String::from(*name), String::from(*value));
-    let mut configs: Vec<_> = wanted.configs.iter().map(own).collect();
-    if let (TRANSACTIONS, Some(value)) = (wanted.name, image.configs.get(TRANSACTION_MIN_ISR)) {
-        configs.push((MIN_ISR.to_owned(), value.clone()));
-    }
+    let min_isr = image.configs.get(TRANSACTION_MIN_ISR).cloned();
+    let min_isr = min_isr.as_deref().filter(|_| wanted.name == TRANSACTIONS);
+    let configs = wanted.configs.iter().copied();
+    let configs = configs.chain(min_isr.map(|value| (MIN_ISR, value)));
     write_topic(draft, topic, name.clone(), configs, assignments)?;
     Ok(reply)
 }
@@ -111,12 +111,14 @@ pub(crate) fn apply_cluster_setting(
         unset: Vec::from_iter(value.is_none().then(|| MIN_ISR.to_owned())),
         validate_only: false,
     };
-    alter_topic(draft, gone, request).map(drop)
+    alter_topic(draft, gone, &request).map(drop)
 }
 
-/// Refuses new settings under which retention would delete the records of an internal topic.
-pub(crate) fn check_config(topic: &TopicImage, new: &TopicConfig) -> Result<(), ApiError> {
-    if !topic.name.is_internal() || !new.cleanup.delete || topic.config.cleanup.delete {
+/// Refuses own settings under which retention would delete the records of an internal topic, now or
+/// after a change of the cluster's default.
+pub(crate) fn check_config(topic: &TopicImage, own: &Overrides<'_>) -> Result<(), ApiError> {
+    let deletes = TopicConfig::resolve(own.clone()).cleanup.delete;
+    if !topic.name.is_internal() || !deletes || topic.config.cleanup.delete {
         return Ok(());
     }
     let message = format!(

@@ -3,7 +3,7 @@
 use ottla_access::AccessChange;
 use ottla_metadata::{Cause, Endpoint, Predecessor, QuorumChanged};
 use ottla_model::admin::{
-    AlterCluster, AlterTopic, CreatePartitions, CreateTopic, DeleteTopic, DrainBroker,
+    AlterCluster, AlterGroup, AlterTopic, CreatePartitions, CreateTopic, DeleteTopic, DrainBroker,
     ElectLeaders, Election, Reassign, UnregisterBroker, Upgraded,
 };
 use ottla_model::error::ApiError;
@@ -50,6 +50,7 @@ pub enum Request {
     CreateInternalTopic(TopicName),
     AlterTopic(AlterTopic),
     AlterCluster(AlterCluster),
+    AlterGroup(AlterGroup),
     AlterAccess(Vec<AccessChange>),
     /// A change that a user makes, as `User:NAME`.
     Authored {

@@ -5,10 +5,11 @@
 //! then.
 
 use ottla_metadata::{
-    ConfigChanged, ConfigResource, MetadataImage, PartitionCreated, TopicCreated, TopicDeleted,
-    TopicImage,
+    ConfigChanged, ConfigResource, LEVEL_0_3, MetadataImage, PartitionCreated, TopicCreated,
+    TopicDeleted, TopicImage,
 };
 use ottla_model::admin::{CreatePartitions, CreateTopic, DeleteTopic};
+use ottla_model::config::Scope;
 use ottla_model::error::ApiError;
 use ottla_model::limits::{
     METADATA_RECORDS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, REPLICATION_FACTOR_MAX,
@@ -18,8 +19,9 @@ use ottla_model::{ErrorCode, NodeId, PartitionIndex, TopicId};
 
 use crate::draft::Draft;
 use crate::placement::{place, usable_brokers};
+use crate::release::check_level;
 use crate::request::Reply;
-use crate::topic_config::check_configs;
+use crate::settings::Changes;
 
 #[cfg(test)]
 mod tests;
@@ -34,7 +36,7 @@ pub(crate) fn create_topic(
         return Ok(reply);
     }
     check_name(draft.image(), &request.name)?;
-    check_configs(&request.configs)?;
+    let configs = Changes::check(draft.image(), Scope::Topic, &request.configs, &[])?;
     let assignments = assignments_of(draft.image(), random, &request)?;
     check_record_count(1 + request.configs.len() + assignments.len())?;
     let topic = match request.request_id {
@@ -47,25 +49,25 @@ pub(crate) fn create_topic(
         replication_factor: i16::try_from(assignments[0].len()).unwrap_or(i16::MAX),
     };
     if !request.validate_only {
-        write_topic(draft, topic, request.name, request.configs, assignments)?;
+        write_topic(draft, topic, request.name, configs.values(), assignments)?;
     }
     Ok(reply)
 }
 
 /// Writes the records of a new topic.
-pub(crate) fn write_topic(
+pub(crate) fn write_topic<'a>(
     draft: &mut Draft,
     topic: TopicId,
     name: TopicName,
-    configs: Vec<(String, String)>,
+    configs: impl IntoIterator<Item = (&'a str, &'a str)>,
     assignments: Vec<Vec<NodeId>>,
 ) -> Result<(), ApiError> {
     draft.push(TopicCreated { topic, name })?;
     for (name, value) in configs {
         draft.push(ConfigChanged {
             resource: ConfigResource::Topic(topic),
-            name,
-            value: Some(value),
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
         })?;
     }
     push_partitions(draft, topic, 0, assignments)
@@ -166,6 +168,10 @@ fn check_name(image: &MetadataImage, name: &TopicName) -> Result<(), ApiError> {
     if let Err(reserved) = name.check_not_reserved() {
         let message = format!("topic {name} cannot be created: {reserved}");
         return Err(ApiError::new(ErrorCode::InvalidTopic, message).in_field("name"));
+    }
+    if name.as_str().starts_with("__") {
+        // Brokers of version 0.2 take such a topic for an internal one.
+        check_level(image, LEVEL_0_3, "topics whose names begin with `__`")?;
     }
     let Some(taken) = image.topics.colliding_with(name) else {
         return Ok(());

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use ottla_metadata::{
-    BrokerRegistration, Cause, ConfigResource, Endpoint, MetadataDelta, MetadataImage,
-    MetadataRecord, PartitionImage, Predecessor, QuorumChanged,
+    BrokerRegistration, Cause, ConfigChanged, ConfigResource, Endpoint, MetadataDelta,
+    MetadataImage, MetadataRecord, PartitionImage, Predecessor, QuorumChanged,
 };
 use ottla_model::{MetadataOffset, NodeId, PartitionIndex, TimestampMs, TopicId, TopicIdPartition};
 use ottla_proto::v1;
@@ -139,7 +139,7 @@ fn object_of(change: &Change<'_>) -> v1::HistoryObject {
         R::PartitionChanged(record) => topic(record.topic, Some(record.partition)),
         R::ConfigChanged(record) => match record.resource {
             ConfigResource::Topic(id) => topic(id, None),
-            ConfigResource::Cluster => object::cluster(),
+            ConfigResource::Cluster | ConfigResource::Group(_) => object::cluster(),
         },
     }
 }
@@ -174,17 +174,7 @@ fn add_change(change: &Change<'_>, event: &mut v1::HistoryEvent) -> Option<Cause
                 .map(|broker| broker.0);
             return Some(record.cause);
         }
-        R::ConfigChanged(record) => {
-            let configs = match record.resource {
-                ConfigResource::Cluster => Some(&change.before.configs),
-                ConfigResource::Topic(id) => change.before.topic(id).map(|topic| &topic.configs),
-            };
-            event.setting = Some(v1::SettingChange {
-                name: record.name.clone(),
-                before: configs.and_then(|configs| configs.get(&record.name).cloned()),
-                after: record.value.clone(),
-            });
-        }
+        R::ConfigChanged(record) => event.setting = Some(config_setting(change.before, record)),
         R::FeatureLevelChanged(record) => {
             let level = |image: &MetadataImage| image.features.get(&record.name).copied();
             event.setting = Some(v1::SettingChange {
@@ -216,6 +206,23 @@ fn add_change(change: &Change<'_>, event: &mut v1::HistoryEvent) -> Option<Cause
         | R::ControllerRegistered(_) => {}
     }
     None
+}
+
+fn config_setting(before: &MetadataImage, record: &ConfigChanged) -> v1::SettingChange {
+    let mut name = record.name.clone();
+    let configs = match &record.resource {
+        ConfigResource::Cluster => Some(&before.configs),
+        ConfigResource::Topic(id) => before.topic(*id).map(|topic| &topic.configs),
+        ConfigResource::Group(group) => {
+            name = format!("{name} of group {group}");
+            before.group_configs.get(group)
+        }
+    };
+    v1::SettingChange {
+        name,
+        before: configs.and_then(|configs| configs.get(&record.name).cloned()),
+        after: record.value.clone(),
+    }
 }
 
 fn quorum_setting(before: &MetadataImage, record: &QuorumChanged) -> v1::SettingChange {

@@ -104,6 +104,10 @@ fn convert(
             let make = done(Answer::AlterCluster(v1::AlterClusterResponse {}));
             (Request::AlterCluster(admin::alter_cluster(wire)), make)
         }
+        Some(Wire::AlterGroupConfigs(wire)) => {
+            let make = done(Answer::AlterCluster(v1::AlterClusterResponse {}));
+            (Request::AlterGroup(admin::alter_group(wire)), make)
+        }
         Some(Wire::AlterAccess(wire)) => {
             let make = done(Answer::AlterAccess(v1::AlterAccessResponse {}));
             (Request::AlterAccess(access::changes(wire.changes)?), make)
@@ -121,10 +125,8 @@ fn convert(
         }
         Some(Wire::UnregisterBroker(wire)) => {
             let make = done(Answer::UnregisterBroker(v1::UnregisterBrokerResponse {}));
-            (
-                Request::UnregisterBroker(admin::unregister_broker(wire)),
-                make,
-            )
+            let request = admin::unregister_broker(wire);
+            (Request::UnregisterBroker(request), make)
         }
         Some(Wire::DrainBroker(wire)) => {
             let make = done(Answer::DrainBroker(v1::DrainBrokerResponse {}));

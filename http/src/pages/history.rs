@@ -58,7 +58,7 @@ pub async fn load(client: &Client, query: Fields) -> Result<History, Failure> {
     if query.get("topic").is_none() {
         let is_internal = |event: &Event| {
             let topic = event.topic.as_deref();
-            event.partition.is_some() && topic.is_some_and(|topic| topic.starts_with("__"))
+            event.partition.is_some() && topic.is_some_and(ottla_model::name::is_internal_topic)
         };
         past.events.retain(|event| !is_internal(event));
     }

@@ -164,7 +164,7 @@ impl Topic {
             h2 { "Settings" }
             div.scroll { table {
                 thead { tr { th { "Setting" } th { "Value" } th { "From" } th { "Meaning" } } }
-                tbody { @for it in &self.described.configs { tr {
+                tbody { @for it in self.described.configs.iter().filter(|it| it.is_listed()) { tr {
                     td { code { (it.name) } }
                     td { (shown_value(&it.name, &it.value)) }
                     td {

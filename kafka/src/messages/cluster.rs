@@ -1,5 +1,6 @@
 //! The cluster and its brokers: `DescribeCluster`, `AlterReplicaLogDirs`, `DescribeLogDirs`,
-//! `DescribeTopicPartitions`, `DescribeQuorum`, `DescribeProducers` and `UnregisterBroker`.
+//! `DescribeTopicPartitions`, `DescribeQuorum`, `DescribeProducers`, `UnregisterBroker`,
+//! `AddRaftVoter` and `RemoveRaftVoter`.
 
 use super::metadata::NO_OPERATIONS;
 use crate::message::{api, parts};
@@ -12,12 +13,15 @@ api!(75, flexible 0+, DescribeTopicPartitionsRequest, DescribeTopicPartitionsRes
 api!(55, flexible 0+, DescribeQuorumRequest, DescribeQuorumResponse);
 api!(61, flexible 0+, DescribeProducersRequest, DescribeProducersResponse);
 api!(64, flexible 0+, UnregisterBrokerRequest, UnregisterBrokerResponse);
+api!(80, flexible 0+, AddRaftVoterRequest, AddRaftVoterResponse);
+api!(81, flexible 0+, RemoveRaftVoterRequest, RemoveRaftVoterResponse);
 
 parts! {
     DescribeClusterRequest {
         0+ include_cluster_authorized_operations: bool,
         /// 1 means brokers, 2 controllers.
         1+ endpoint_type: i8 = 1,
+        2+ include_fenced_brokers: bool,
     }
 
     DescribeClusterResponse {
@@ -36,6 +40,7 @@ parts! {
         0+ host: Text,
         0+ port: i32,
         0+ rack: Option<Text>,
+        2+ is_fenced: bool,
     }
 
     AlterReplicaLogDirsRequest {
@@ -84,6 +89,7 @@ parts! {
         0+ topics: Vec<LogDirTopic>,
         4+ total_bytes: i64 = -1,
         4+ usable_bytes: i64 = -1,
+        5+ is_cordoned: bool,
     }
 
     LogDirTopic {
@@ -191,9 +197,9 @@ parts! {
     }
 
     QuorumListener {
-        2+ name: Text,
-        2+ host: Text,
-        2+ port: u16,
+        0+ name: Text,
+        0+ host: Text,
+        0+ port: u16,
     }
 
     DescribeProducersRequest {
@@ -236,6 +242,33 @@ parts! {
     }
 
     UnregisterBrokerResponse {
+        0+ throttle_time_ms: i32,
+        0+ error_code: i16,
+        0+ error_message: Option<Text>,
+    }
+
+    AddRaftVoterRequest {
+        0+ cluster_id: Option<Text>,
+        0+ timeout_ms: i32,
+        0+ voter_id: i32,
+        0+ voter_directory_id: Id,
+        0+ listeners: Vec<QuorumListener>,
+        1+ ack_when_committed: bool = true,
+    }
+
+    AddRaftVoterResponse {
+        0+ throttle_time_ms: i32,
+        0+ error_code: i16,
+        0+ error_message: Option<Text>,
+    }
+
+    RemoveRaftVoterRequest {
+        0+ cluster_id: Option<Text>,
+        0+ voter_id: i32,
+        0+ voter_directory_id: Id,
+    }
+
+    RemoveRaftVoterResponse {
         0+ throttle_time_ms: i32,
         0+ error_code: i16,
         0+ error_message: Option<Text>,

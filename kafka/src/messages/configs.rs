@@ -1,4 +1,4 @@
-//! `DescribeConfigs`, `AlterConfigs` and `IncrementalAlterConfigs`.
+//! `DescribeConfigs`, `AlterConfigs`, `IncrementalAlterConfigs` and `ListConfigResources`.
 
 use crate::Text;
 use crate::message::{api, parts};
@@ -6,8 +6,25 @@ use crate::message::{api, parts};
 api!(32, flexible 4+, DescribeConfigsRequest, DescribeConfigsResponse);
 api!(33, flexible 2+, AlterConfigsRequest, AlterConfigsResponse);
 api!(44, flexible 1+, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse);
+api!(74, flexible 0+, ListConfigResourcesRequest, ListConfigResourcesResponse);
 
 parts! {
+    ListConfigResourcesRequest {
+        /// Empty means all.
+        1+ resource_types: Vec<i8>,
+    }
+
+    ListConfigResourcesResponse {
+        0+ throttle_time_ms: i32,
+        0+ error_code: i16,
+        0+ config_resources: Vec<ListedResource>,
+    }
+
+    ListedResource {
+        0+ resource_name: Text,
+        1+ resource_type: i8 = 16,
+    }
+
     DescribeConfigsRequest {
         0+ resources: Vec<DescribedResource>,
         1+ include_synonyms: bool,

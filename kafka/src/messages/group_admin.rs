@@ -71,6 +71,7 @@ parts! {
     DeletedGroup {
         0+ group_id: Text,
         0+ error_code: i16,
+        3+ error_message: Option<Text>,
     }
 
     ConsumerGroupDescribeRequest {

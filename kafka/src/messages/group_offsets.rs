@@ -1,7 +1,7 @@
 //! `OffsetCommit`, `OffsetFetch` and `OffsetDelete`.
 
-use crate::Text;
 use crate::message::{api, parts};
+use crate::{Id, Text};
 
 api!(8, flexible 8+, OffsetCommitRequest, OffsetCommitResponse);
 api!(9, flexible 6+, OffsetFetchRequest, OffsetFetchResponse);
@@ -19,7 +19,8 @@ parts! {
     }
 
     CommitTopic {
-        0+ name: Text,
+        0-9 name: Text,
+        10+ topic_id: Id,
         0+ partitions: Vec<CommitPartition>,
     }
 
@@ -36,7 +37,8 @@ parts! {
     }
 
     OffsetTopicResult {
-        0+ name: Text,
+        0-9 name: Text,
+        10+ topic_id: Id,
         0+ partitions: Vec<OffsetPartitionResult>,
     }
 
@@ -54,7 +56,8 @@ parts! {
     }
 
     OffsetFetchTopic {
-        0+ name: Text,
+        0-9 name: Text,
+        10+ topic_id: Id,
         0+ partition_indexes: Vec<i32>,
     }
 
@@ -80,7 +83,8 @@ parts! {
     }
 
     FetchedTopic {
-        0+ name: Text,
+        0-9 name: Text,
+        10+ topic_id: Id,
         0+ partitions: Vec<FetchedOffset>,
     }
 

@@ -29,6 +29,7 @@ parts! {
         1+ controller_id: i32 = -1,
         0+ topics: Vec<MetadataTopic>,
         8-10 cluster_authorized_operations: i32 = NO_OPERATIONS,
+        13+ error_code: i16,
     }
 
     MetadataBroker {

@@ -1,8 +1,8 @@
 //! Transactions: `AddPartitionsToTxn`, `AddOffsetsToTxn`, `TxnOffsetCommit`, `EndTxn`,
 //! `WriteTxnMarkers`, `DescribeTransactions` and `ListTransactions`.
 
-use crate::Text;
 use crate::message::{api, parts};
+use crate::{Id, Text};
 
 api!(24, flexible 3+, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse);
 api!(25, flexible 3+, AddOffsetsToTxnRequest, AddOffsetsToTxnResponse);
@@ -101,7 +101,8 @@ parts! {
     }
 
     TxnOffsetsOfTopic {
-        0+ name: Text,
+        0-5 name: Text,
+        6+ topic_id: Id,
         0+ partitions: Vec<TxnOffset>,
     }
 
@@ -114,7 +115,13 @@ parts! {
 
     TxnOffsetCommitResponse {
         0+ throttle_time_ms: i32,
-        0+ topics: Vec<TopicResult>,
+        0+ topics: Vec<TxnOffsetsResult>,
+    }
+
+    TxnOffsetsResult {
+        0-5 name: Text,
+        6+ topic_id: Id,
+        0+ partitions: Vec<PartitionResult>,
     }
 
     DescribeTransactionsRequest {
@@ -141,6 +148,7 @@ parts! {
         0+ state_filters: Vec<Text>,
         0+ producer_id_filters: Vec<i64>,
         1+ duration_filter: i64 = -1,
+        2+ transactional_id_pattern: Option<Text>,
     }
 
     ListTransactionsResponse {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_model::batch::{BatchHeader, RecordView, UnpackedBatch, empty_batches, next_batch};
-use ottla_model::limits::{COMPACTED_UNPACKED_BYTES_MAX, RECORDS_PER_BATCH_MAX};
+use ottla_model::limits::{DECOMPRESSED_BYTES_MAX, RECORDS_PER_BATCH_MAX};
 use ottla_model::{LeaderEpoch, Offset, TimestampMs};
 
 use super::{Compacted, Compactor, Pass};
@@ -187,7 +187,7 @@ impl Pass<'_> {
                 false => Fate::Gone,
             };
         }
-        let Ok(unpacked) = UnpackedBatch::open(batch, COMPACTED_UNPACKED_BYTES_MAX) else {
+        let Ok(unpacked) = UnpackedBatch::open(batch, DECOMPRESSED_BYTES_MAX) else {
             done.unreadable_batches += 1;
             self.keep_transaction(header);
             return Fate::Unchanged;
@@ -254,7 +254,7 @@ impl Pass<'_> {
         match header.delete_horizon() {
             None => {
                 let horizon = self.now.0.saturating_add(self.delete_retention_ms);
-                let unpacked = UnpackedBatch::open(batch, COMPACTED_UNPACKED_BYTES_MAX).ok();
+                let unpacked = UnpackedBatch::open(batch, DECOMPRESSED_BYTES_MAX).ok();
                 let marked = unpacked
                     .and_then(|it| it.retain(Some(TimestampMs(horizon)), &mut |_| true).ok());
                 marked.map_or(Fate::Unchanged, Fate::Changed)

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_model::batch::{BatchHeader, UnpackedBatch, next_batch};
-use ottla_model::limits::COMPACTED_UNPACKED_BYTES_MAX;
+use ottla_model::limits::DECOMPRESSED_BYTES_MAX;
 use ottla_model::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
 use crate::disk::OpenMode;
@@ -331,7 +331,7 @@ fn learn_batch(
         return None;
     }
     // A batch that cannot be read stays, and so do the older records of its keys.
-    let unpacked = UnpackedBatch::open(batch, COMPACTED_UNPACKED_BYTES_MAX).ok()?;
+    let unpacked = UnpackedBatch::open(batch, DECOMPRESSED_BYTES_MAX).ok()?;
     unpacked.for_each(&mut |_| {}).ok()?;
     let mut full_at = None;
     let walked = unpacked.for_each(&mut |record| {

@@ -169,7 +169,7 @@ impl PartitionLog {
             bytes: batches.clone(),
             metas: metas.clone(),
         };
-        self.check_size(&op)?;
+        Self::check_size(&op)?;
         self.enqueue(op, None)?;
         state.last_ticket = ticket;
         self.shared
@@ -216,9 +216,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    fn check_size(&self, op: &Op) -> Result<(), LogError> {
-        // A frame has a header and padding too.
-        let limit = self.shared.config.journal_file_bytes - 64;
+    fn check_size(op: &Op) -> Result<(), LogError> {
+        let limit = crate::wal::PAYLOAD_BYTES_MAX;
         let bytes = encoded_bytes(op) as u64;
         if bytes > limit {
             return Err(LogError::TooLarge { bytes, limit });

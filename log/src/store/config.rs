@@ -9,7 +9,7 @@ use crate::wal::Preparing;
 /// The settings of a store: one per data directory.
 #[derive(Debug, Clone)]
 pub struct StoreConfig {
-    /// The size of one journal file, in bytes. It limits the size of an append.
+    /// The size of one journal file, in bytes. A larger append gets a larger file.
     pub journal_file_bytes: u64,
     /// The maximum number of spare journal files. If a checkpoint releases more than this, the
     /// journal must fill new files with zeros under load, which costs the disk as much as the

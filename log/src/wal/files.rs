@@ -66,6 +66,14 @@ impl WalFile {
         self.size - self.size % BLOCK_BYTES as u64
     }
 
+    /// Extends the file to whole blocks that hold `bytes`. A spare may be open on a disk that fails
+    /// when it is full, so the file is opened anew on the log's own, which waits.
+    pub fn grow(&mut self, disk: &Arc<dyn Disk>, bytes: u64) -> Result<(), LogError> {
+        let file = disk.open(&self.path, OpenMode::WritePastCache);
+        self.file = file.or_log("open", &self.path)?;
+        self.extend(bytes.next_multiple_of(BLOCK_BYTES as u64))
+    }
+
     /// Extends a shorter file to this length, durably.
     pub fn extend(&mut self, size: u64) -> Result<(), LogError> {
         if self.size < size {

@@ -27,6 +27,9 @@ use frame::{FrameHeader, frame_bytes, padding};
 use mark::Mark;
 use spares::Spares;
 
+/// The maximum size of a payload, in bytes.
+pub(crate) const PAYLOAD_BYTES_MAX: u64 = 256 * 1024 * 1024;
+
 /// A position in a write-ahead log: the number of bytes since its creation. It only rises.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct WalPosition(pub u64);
@@ -34,8 +37,8 @@ pub struct WalPosition(pub u64);
 /// The configuration of a write-ahead log.
 #[derive(Debug, Clone, Copy)]
 pub struct WalConfig {
-    /// The size of one file, in bytes, rounded up to whole blocks of 4 KiB. It limits the size of a
-    /// payload. It may change between starts.
+    /// The size of one file, in bytes, rounded up to whole blocks of 4 KiB. A frame that is larger
+    /// gets a larger file. It may change between starts.
     pub file_bytes: u64,
     /// The maximum number of spare files: recycled ones, or one that was prepared ahead.
     pub spare_files: usize,
@@ -206,11 +209,6 @@ impl Wal {
         self.spares.prepared_ahead(disk, self.config.preparing)
     }
 
-    /// The maximum size of a payload, in bytes.
-    pub fn payload_bytes_max(&self) -> u64 {
-        self.config.file_bytes - frame::FRAME_HEADER_BYTES as u64 - frame::ALIGNMENT as u64
-    }
-
     /// The position after a frame at `position` with a payload of this size.
     pub fn position_after(position: WalPosition, payload_bytes: usize) -> WalPosition {
         WalPosition(position.0 + frame_bytes(payload_bytes))
@@ -224,7 +222,7 @@ impl Wal {
     /// [`LogError::TooLarge`] changes nothing. Any other error is final.
     pub fn append(&mut self, payloads: &[&[Bytes]]) -> Result<WalPosition, LogError> {
         self.check_usable()?;
-        let limit = self.payload_bytes_max();
+        let limit = PAYLOAD_BYTES_MAX;
         for payload in payloads {
             let bytes = payload_bytes(payload) as u64;
             if bytes > limit {
@@ -236,7 +234,7 @@ impl Wal {
         while !rest.is_empty() {
             let fitting = self.count_fitting(rest);
             let done = if fitting == 0 {
-                self.roll()
+                self.make_room(frame_bytes(payload_bytes(rest[0])))
             } else {
                 self.write(&rest[..fitting])
             };
@@ -384,6 +382,18 @@ impl Wal {
         if !self.asked_for_next && self.end - current.base >= current.size / 4 {
             self.asked_for_next = true;
             self.spares.ask_for_one();
+        }
+        Ok(())
+    }
+
+    /// Continues in an empty file that holds a frame of this size.
+    fn make_room(&mut self, frame_bytes: u64) -> Result<(), LogError> {
+        if self.end > self.current().base {
+            self.roll()?;
+        }
+        let last = self.files.len() - 1;
+        if self.files[last].room() < frame_bytes {
+            self.files[last].grow(&self.disk, frame_bytes)?;
         }
         Ok(())
     }

@@ -100,14 +100,37 @@ fn appends_go_on_over_files_and_after_reopening() {
 }
 
 #[test]
-fn a_payload_that_fits_no_file_is_refused_and_changes_nothing() {
+fn a_payload_beyond_the_limit_is_refused_and_changes_nothing() {
     let (mut wal, _) = open(&SimDisk::new()).unwrap();
-    let most = wal.payload_bytes_max() as usize;
-    let error = append(&mut wal, &[payload(1, 8), payload(2, most + 1)]).unwrap_err();
+    let parts = vec![payload(2, 1 << 20); 257];
+    let error = wal.append(&[&[payload(1, 8)], &parts]).unwrap_err();
     assert!(matches!(error, LogError::TooLarge { .. }), "{error}");
     assert_eq!(wal.end(), WalPosition(0));
-    append(&mut wal, &[payload(1, most), payload(2, most)]).unwrap();
+}
+
+#[test]
+fn a_payload_larger_than_a_file_gets_a_file_that_is_not_recycled() {
+    let disk = SimDisk::new();
+    let sizes = [20_000, 4096 - 40, 8, 4096, 9_000, 30_000, 8];
+    let mut expected = Vec::new();
+    for (number, size) in (0..).zip(sizes) {
+        let (mut wal, frames) = open(&disk).unwrap();
+        assert_eq!(frames, expected);
+        expected.push(payload(number, size));
+        append(&mut wal, &[payload(number, size)]).unwrap();
+        wal.sync().unwrap();
+        drop(wal);
+        disk.crash();
+    }
+    let (mut wal, frames) = open(&disk).unwrap();
+    assert_eq!(frames, expected);
+    append(&mut wal, &[payload(9, 4000)]).unwrap();
     wal.sync().unwrap();
+    wal.trim(wal.end()).unwrap();
+    for number in files::list(&disk, Path::new(DIR)).unwrap() {
+        let file = files::open(&disk, Path::new(DIR), number, OpenMode::Existing);
+        assert_eq!(file.unwrap().size, 4096);
+    }
 }
 
 #[test]
@@ -315,7 +338,7 @@ fn a_file_that_ends_within_a_block_is_used_up_to_its_last_whole_one() {
     let sim: Arc<dyn Disk> = Arc::new(disk.clone());
     for life in 0..3 {
         let (mut wal, frames) = Wal::open(sim.clone(), Path::new(DIR), odd).unwrap();
-        assert_eq!(wal.payload_bytes_max(), 8192 - 48);
+        assert_eq!(wal.config.file_bytes, 8192);
         let frames: Vec<_> = frames.into_iter().map(|frame| frame.payload).collect();
         assert_eq!(frames, expected, "life {life}");
         let more: Vec<_> = (0..5).map(|n| payload(n, 1900)).collect();

@@ -128,18 +128,18 @@ fn a_topic_made_and_deleted_within_one_delta_leaves_only_its_id() {
 
 #[test]
 fn a_setting_of_the_cluster_reaches_every_topic_that_does_not_set_it() {
-    let config = |resource, value: &str| ConfigChanged {
+    let config = |resource, name: &str, value: &str| ConfigChanged {
         resource,
-        name: "retention.ms".to_owned(),
+        name: name.to_owned(),
         value: Some(value.to_owned()),
     };
     let mut delta = delta_with(vec![
         topic("t"),
-        config(ConfigResource::Cluster, "100").into(),
+        config(ConfigResource::Cluster, "log.retention.ms", "100").into(),
     ]);
     let retention = |delta: &MetadataDelta| delta.image().topic(TOPIC).unwrap().config.retention_ms;
     assert_eq!(retention(&delta), Some(100));
-    let own = config(ConfigResource::Topic(TOPIC), "7");
+    let own = config(ConfigResource::Topic(TOPIC), "retention.ms", "7");
     delta.replay(&own.into()).unwrap();
     assert_eq!(retention(&delta), Some(7));
 }

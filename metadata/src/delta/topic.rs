@@ -6,7 +6,7 @@ use imbl::{OrdMap, Vector};
 use ottla_model::{LeaderEpoch, PartitionEpoch, TopicId, TopicIdPartition};
 
 use super::{MetadataDelta, ReplayError};
-use crate::image::{PartitionImage, TopicImage};
+use crate::image::{PartitionImage, TopicImage, put_config};
 use crate::record::{
     ConfigChanged, ConfigResource, PartitionChanged, PartitionCreated, TopicCreated, TopicDeleted,
 };
@@ -107,21 +107,18 @@ impl MetadataDelta {
     }
 
     pub(super) fn config_changed(&mut self, record: &ConfigChanged) -> Result<(), ReplayError> {
-        let resource = record.resource;
-        let configs = match resource {
-            ConfigResource::Cluster => &mut self.image.configs,
+        let (name, value) = (&record.name, record.value.as_deref());
+        match &record.resource {
             ConfigResource::Topic(id) => {
-                let topic = self.image.topics.get_mut(id);
-                &mut topic.ok_or(ReplayError::NoSuchTopic { topic: id })?.configs
+                let topic = self.image.topics.get_mut(*id);
+                let topic = topic.ok_or(ReplayError::NoSuchTopic { topic: *id })?;
+                put_config(&mut topic.configs, name, value);
+                self.resolve_topic(*id);
+                self.changed_topics.insert(*id);
             }
-        };
-        match &record.value {
-            Some(value) => configs.insert(record.name.clone(), value.clone()),
-            None => configs.remove(&record.name),
-        };
-        match resource {
-            ConfigResource::Topic(id) => self.resolve_topic(id),
+            ConfigResource::Group(group) => self.image.put_group_config(group, name, value),
             ConfigResource::Cluster => {
+                self.image.put_cluster_config(name, value);
                 self.configs_changed = true;
                 for id in self.image.topics.ids() {
                     self.resolve_topic(id);
@@ -136,11 +133,13 @@ impl MetadataDelta {
         let Some(topic) = self.image.topic(id) else {
             return;
         };
-        let config = Arc::new(self.image.resolve_config(&topic.configs));
-        if let Some(topic) = self.image.topics.get_mut(id) {
-            topic.config = config;
+        let config = self.image.resolve_config(&topic.configs);
+        if *topic.config != config
+            && let Some(topic) = self.image.topics.get_mut(id)
+        {
+            topic.config = Arc::new(config);
+            self.changed_topics.insert(id);
         }
-        self.changed_topics.insert(id);
     }
 
     fn put_partition(

@@ -49,6 +49,8 @@ pub const LEVELS: &[Level] = &[
         gains: &[
             "committed offsets are stored with the id of their topic",
             "a new group coordinator continues rebalances and knows assignment epochs",
+            "batches above 8 MiB, `compression.type`, and topics whose names begin with `__`",
+            "settings of groups and coordinators, and the cluster's defaults for topics",
         ],
     },
 ];

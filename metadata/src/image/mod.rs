@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use ottla_access::Access;
-use ottla_model::config::{ClusterConfig, TopicConfig};
+use ottla_model::config::{ClusterConfig, GroupConfig, Overrides, TopicConfig};
 use ottla_model::{BrokerEpoch, ClusterId, MetadataOffset, NodeId, ProducerId};
 use ottla_model::{TopicId, TopicIdPartition};
 
@@ -41,9 +41,12 @@ pub struct MetadataImage {
     /// all others, the nodes' configuration counts.
     pub quorum_changes: OrdMap<NodeId, Option<crate::Endpoint>>,
     pub topics: Topics,
-    /// Settings of the whole cluster. One with the name of a topic setting is the default of every
-    /// topic.
+    /// The settings that are set for the whole cluster.
     pub configs: OrdMap<String, String>,
+    /// What results from them.
+    cluster_config: Arc<ClusterConfig>,
+    /// The settings of the groups that have any.
+    pub group_configs: OrdMap<String, OrdMap<String, String>>,
     pub features: OrdMap<String, u16>,
     /// Permissions, credentials and quotas.
     pub access: Arc<Access>,
@@ -70,6 +73,8 @@ impl Default for MetadataImage {
             quorum_changes: OrdMap::new(),
             topics: Topics::default(),
             configs: OrdMap::new(),
+            cluster_config: Arc::default(),
+            group_configs: OrdMap::new(),
             features: OrdMap::new(),
             access: Arc::default(),
             next_producer_id: ProducerId(0),
@@ -178,23 +183,53 @@ impl MetadataImage {
     }
 
     /// The effective settings of a topic with these overrides, over the cluster's.
-    pub fn resolve_config(&self, overrides: &OrdMap<String, String>) -> TopicConfig {
-        TopicConfig::resolve(pairs(&self.configs).chain(pairs(overrides)))
+    pub fn resolve_config(&self, own: &OrdMap<String, String>) -> TopicConfig {
+        TopicConfig::inherit(&overrides(own), &overrides(&self.configs))
     }
 
     /// The effective settings of the cluster.
-    pub fn cluster_config(&self) -> ClusterConfig {
-        ClusterConfig::resolve(pairs(&self.configs))
+    pub fn cluster_config(&self) -> &ClusterConfig {
+        &self.cluster_config
+    }
+
+    /// The settings that are set for a group.
+    pub fn group_overrides(&self, group: &str) -> Overrides<'_> {
+        self.group_configs
+            .get(group)
+            .map(overrides)
+            .unwrap_or_default()
+    }
+
+    /// The effective settings of a group.
+    pub fn group_config(&self, group: &str) -> GroupConfig {
+        GroupConfig::resolve(&self.group_overrides(group), &overrides(&self.configs))
     }
 }
 
-fn pairs(settings: &OrdMap<String, String>) -> impl Iterator<Item = (&str, &str)> {
-    settings
-        .iter()
+/// Settings that are set, as the registry takes them.
+pub fn overrides(settings: &OrdMap<String, String>) -> Overrides<'_> {
+    let pairs = settings.iter();
+    pairs
         .map(|(name, value)| (name.as_str(), value.as_str()))
+        .collect()
 }
 
 impl MetadataImage {
+    /// Sets or removes a setting of the cluster. The caller resolves the topics' settings anew.
+    pub(crate) fn put_cluster_config(&mut self, name: &str, value: Option<&str>) {
+        put_config(&mut self.configs, name, value);
+        self.cluster_config = Arc::new(ClusterConfig::resolve(overrides(&self.configs)));
+    }
+
+    /// Sets or removes a setting of a group.
+    pub(crate) fn put_group_config(&mut self, group: &str, name: &str, value: Option<&str>) {
+        let mut configs = self.group_configs.remove(group).unwrap_or_default();
+        put_config(&mut configs, name, value);
+        if !configs.is_empty() {
+            self.group_configs.insert(group.to_owned(), configs);
+        }
+    }
+
     /// Replaces the state of a partition, or appends the next partition of a topic.
     pub(crate) fn put_partition(&mut self, id: TopicIdPartition, state: PartitionImage) {
         let Some(topic) = self.topics.get_mut(id.topic) else {
@@ -211,4 +246,11 @@ impl MetadataImage {
             None => topic.partitions.push_back(Arc::new(state)),
         }
     }
+}
+
+pub(crate) fn put_config(configs: &mut OrdMap<String, String>, name: &str, value: Option<&str>) {
+    match value {
+        Some(value) => configs.insert(name.to_owned(), value.to_owned()),
+        None => configs.remove(name),
+    };
 }

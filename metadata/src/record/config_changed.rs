@@ -14,22 +14,25 @@ pub struct ConfigChanged {
 }
 
 /// What a setting belongs to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConfigResource {
     Topic(TopicId),
-    /// The whole cluster: the default of every topic that does not set it.
     Cluster,
+    /// A consumer group, whether or not it exists. Since feature level 3.
+    Group(String),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Wire {
-    /// Absent for the cluster.
+    /// Absent for the cluster and for a group.
     #[prost(bytes = "vec", optional, tag = "1")]
     topic: Option<Vec<u8>>,
     #[prost(string, tag = "2")]
     name: String,
     #[prost(string, optional, tag = "3")]
     value: Option<String>,
+    #[prost(string, optional, tag = "4")]
+    group: Option<String>,
 }
 
 impl WireRecord for ConfigChanged {
@@ -38,11 +41,14 @@ impl WireRecord for ConfigChanged {
     type Wire = Wire;
 
     fn to_wire(&self) -> Wire {
+        let (topic, group) = match &self.resource {
+            ConfigResource::Topic(topic) => (Some(topic.as_bytes().to_vec()), None),
+            ConfigResource::Group(group) => (None, Some(group.clone())),
+            ConfigResource::Cluster => (None, None),
+        };
         Wire {
-            topic: match self.resource {
-                ConfigResource::Topic(topic) => Some(topic.as_bytes().to_vec()),
-                ConfigResource::Cluster => None,
-            },
+            topic,
+            group,
             name: self.name.clone(),
             value: self.value.clone(),
         }
@@ -53,12 +59,32 @@ impl WireRecord for ConfigChanged {
             Some(bytes) => {
                 ConfigResource::Topic(uuid(Self::ID, "topic", TopicId::from_slice, &bytes)?)
             }
-            None => ConfigResource::Cluster,
+            None => wire
+                .group
+                .map_or(ConfigResource::Cluster, ConfigResource::Group),
         };
         Ok(ConfigChanged {
             resource,
             name: wire.name,
             value: wire.value,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::wire::{frame, open};
+
+    #[test]
+    fn the_bytes_of_a_groups_setting_do_not_change() {
+        let record = ConfigChanged {
+            resource: ConfigResource::Group("g".to_owned()),
+            name: "n".to_owned(),
+            value: Some("v".to_owned()),
+        };
+        let golden = b"\x09\x00\x12\x01n\x1a\x01v\x22\x01g";
+        assert_eq!(frame(&record), &golden[..]);
+        assert_eq!(open::<ConfigChanged>(0, &golden[2..]).unwrap(), record);
     }
 }

@@ -24,7 +24,7 @@ use crate::record::{
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Row {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
     kind: Option<Kind>,
 }
 
@@ -50,6 +50,17 @@ enum Kind {
     /// A controller that was added or removed.
     #[prost(message, tag = "9")]
     Quorum(<QuorumChanged as WireRecord>::Wire),
+    #[prost(message, tag = "10")]
+    Group(GroupRow),
+}
+
+/// The settings of a group.
+#[derive(Clone, PartialEq, Message)]
+struct GroupRow {
+    #[prost(string, tag = "1")]
+    group: String,
+    #[prost(message, repeated, tag = "2")]
+    configs: Vec<PairRow>,
 }
 
 /// The first row.
@@ -167,6 +178,12 @@ pub(super) fn rows_of(image: &MetadataImage) -> Vec<Row> {
         Kind::Quorum(changed.to_wire())
     }));
     kinds.extend(pairs(&image.configs).map(Kind::Config));
+    kinds.extend(image.group_configs.iter().map(|(group, configs)| {
+        Kind::Group(GroupRow {
+            group: group.clone(),
+            configs: pairs(configs).collect(),
+        })
+    }));
     kinds.extend(image.features.iter().map(|(name, level)| {
         Kind::Feature(FeatureRow {
             name: name.clone(),
@@ -277,7 +294,13 @@ impl Restore {
             Kind::Broker(row) => self.broker(row),
             Kind::Controller(wire) => self.controller(wire),
             Kind::Config(row) => {
-                self.image.configs.insert(row.name, row.value);
+                self.image.put_cluster_config(&row.name, Some(&row.value));
+                Ok(())
+            }
+            Kind::Group(row) => {
+                for PairRow { name, value } in &row.configs {
+                    self.image.put_group_config(&row.group, name, Some(value));
+                }
                 Ok(())
             }
             Kind::Feature(row) => self.feature(row),

@@ -33,6 +33,10 @@ impl Attributes {
         Compression::from_id((self.0 & 0b111) as u8)
     }
 
+    pub(super) fn with_compression(self, compression: Compression) -> Attributes {
+        Attributes(self.0 & !0b111 | i16::from(compression.id()))
+    }
+
     pub fn is_log_append_time(self) -> bool {
         self.0 & (1 << 3) != 0
     }

@@ -19,7 +19,7 @@ pub use builder::{BatchBuilder, BuildError, NewRecord};
 pub use header::{Attributes, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, stamp};
 pub use headers::first_headers;
 pub use marker::{Ending, Marker};
-pub use produced::{ProducedError, TimestampWindow, validate_produced};
+pub use produced::{ProducedError, TimestampWindow, is_costly_to_validate, validate_produced};
 pub use read::{StoredBatchError, UnpackableBatch, read_stored_batch};
 pub use records::{Header, Record, RecordsError, decode_records};
 pub use rewrite::{RecordView, UnpackedBatch, empty_batches};

@@ -6,17 +6,23 @@
 //! As in Kafka, the maximum timestamp in the header is the broker's to find: some clients leave it
 //! unset, or take the time of the last record for it.
 
+use std::io::Read as _;
+
 use bytes::Bytes;
 
-use super::header::{BatchHeader, CRC_START};
-use super::rewrite::UnpackedBatch;
-use super::validate::{BatchError, TimeSpan, examine};
+use super::header::{BatchHeader, CRC_START, HEADER_BYTES};
+use super::validate::{BatchError, RecordWalk, TimeSpan, examine};
 use crate::checksum::crc32c;
+use crate::compression::{Compression, DecompressError};
+use crate::config::{TimestampType, TopicConfig};
 use crate::error::ErrorCode;
 use crate::ids::{ProducerEpoch, ProducerId};
-use crate::limits::COMPACTED_UNPACKED_BYTES_MAX;
+use crate::limits::{DECOMPRESSED_BYTES_MAX, ORDINARY_BATCH_BYTES_MAX};
 use crate::offset::Offset;
 use crate::time::TimestampMs;
+
+/// How many bytes are decompressed at a time.
+const CHUNK_BYTES: u64 = 64 * 1024;
 
 /// Why a producer's batch is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -38,11 +44,28 @@ pub enum ProducedError {
         epoch: ProducerEpoch,
         sequence: i32,
     },
+    #[error("the batch's records cannot be decompressed: {reason}")]
+    Decompress { reason: String },
+    #[error("the batch cannot be compressed with {compression}: {reason}")]
+    Compress {
+        compression: Compression,
+        reason: String,
+    },
     #[error(
-        "the batch's maximum timestamp is invalid, and its records cannot be unpacked to find it: \
-         {reason}"
+        "the batch has {bytes} bytes{when}; the topic accepts at most {limit} (max.message.bytes)"
     )]
-    NoMaxTimestamp { reason: String },
+    TooLarge {
+        bytes: usize,
+        limit: usize,
+        when: &'static str,
+    },
+    #[error(
+        "a record decompresses to {bytes} bytes; the topic accepts at most {limit} \
+         (max.decompressed.message.bytes)"
+    )]
+    RecordTooLarge { bytes: usize, limit: usize },
+    #[error("the record has no key, but the topic is compacted: every record needs one")]
+    NoKey,
     #[error("timestamp {found} is invalid; use milliseconds since 1970, or -1 for none")]
     NoTimestamp { found: TimestampMs },
     #[error(
@@ -67,8 +90,14 @@ impl ProducedError {
     /// The error code for the client. It is Kafka's where Kafka refuses the same.
     pub fn code(&self) -> ErrorCode {
         match self {
-            ProducedError::Batch(_) => ErrorCode::CorruptMessage,
-            ProducedError::NoMaxTimestamp { .. }
+            // Only this may pass when the batch is sent again.
+            ProducedError::Batch(BatchError::Checksum { .. }) => ErrorCode::CorruptMessage,
+            ProducedError::TooLarge { .. } => ErrorCode::MessageTooLarge,
+            ProducedError::Compress { .. } => ErrorCode::UnknownServerError,
+            ProducedError::Batch(_)
+            | ProducedError::Decompress { .. }
+            | ProducedError::RecordTooLarge { .. }
+            | ProducedError::NoKey
             | ProducedError::BaseOffset { .. }
             | ProducedError::Attributes { .. }
             | ProducedError::Producer { .. } => ErrorCode::InvalidRecord,
@@ -82,10 +111,18 @@ impl ProducedError {
     pub fn is_about_single_records(&self) -> bool {
         matches!(
             self,
-            ProducedError::NoTimestamp { .. }
+            ProducedError::NoKey
+                | ProducedError::NoTimestamp { .. }
                 | ProducedError::TooNew { .. }
                 | ProducedError::TooOld { .. }
         )
+    }
+}
+
+impl From<DecompressError> for ProducedError {
+    fn from(error: DecompressError) -> ProducedError {
+        let reason = error.to_string();
+        ProducedError::Decompress { reason }
     }
 }
 
@@ -101,6 +138,15 @@ pub struct TimestampWindow {
 }
 
 impl TimestampWindow {
+    /// The timestamps that a topic accepts from producers; `None` if it uses append time.
+    pub fn of(config: &TopicConfig, now: TimestampMs) -> Option<TimestampWindow> {
+        (config.timestamp_type == TimestampType::CreateTime).then_some(TimestampWindow {
+            now,
+            before_max_ms: config.timestamp_before_max_ms,
+            after_max_ms: config.timestamp_after_max_ms,
+        })
+    }
+
     /// Refuses a record's timestamp outside the window.
     pub fn check(self, found: TimestampMs) -> Result<(), ProducedError> {
         let (before_max_ms, after_max_ms) = (self.before_max_ms, self.after_max_ms);
@@ -128,14 +174,41 @@ impl TimestampWindow {
     }
 }
 
-/// Checks that `batch` is exactly one batch that a producer may write, and corrects its maximum
-/// timestamp. Without a window, the topic uses append time, and the producer's timestamps are not
-/// looked at.
+/// Whether [`validate_produced`] may take too long for the thread of a connection.
+pub fn is_costly_to_validate(batch: &[u8], config: &TopicConfig) -> bool {
+    BatchHeader::decode(batch).is_some_and(|header| {
+        let is_compressed = header.attributes.compression() != Some(Compression::None);
+        batch.len() > ORDINARY_BATCH_BYTES_MAX
+            || recompression(&header, config).is_some()
+            || is_compressed && must_decompress(&header, config)
+    })
+}
+
+/// The topic's codec, if the batch has another.
+fn recompression(header: &BatchHeader, config: &TopicConfig) -> Option<Compression> {
+    config
+        .compression
+        .filter(|it| Some(*it) != header.attributes.compression())
+}
+
+/// Whether the header of a compressed batch says too little for the topic.
+fn must_decompress(header: &BatchHeader, config: &TopicConfig) -> bool {
+    let (base, max) = (header.base_timestamp, header.max_timestamp);
+    let is_dated = TimestampMs::NONE < base && base <= max;
+    let is_undated = base == TimestampMs::NONE && max == TimestampMs::NONE;
+    let has_times = is_dated || is_undated || config.timestamp_type != TimestampType::CreateTime;
+    config.validates_compressed || config.cleanup.compact || !has_times
+}
+
+/// Checks that `batch` is exactly one batch that a producer may write to the topic. Corrects its
+/// maximum timestamp, and gives it the topic's codec. A refused batch is not changed.
 pub fn validate_produced(
     batch: &mut Bytes,
-    window: Option<TimestampWindow>,
+    config: &TopicConfig,
+    now: TimestampMs,
 ) -> Result<BatchHeader, ProducedError> {
-    let (mut header, found) = examine(batch)?;
+    check_size(batch.len(), config, "")?;
+    let (mut header, mut walk) = examine(batch)?;
     if header.base_offset != Offset::ZERO {
         let base_offset = header.base_offset;
         return Err(ProducedError::BaseOffset { base_offset });
@@ -145,54 +218,109 @@ pub fn validate_produced(
         return Err(ProducedError::Attributes { attributes });
     }
     check_producer(&header)?;
-    let Some(window) = window else {
-        return Ok(header);
+    let codec = recompression(&header, config);
+    let mut records = batch.slice(HEADER_BYTES..);
+    if walk.is_none() && (codec.is_some() || must_decompress(&header, config)) {
+        let (walked, kept) = walk_compressed(&records, &header, config, codec.is_some())?;
+        walk = Some(walked);
+        records = kept.map_or(records, Bytes::from);
+    }
+    if config.cleanup.compact && walk.is_some_and(|it| it.has_keyless) {
+        return Err(ProducedError::NoKey);
+    }
+    let claimed = TimeSpan {
+        earliest: header.base_timestamp,
+        latest: header.max_timestamp,
     };
-    let span = match found {
-        Some(span) => span,
-        None => packed_span(batch, &header)?,
-    };
-    window.check(span.earliest)?;
-    window.check(span.latest)?;
-    if header.max_timestamp != span.latest {
+    if let Some(window) = TimestampWindow::of(config, now) {
+        let span = walk.map_or(claimed, |it| it.span);
+        window.check(span.earliest)?;
+        window.check(span.latest)?;
         header.max_timestamp = span.latest;
-        *batch = with_header(batch, &mut header);
+    }
+    if codec.is_some() || header.max_timestamp != claimed.latest {
+        *batch = rebuilt(&mut header, &records, codec, config)?;
     }
     Ok(header)
 }
 
-/// The timestamps of compressed records, according to the header. If that cannot be right, the
-/// records are unpacked.
-fn packed_span(batch: &Bytes, header: &BatchHeader) -> Result<TimeSpan, ProducedError> {
-    let (base, max) = (header.base_timestamp, header.max_timestamp);
-    let is_dated = TimestampMs::NONE < base && base <= max;
-    let is_undated = base == TimestampMs::NONE && max == TimestampMs::NONE;
-    if is_dated || is_undated {
-        return Ok(TimeSpan {
-            earliest: base,
-            latest: max,
-        });
+fn check_size(bytes: usize, config: &TopicConfig, when: &'static str) -> Result<(), ProducedError> {
+    let limit = config.max_message_bytes;
+    match bytes > limit {
+        true => Err(ProducedError::TooLarge { bytes, limit, when }),
+        false => Ok(()),
     }
-    let unpacked = UnpackedBatch::open(batch, COMPACTED_UNPACKED_BYTES_MAX).map_err(|error| {
-        let reason = error.to_string();
-        ProducedError::NoMaxTimestamp { reason }
-    })?;
-    let mut span: Option<TimeSpan> = None;
-    let walked = unpacked.for_each(&mut |record| {
-        span = Some(TimeSpan::including(span, record.timestamp));
-    });
-    let malformed = |index| ProducedError::from(BatchError::Record { index });
-    walked.map_err(malformed)?;
-    span.ok_or(malformed(0))
 }
 
-/// The batch with this header and a right checksum.
-fn with_header(batch: &Bytes, header: &mut BatchHeader) -> Bytes {
-    let mut changed = batch.to_vec();
-    header.encode(&mut changed);
-    header.crc = crc32c(&changed[CRC_START..]);
-    header.encode(&mut changed);
-    Bytes::from(changed)
+/// Checks compressed records as they are decompressed. Unless all are kept, memory holds a chunk
+/// and one record.
+fn walk_compressed(
+    records: &[u8],
+    header: &BatchHeader,
+    config: &TopicConfig,
+    keeps: bool,
+) -> Result<(RecordWalk, Option<Vec<u8>>), ProducedError> {
+    let compression = header.attributes.compression().unwrap_or_default();
+    let mut decoder = compression.decoder(records, DECOMPRESSED_BYTES_MAX)?;
+    let (mut walk, mut buffer) = (RecordWalk::new(), Vec::new());
+    let (mut total, mut left) = (0, 0);
+    loop {
+        let read = decoder.by_ref().take(CHUNK_BYTES).read_to_end(&mut buffer);
+        let read = read.map_err(|source| DecompressError::Damaged {
+            compression,
+            source,
+        })?;
+        total += read;
+        if total > DECOMPRESSED_BYTES_MAX {
+            let limit = DECOMPRESSED_BYTES_MAX;
+            return Err(DecompressError::TooLarge { compression, limit }.into());
+        }
+        left = walk
+            .take(&buffer[buffer.len() - left - read..], header)?
+            .len();
+        let (bytes, limit) = (walk.largest, config.max_decompressed_record_bytes);
+        if bytes > limit {
+            return Err(ProducedError::RecordTooLarge { bytes, limit });
+        }
+        if read == 0 || walk.count == header.record_count && left > 0 {
+            return Ok((walk.end(left, header)?, keeps.then_some(buffer)));
+        }
+        if !keeps {
+            buffer.drain(..buffer.len() - left);
+        }
+    }
+}
+
+/// A batch with this header and a right checksum. With a codec, `records` are uncompressed.
+fn rebuilt(
+    header: &mut BatchHeader,
+    records: &[u8],
+    codec: Option<Compression>,
+    config: &TopicConfig,
+) -> Result<Bytes, ProducedError> {
+    let mut batch = vec![0; HEADER_BYTES];
+    let compression = codec.unwrap_or(Compression::None);
+    let level = match compression {
+        Compression::Zstd => config.zstd_level,
+        _ => config.gzip_level,
+    };
+    let compressed = compression.compress_at(Some(level), records, &mut batch);
+    compressed.map_err(|error| {
+        let reason = error.to_string();
+        ProducedError::Compress {
+            compression,
+            reason,
+        }
+    })?;
+    check_size(batch.len(), config, " with the topic's compression.type")?;
+    if let Some(codec) = codec {
+        header.attributes = header.attributes.with_compression(codec);
+    }
+    header.size = batch.len();
+    header.encode(&mut batch);
+    header.crc = crc32c(&batch[CRC_START..]);
+    header.encode(&mut batch);
+    Ok(Bytes::from(batch))
 }
 
 fn check_producer(header: &BatchHeader) -> Result<(), ProducedError> {

@@ -24,7 +24,7 @@ pub enum StoredBatchError {
 }
 
 /// A batch with a right checksum whose records cannot be read. The producer wrote it like this,
-/// because a broker does not unpack batches.
+/// to a topic that did not validate compressed batches.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the batch with offsets {base_offset} to {}, compressed with {compression}, cannot be unpacked: \

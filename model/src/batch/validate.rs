@@ -1,11 +1,14 @@
 //! Validates a batch when it enters a node: from a producer, a leader or a disk.
 
 use super::header::{BatchHeader, CRC_START, HEADER_BYTES};
+use super::rewrite::take_nullable;
 use super::varint::{take_varint, take_varlong};
 use crate::checksum::crc32c;
 use crate::compression::Compression;
 use crate::limits::RECORDS_PER_BATCH_MAX;
 use crate::time::TimestampMs;
+
+const VARINT_BYTES_MAX: usize = 5;
 
 /// Why bytes are not a valid batch.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -65,12 +68,66 @@ pub struct TimeSpan {
     pub latest: TimestampMs,
 }
 
-impl TimeSpan {
-    /// A span, if there is one yet, with another timestamp.
-    pub(super) fn including(span: Option<TimeSpan>, time: TimestampMs) -> TimeSpan {
-        TimeSpan {
-            earliest: span.map_or(time, |span| span.earliest.min(time)),
-            latest: span.map_or(time, |span| span.latest.max(time)),
+/// Checks the structure of a batch's records, so that readers can decode them, and notes what a
+/// topic's rules look at.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RecordWalk {
+    /// The number of records so far.
+    pub count: i32,
+    pub span: TimeSpan,
+    pub has_keyless: bool,
+    /// The size of the largest record, in bytes.
+    pub largest: usize,
+}
+
+impl RecordWalk {
+    pub fn new() -> RecordWalk {
+        RecordWalk {
+            count: 0,
+            span: TimeSpan {
+                earliest: TimestampMs(i64::MAX),
+                latest: TimestampMs(i64::MIN),
+            },
+            has_keyless: false,
+            largest: 0,
+        }
+    }
+
+    /// Checks the whole records at the start of `bytes`. Returns the bytes after them.
+    pub fn take<'a>(
+        &mut self,
+        mut bytes: &'a [u8],
+        header: &BatchHeader,
+    ) -> Result<&'a [u8], BatchError> {
+        while self.count < header.record_count {
+            let malformed = BatchError::Record { index: self.count };
+            let mut rest = bytes;
+            let length = match take_varint(&mut rest).map(usize::try_from) {
+                Some(Ok(length)) => length,
+                None if bytes.len() < VARINT_BYTES_MAX => break,
+                _ => return Err(malformed),
+            };
+            self.largest = self.largest.max(length);
+            let Some((mut body, rest)) = rest.split_at_checked(length) else {
+                break;
+            };
+            let record = walk_record(&mut body, header.base_timestamp, self.count);
+            let (time, has_key) = record.filter(|_| body.is_empty()).ok_or(malformed)?;
+            self.span.earliest = self.span.earliest.min(time);
+            self.span.latest = self.span.latest.max(time);
+            self.has_keyless |= !has_key;
+            self.count += 1;
+            bytes = rest;
+        }
+        Ok(bytes)
+    }
+
+    /// Checks that all records were there, with `left` bytes after the last whole one.
+    pub fn end(self, left: usize, header: &BatchHeader) -> Result<RecordWalk, BatchError> {
+        match left {
+            _ if self.count < header.record_count => Err(BatchError::Record { index: self.count }),
+            0 => Ok(self),
+            bytes => Err(BatchError::TrailingBytes { bytes }),
         }
     }
 }
@@ -110,8 +167,8 @@ pub(super) fn is_whole(bytes: &[u8], header: &BatchHeader) -> Result<Compression
         })
 }
 
-/// Like [`validate_batch`]; also returns the timestamps of uncompressed records.
-pub(super) fn examine(bytes: &[u8]) -> Result<(BatchHeader, Option<TimeSpan>), BatchError> {
+/// Like [`validate_batch`]; also returns what it saw of uncompressed records.
+pub(super) fn examine(bytes: &[u8]) -> Result<(BatchHeader, Option<RecordWalk>), BatchError> {
     let header =
         BatchHeader::decode(bytes).ok_or(BatchError::HeaderCutOff { have: bytes.len() })?;
     let compression = is_whole(bytes, &header)?;
@@ -125,67 +182,33 @@ pub(super) fn examine(bytes: &[u8]) -> Result<(BatchHeader, Option<TimeSpan>), B
             last_offset_delta: header.last_offset_delta,
         });
     }
-    let times = match compression {
-        Compression::None => Some(walk_records(&bytes[HEADER_BYTES..], &header)?),
-        _ => None,
-    };
-    Ok((header, times))
+    if compression != Compression::None {
+        return Ok((header, None));
+    }
+    let mut walk = RecordWalk::new();
+    let left = walk.take(&bytes[HEADER_BYTES..], &header)?;
+    Ok((header, Some(walk.end(left.len(), &header)?)))
 }
 
-/// Checks the structure of each record, so that readers can decode it.
-fn walk_records(mut bytes: &[u8], header: &BatchHeader) -> Result<TimeSpan, BatchError> {
-    let mut span: Option<TimeSpan> = None;
-    for index in 0..header.record_count {
-        let malformed = BatchError::Record { index };
-        let length = take_varint(&mut bytes).and_then(|n| usize::try_from(n).ok());
-        let Some(mut body) = length.and_then(|length| bytes.get(..length)) else {
-            return Err(malformed);
-        };
-        bytes = &bytes[body.len()..];
-        let time = walk_record(&mut body, header.base_timestamp, index);
-        let Some(time) = time.filter(|_| body.is_empty()) else {
-            return Err(malformed);
-        };
-        span = Some(TimeSpan::including(span, time));
-    }
-    if !bytes.is_empty() {
-        return Err(BatchError::TrailingBytes { bytes: bytes.len() });
-    }
-    let none = BatchError::Count {
-        count: header.record_count,
-        last_offset_delta: header.last_offset_delta,
-    };
-    span.ok_or(none)
-}
-
-/// Checks a record with this offset delta, and returns its timestamp.
+/// Checks a record with this offset delta, and returns its timestamp and whether it has a key.
 fn walk_record(
     body: &mut &[u8],
     base_timestamp: TimestampMs,
     expected: i32,
-) -> Option<TimestampMs> {
+) -> Option<(TimestampMs, bool)> {
     *body = body.get(1..)?;
     let timestamp = base_timestamp.0.checked_add(take_varlong(body)?)?;
     if take_varint(body)? != expected {
         return None;
     }
-    skip_nullable(body)?;
-    skip_nullable(body)?;
+    let has_key = take_nullable(body)?.is_some();
+    take_nullable(body)?;
     for _ in 0..u32::try_from(take_varint(body)?).ok()? {
         // A header has a key, so at least one byte for its length.
         let key = usize::try_from(take_varint(body)?).ok()?;
         std::str::from_utf8(body.get(..key)?).ok()?;
         *body = &body[key..];
-        skip_nullable(body)?;
+        take_nullable(body)?;
     }
-    Some(TimestampMs(timestamp))
-}
-
-/// Skips a length and as many bytes; a length of -1 is null.
-fn skip_nullable(body: &mut &[u8]) -> Option<()> {
-    match take_varint(body)? {
-        -1 => {}
-        length => *body = body.get(usize::try_from(length).ok()?..)?,
-    }
-    Some(())
+    Some((TimestampMs(timestamp), has_key))
 }

@@ -1,17 +1,30 @@
-//! Settings by name: their types, defaults and permitted values.
+//! The declaration of one setting: its type, default and permitted values.
 
-use super::topic::CleanupPolicy;
+use std::borrow::Cow;
 
 /// A setting and its documentation.
 #[derive(Debug, Clone, Copy)]
 pub struct ConfigKey {
     pub name: &'static str,
-    /// The built-in default, as text. Empty if the default depends on the
-    /// topic or the cluster.
+    /// The built-in default, as text. Empty if there is none, or if it depends on the topic or the
+    /// cluster.
     pub default: &'static str,
-    pub doc: &'static str,
+    /// What an empty default stands for.
+    pub default_in_words: &'static str,
+    /// False for a tuning knob of Kafka's that is stored and described, and nothing else.
+    pub has_effect: bool,
+    /// The cluster settings that give it a default. The first one that is set wins.
+    pub(super) cluster_names: &'static [ClusterName],
+    /// For such a cluster setting, the setting whose default it is.
+    pub default_of: Option<&'static str>,
+    doc: &'static str,
     pub(super) kind: Kind,
+    /// Whether a cluster with nodes of version 0.2 may have this value.
+    is_compatible: fn(&str) -> bool,
 }
+
+/// A name in the cluster's settings, and the factor from its unit to that of the setting.
+pub(super) type ClusterName = (&'static str, i64);
 
 /// The type of a setting's value, in Kafka's words.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,44 +44,176 @@ pub(super) enum Kind {
         max: i64,
     },
     Boolean,
+    /// A switch for a feature that Ottla does not have.
+    Off,
     OneOf(&'static [&'static str]),
     /// A number from 0 to 1.
     Ratio,
-    CleanupPolicy,
+    /// Any of these, separated by commas.
+    ListOf(&'static [&'static str]),
+    List,
+}
+
+pub(super) const fn between(min: i64, max: i64) -> Kind {
+    Kind::Integer { min, max }
+}
+
+pub(super) const fn int_from(min: i64) -> Kind {
+    between(min, i32::MAX as i64)
+}
+
+pub(super) const fn long_from(min: i64) -> Kind {
+    between(min, i64::MAX)
+}
+
+/// Declares a setting. Unless it says otherwise, it needs feature level 3.
+pub(super) const fn key(
+    name: &'static str,
+    default: &'static str,
+    kind: Kind,
+    doc: &'static str,
+) -> ConfigKey {
+    ConfigKey {
+        name,
+        default,
+        default_in_words: "none",
+        has_effect: true,
+        cluster_names: &[],
+        default_of: None,
+        doc,
+        kind,
+        is_compatible: |_| false,
+    }
+}
+
+/// The entries of a list.
+pub(super) fn entries(value: &str) -> impl Iterator<Item = &str> {
+    let entries = value.split(',').map(str::trim);
+    entries.filter(|_| !value.is_empty())
 }
 
 impl ConfigKey {
+    pub(super) const fn inherits(mut self, names: &'static [ClusterName]) -> ConfigKey {
+        self.cluster_names = names;
+        self
+    }
+
+    pub(super) const fn by_default(mut self, words: &'static str) -> ConfigKey {
+        self.default_in_words = words;
+        self
+    }
+
+    /// It may be set at any feature level.
+    pub(super) const fn at_any_level(self) -> ConfigKey {
+        self.at_any_level_if(|_| true)
+    }
+
+    pub(super) const fn at_any_level_if(mut self, is_compatible: fn(&str) -> bool) -> ConfigKey {
+        self.is_compatible = is_compatible;
+        self
+    }
+
+    pub(super) const fn without_effect(mut self) -> ConfigKey {
+        self.has_effect = false;
+        self.at_any_level()
+    }
+
+    /// The cluster settings that give this one a default. As in Kafka, the last of them has the
+    /// built-in default.
+    pub(super) fn cluster_keys(&'static self) -> impl Iterator<Item = ConfigKey> {
+        let last = self.cluster_names.last();
+        self.cluster_names.iter().map(move |it @ (name, factor)| {
+            let in_larger_unit = |ms: i64| &*(ms / factor).to_string().leak();
+            let (kind, default) = match (self.kind, self.default.parse()) {
+                (Kind::Integer { min, .. }, Ok(ms)) if *factor > 1 => {
+                    (int_from(min), in_larger_unit(ms))
+                }
+                _ => (self.kind, self.default),
+            };
+            ConfigKey {
+                name,
+                default: if Some(it) == last { default } else { "" },
+                cluster_names: &[],
+                default_of: Some(self.name),
+                kind,
+                is_compatible: |_| false,
+                ..*self
+            }
+        })
+    }
+
+    /// The names of the cluster settings that give this one a default, by precedence.
+    pub fn inherited_from(&self) -> impl Iterator<Item = &'static str> + use<> {
+        self.cluster_names.iter().map(|(name, _)| *name)
+    }
+
+    /// Whether nodes of version 0.2 would ignore this checked value, or act on it wrongly.
+    pub fn needs_level_3(&self, value: &str) -> bool {
+        !(self.is_compatible)(value)
+    }
+
+    pub fn documentation(&self) -> String {
+        match (self.default_of, self.has_effect) {
+            (None, true) => self.doc.to_owned(),
+            (None, false) => format!("No effect: {}", self.doc),
+            (Some(name), true) => format!("The default of {name}."),
+            (Some(name), false) => format!("The default of {name}. No effect: {}", self.doc),
+        }
+    }
+
     pub fn config_type(&self) -> ConfigType {
         match self.kind {
             Kind::Integer { max, .. } if max <= i64::from(i32::MAX) => ConfigType::Int,
             Kind::Integer { .. } => ConfigType::Long,
-            Kind::Boolean => ConfigType::Boolean,
+            Kind::Boolean | Kind::Off => ConfigType::Boolean,
             Kind::OneOf(_) => ConfigType::Text,
             Kind::Ratio => ConfigType::Double,
-            Kind::CleanupPolicy => ConfigType::List,
+            Kind::ListOf(_) | Kind::List => ConfigType::List,
         }
     }
 
-    /// Checks a value.
-    ///
-    /// # Errors
-    /// A description of the permitted values.
-    pub(super) fn check(&self, value: &str) -> Result<(), String> {
+    /// The permitted values, in words.
+    pub fn expected(&self) -> String {
         match self.kind {
-            Kind::Integer { min, max } => match value.parse::<i64>() {
-                Ok(number) if (min..=max).contains(&number) => Ok(()),
-                _ => Err(format!("expected a whole number from {min} to {max}")),
-            },
-            Kind::Boolean if matches!(value, "true" | "false") => Ok(()),
-            Kind::Boolean => Err("expected true or false".to_owned()),
-            Kind::OneOf(allowed) if allowed.contains(&value) => Ok(()),
-            Kind::OneOf(allowed) => Err(format!("expected {}", allowed.join(" or "))),
-            Kind::Ratio => match value.parse::<f64>() {
-                Ok(ratio) if (0.0..=1.0).contains(&ratio) => Ok(()),
-                _ => Err("expected a number from 0 to 1".to_owned()),
-            },
-            Kind::CleanupPolicy if CleanupPolicy::parse(value).is_some() => Ok(()),
-            Kind::CleanupPolicy => Err("expected delete, compact or compact,delete".to_owned()),
+            Kind::Integer { min: i64::MIN, .. } => "a whole number".to_owned(),
+            Kind::Integer { min, max } => format!("a whole number from {min} to {max}"),
+            Kind::Boolean => "true or false".to_owned(),
+            Kind::Off => "false".to_owned(),
+            Kind::OneOf(allowed) => allowed.join(" or "),
+            Kind::Ratio => "a number from 0 to 1".to_owned(),
+            Kind::ListOf(allowed) => format!("{} or {}", allowed.join(", "), allowed.join(",")),
+            Kind::List => "a list".to_owned(),
         }
+    }
+
+    /// The value as it is stored, if it is permitted. As in Kafka, blanks around it and the case of
+    /// a boolean do not matter.
+    pub(super) fn accepted<'v>(&self, value: &'v str) -> Option<&'v str> {
+        let value = value.trim();
+        let spelt = |word: &&str| value.eq_ignore_ascii_case(word);
+        let is_permitted = match self.kind {
+            Kind::Boolean => return ["true", "false"].into_iter().find(spelt),
+            Kind::Off => return Some("false").filter(spelt),
+            Kind::Integer { min, max } => value.parse().is_ok_and(|it| (min..=max).contains(&it)),
+            Kind::OneOf(allowed) => allowed.contains(&value),
+            Kind::Ratio => value
+                .parse::<f64>()
+                .is_ok_and(|it| (0.0..=1.0).contains(&it)),
+            Kind::ListOf(allowed) => entries(value).all(|entry| allowed.contains(&entry)),
+            Kind::List => true,
+        };
+        is_permitted.then_some(value)
+    }
+
+    /// A stored value as Kafka prints it; `None` for null.
+    pub fn printed<'v>(&self, value: &'v str) -> Option<Cow<'v, str>> {
+        let printed = match self.kind {
+            Kind::ListOf(_) | Kind::List => Some(entries(value).collect::<Vec<_>>().join(",")),
+            _ if value.is_empty() => return None,
+            Kind::Integer { .. } => value.parse().ok().map(|it: i64| it.to_string()),
+            Kind::Ratio => value.parse().ok().map(|it: f64| format!("{it:?}")),
+            Kind::Boolean | Kind::Off | Kind::OneOf(_) => None,
+        };
+        Some(printed.map_or(value.into(), Cow::Owned))
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::cluster::REFILL_RATE;
 use super::key::Kind;
-use super::topic::topic_config;
+use super::scope::Scope;
 use crate::units::{UnitError, parse_bytes, parse_duration, show_bytes, show_duration};
 
 /// The value that turns a limit off, as people write it.
@@ -33,11 +33,10 @@ impl Counts {
 
 /// The number that turns the limit off, if the setting has one.
 fn unlimited(name: &str) -> Option<i64> {
-    if name == REFILL_RATE {
-        return Some(i64::MAX);
-    }
-    match topic_config(name)?.kind {
-        Kind::Integer { min: -1, .. } => Some(-1),
+    let key = Scope::Topic.key(name).or_else(|_| Scope::Cluster.key(name));
+    let key = key.ok().filter(|key| key.has_effect)?;
+    match key.kind {
+        Kind::Integer { min: ..0, .. } => Some(-1),
         Kind::Integer { max: i64::MAX, .. } => Some(i64::MAX),
         _ => None,
     }
@@ -45,7 +44,7 @@ fn unlimited(name: &str) -> Option<i64> {
 
 /// Converts what a person typed to the value of a setting: `7d` for a setting in milliseconds,
 /// `64MiB` for one in bytes, `unlimited` for no limit. A bare number is not changed.
-/// [`check_topic_config`](super::check_topic_config) checks the result.
+/// [`Scope::check`] checks the result.
 pub fn typed_value(name: &str, text: &str) -> Result<String, UnitError> {
     let counts = Counts::of(name);
     if counts == Counts::Other {

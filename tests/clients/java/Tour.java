@@ -131,7 +131,8 @@ public class Tour {
         var options = new DescribeConfigsOptions().includeSynonyms(true).includeDocumentation(true);
         var config = admin.describeConfigs(List.of(resource), options).all().get().get(resource);
         check(config.get("retention.ms").value().equals("7200000"), config);
-        check(config.get("retention.ms").synonyms().size() == 2, config);
+        check(config.get("retention.ms").synonyms().size() == 1, config);
+        check(config.get("segment.bytes").synonyms().get(0).name().equals("log.segment.bytes"), config);
         var brokers = new ConfigResource(ConfigResource.Type.BROKER, "");
         var partitions = new AlterConfigOp(new ConfigEntry("num.partitions", "1"), AlterConfigOp.OpType.SET);
         admin.incrementalAlterConfigs(Map.of(brokers, List.of(partitions))).all().get();

@@ -20,10 +20,11 @@ use super::request::{
 
 mod joining;
 
-/// How long the first rebalance of an empty group waits for further members after each one.
-const GATHERING: Duration = Duration::from_millis(500);
-/// The longest time that it waits.
-const GATHERING_MAX: Duration = Duration::from_secs(3);
+/// The first rebalance of an empty group waits for further members at most this many times
+/// `group.initial.rebalance.delay.ms`.
+const INITIAL_DELAYS_MAX: u32 = 6;
+/// The least time that members get to join again.
+const REBALANCE_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 /// The protocol type of consumers.
 pub const CONSUMERS: &str = "consumer";
 

@@ -4,7 +4,7 @@ use ottla_model::ErrorCode;
 
 use super::effects::Effects;
 use super::history::set_from_outside;
-use super::limits::{self, METADATA_BYTES_MAX};
+use super::limits;
 use super::record::{CommittedOffset, Name, Record};
 use super::request::{Commit, NamedPartitions, NewOffset};
 use super::{Context, Group, Groups, ListedOffset};
@@ -12,7 +12,7 @@ use super::{Context, Group, Groups, ListedOffset};
 impl NewOffset {
     /// The offset as it is stored, if the partition exists.
     pub(super) fn checked(&self, context: &Context<'_>) -> Result<CommittedOffset, ErrorCode> {
-        if self.metadata.len() > METADATA_BYTES_MAX {
+        if self.metadata.len() > context.settings.cluster().offset_metadata_bytes_max {
             return Err(ErrorCode::OffsetMetadataTooLarge);
         }
         let known = context.topics.by_name(&self.topic);

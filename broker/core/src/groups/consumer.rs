@@ -8,10 +8,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_model::config::GroupConfig;
 use ottla_model::{ErrorCode, Instant, TopicId};
 
+use super::Context;
 use super::effects::Effects;
-use super::limits::MEMBERS_MAX;
 use super::partitions::{contains, count, insert, iter, union, without};
 use super::record::{CurrentValue, MemberValue, Name, Partitions, Record};
 use super::request::{Beat, Beaten, Commit, GroupState, MemberDescription, Topics};
@@ -24,10 +25,6 @@ pub(super) mod tests;
 
 pub(super) use subscription::member_value;
 
-/// How often members send a heartbeat.
-pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
-/// How long a member may be silent.
-pub const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
 /// How long a new coordinator waits for a static member's heartbeat before another one may take its
 /// instance id. Clients do not repeat a leave that the old coordinator missed.
 const INSTANCE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -174,9 +171,9 @@ impl ConsumerGroup {
     }
 
     /// Begins the sessions of all members, under a new coordinator.
-    pub fn take_over(&mut self, now: Instant) {
+    pub fn take_over(&mut self, now: Instant, config: &GroupConfig) {
         for member in self.members.values_mut() {
-            member.session_end = now + member.session_timeout();
+            member.session_end = now + member.session_timeout(config);
             member.await_revocation(now);
             member.inherited_at = Some(now);
         }
@@ -195,15 +192,16 @@ impl ConsumerGroup {
     /// Takes a member's heartbeat.
     pub fn beat(
         &mut self,
-        now: Instant,
-        topics: &dyn Topics,
+        context: &Context<'_>,
         beat: &Beat,
         effects: &mut Effects,
     ) -> Result<Beaten, Refused> {
+        let (now, topics) = (context.now, context.topics);
+        let config = &context.settings.group(&beat.group);
         if beat.epoch < 0 {
-            return self.leave(now, beat, effects);
+            return self.leave(now, config, beat, effects);
         }
-        let known = self.admit(now, beat)?;
+        let known = self.admit(context, beat)?;
         self.check_epoch(beat)?;
         let member = known.as_ref().and_then(|it| self.members.get(it));
         let value = member_value(topics, member.map(|it| &it.value), beat)?;
@@ -222,7 +220,7 @@ impl ConsumerGroup {
         let Some(member) = self.members.get_mut(&beat.member) else {
             return Err(unknown(&beat.member));
         };
-        member.session_end = now + member.session_timeout();
+        member.session_end = now + member.session_timeout(config);
         member.inherited_at = None;
         let assigned = &member.current.assigned;
         let has_changed = before.is_none_or(|before| before.assigned != *assigned);
@@ -238,7 +236,11 @@ impl ConsumerGroup {
 
     /// The member that a heartbeat continues: its sender, or the static member whose place that
     /// takes. `None` for a new member.
-    fn admit(&self, now: Instant, beat: &Beat) -> Result<Option<Name>, Refused> {
+    fn admit(&self, context: &Context<'_>, beat: &Beat) -> Result<Option<Name>, Refused> {
+        let (now, size_max) = (
+            context.now,
+            context.settings.cluster().consumer_group_size_max,
+        );
         let before = beat
             .instance
             .as_ref()
@@ -268,8 +270,9 @@ impl ConsumerGroup {
                 }
             }
             _ if self.members.contains_key(&beat.member) => Ok(Some(beat.member.clone())),
-            _ if beat.epoch == 0 && self.members.len() >= MEMBERS_MAX => {
-                let message = format!("the group has {MEMBERS_MAX} members already");
+            _ if beat.epoch == 0 && self.members.len() >= size_max => {
+                let message =
+                    format!("the group has {size_max} members already (group.consumer.max.size)");
                 Err((ErrorCode::GroupMaxSizeReached, message))
             }
             _ if beat.epoch == 0 => Ok(None),
@@ -356,6 +359,7 @@ impl ConsumerGroup {
     fn leave(
         &mut self,
         now: Instant,
+        config: &GroupConfig,
         beat: &Beat,
         effects: &mut Effects,
     ) -> Result<Beaten, Refused> {
@@ -366,7 +370,7 @@ impl ConsumerGroup {
         let is_static = member.value.instance.is_some();
         if beat.epoch == LEAVES_FOR_A_WHILE && is_static {
             if !member.is_away() {
-                member.session_end = now + member.session_timeout();
+                member.session_end = now + member.session_timeout(config);
                 member.revoke_until = None;
                 let value = Some(CurrentValue {
                     epoch: LEAVES_FOR_A_WHILE,

@@ -10,8 +10,6 @@ use super::record::{CommittedOffset, Name};
 use super::request::{NamedPartitions, Topics};
 use super::{Context, Group, Groups};
 
-/// How long offsets are kept that no member subscribes to.
-const OFFSETS_KEPT_MS: i64 = 7 * 24 * 3_600 * 1_000;
 /// Expiry pauses after the group with which a step reaches this many records.
 const EXPIRED_AT_ONCE: usize = 1_000;
 
@@ -62,7 +60,8 @@ impl Groups {
 
     /// Deletes groups and offsets that are unused for long. Returns whether there may be more.
     pub(super) fn expire(&mut self, context: &Context<'_>, effects: &mut Effects) -> bool {
-        let kept_from = TimestampMs(context.wall.0 - OFFSETS_KEPT_MS);
+        let kept_from =
+            TimestampMs(context.wall.0 - context.settings.cluster().offsets_retention_ms);
         let with_offsets = self.offsets.groups().map(|(name, _)| name);
         let known = with_offsets
             .chain(self.histories.groups())

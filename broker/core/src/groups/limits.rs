@@ -3,16 +3,14 @@
 
 use bytes::Bytes;
 use ottla_model::ErrorCode;
-use ottla_model::limits::BATCH_BYTES_MAX;
+use ottla_model::limits::ORDINARY_BATCH_BYTES_MAX;
 
 use super::record::{MemberValue, Name};
 use super::request::{Beat, Commit, Join};
 
-pub const MEMBERS_MAX: usize = 10_000;
-pub const METADATA_BYTES_MAX: usize = 4_096;
 /// The largest record: a classic group, or one member of another. The rest of a batch is for the
 /// record's key and for the records before it.
-pub const RECORD_BYTES_MAX: usize = BATCH_BYTES_MAX - (1 << 20);
+pub const RECORD_BYTES_MAX: usize = ORDINARY_BATCH_BYTES_MAX - (1 << 20);
 /// How much of a client's name is part of its member id.
 pub const MEMBER_PREFIX_BYTES_MAX: usize = 255;
 /// The longest string in Kafka's records.

@@ -61,7 +61,7 @@ impl Groups {
             },
             effects,
         );
-        moved.take_over(context.now);
+        moved.take_over(context.now, &context.settings.group(name));
         self.groups.insert(name.clone(), Group::Consumer(moved));
         Ok(())
     }

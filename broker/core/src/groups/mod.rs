@@ -24,11 +24,12 @@ mod view;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_model::config::{ClusterConfig, GroupConfig};
 use ottla_model::{ErrorCode, Instant, TimestampMs, TopicId};
 
 use classic::ClassicGroup;
 use consumer::ConsumerGroup;
-pub use consumer::{HEARTBEAT_INTERVAL, LEAVES, LEAVES_FOR_A_WHILE};
+pub use consumer::{LEAVES, LEAVES_FOR_A_WHILE};
 pub use effects::Effects;
 use history::Histories;
 use limits::MEMBER_PREFIX_BYTES_MAX;
@@ -56,12 +57,6 @@ mod simulation;
 #[cfg(test)]
 mod tests;
 
-/// The bounds of a classic member's session timeout, as in Kafka.
-const SESSION_TIMEOUTS: std::ops::RangeInclusive<Duration> =
-    Duration::from_secs(6)..=Duration::from_secs(1_800);
-/// How often expired offsets are looked for.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
-
 #[derive(Debug, Clone)]
 enum Group {
     Classic(ClassicGroup),
@@ -76,6 +71,13 @@ pub struct Context<'a> {
     pub random: u128,
     pub topics: &'a dyn Topics,
     pub format: &'a dyn ConsumerFormat,
+    pub settings: &'a dyn Settings,
+}
+
+/// The settings that a coordinator acts on. They may change between steps.
+pub trait Settings {
+    fn cluster(&self) -> &ClusterConfig;
+    fn group(&self, name: &str) -> GroupConfig;
 }
 
 /// The state of one coordinator.
@@ -158,18 +160,25 @@ impl Groups {
     }
 
     /// Begins to serve, after the whole log was applied.
-    pub fn take_over(&mut self, now: Instant) {
-        for group in self.groups.values_mut() {
+    pub fn take_over(&mut self, now: Instant, settings: &dyn Settings) {
+        for (name, group) in &mut self.groups {
             match group {
                 Group::Classic(group) => group.take_over(now),
-                Group::Consumer(group) => group.take_over(now),
+                Group::Consumer(group) => group.take_over(now, &settings.group(name)),
             }
         }
-        self.next_expiry = now + EXPIRY_INTERVAL;
+        self.next_expiry = now + settings.cluster().offsets_retention_check_interval;
         let names: Vec<_> = self.groups.keys().cloned().collect();
         for name in names {
             self.set_deadline(&name);
         }
+    }
+
+    /// Takes in changed settings.
+    pub fn reconfigure(&mut self, now: Instant, cluster: &ClusterConfig) {
+        self.next_expiry = self
+            .next_expiry
+            .min(now + cluster.offsets_retention_check_interval);
     }
 
     /// Refuses all requests that wait, because another broker serves from now on.
@@ -220,7 +229,7 @@ impl Groups {
             let more = self.expire(context, effects);
             self.next_expiry = match more {
                 true => now + Duration::from_secs(1),
-                false => now + EXPIRY_INTERVAL,
+                false => now + context.settings.cluster().offsets_retention_check_interval,
             };
         }
     }
@@ -235,11 +244,13 @@ impl Groups {
         let is_known = matches!(known, Some(Group::Classic(_)));
         // With members of the other protocol, it admits classic ones itself.
         let is_mixed = matches!(known, Some(Group::Consumer(group)) if !group.is_empty());
+        let cluster = context.settings.cluster();
+        let session_timeouts = cluster.session_timeout_min..=cluster.session_timeout_max;
         let refused = if !limits::is_group_id(&name) {
             Some(ErrorCode::InvalidGroupId)
         } else if !limits::names_of_join_fit(&join) {
             Some(ErrorCode::InvalidRequest)
-        } else if !SESSION_TIMEOUTS.contains(&join.session_timeout) {
+        } else if !session_timeouts.contains(&join.session_timeout) {
             Some(ErrorCode::InvalidSessionTimeout)
         } else if join.protocols.is_empty() || join.protocol_type.is_empty() {
             Some(ErrorCode::InconsistentGroupProtocol)
@@ -354,9 +365,7 @@ impl Groups {
             _ => {}
         }
         effects.set_group(name);
-        let beaten = self
-            .consumer(name)
-            .beat(context.now, context.topics, beat, effects);
+        let beaten = self.consumer(name).beat(context, beat, effects);
         self.downgrade(context.now, name, effects);
         self.set_deadline(name);
         beaten

@@ -76,11 +76,26 @@ impl ConsumerFormat for FakeTopics {
     }
 }
 
+/// The settings of the cluster, which also hold for every group.
+#[derive(Clone, Default)]
+pub struct FakeSettings(pub ClusterConfig, pub GroupConfig);
+
+impl Settings for FakeSettings {
+    fn cluster(&self) -> &ClusterConfig {
+        &self.0
+    }
+
+    fn group(&self, _: &str) -> GroupConfig {
+        self.1.clone()
+    }
+}
+
 /// A coordinator with a clock of its own.
 #[derive(Clone)]
 pub struct Coordinator {
     pub groups: Groups,
     pub topics: FakeTopics,
+    pub settings: FakeSettings,
     pub now: Instant,
     /// Everything that was written.
     pub log: Vec<Record>,
@@ -98,10 +113,11 @@ impl Coordinator {
             .iter()
             .map(|(name, count)| ((*name).to_owned(), *count));
         let mut groups = Groups::default();
-        groups.take_over(Instant::ZERO);
+        groups.take_over(Instant::ZERO, &FakeSettings::default());
         Coordinator {
             groups,
             topics: FakeTopics(topics.collect(), Vec::new()),
+            settings: FakeSettings::default(),
             now: Instant::ZERO,
             log: Vec::new(),
             replies: BTreeMap::new(),
@@ -125,6 +141,7 @@ impl Coordinator {
             random: u128::from(id.0) + 1,
             topics: &self.topics,
             format: &self.topics,
+            settings: &self.settings,
         };
         let mut effects = Effects::at(context.wall);
         self.groups
@@ -152,7 +169,7 @@ impl Coordinator {
         for record in &self.log {
             groups.replay(record);
         }
-        groups.take_over(self.now);
+        groups.take_over(self.now, &self.settings);
         groups.check_invariants();
         self.groups = groups;
     }

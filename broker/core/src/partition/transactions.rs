@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use ottla_model::batch::BatchHeader;
 use ottla_model::limits::PRODUCERS_PER_PARTITION_MAX;
-use ottla_model::{ProducerEpoch, ProducerId};
+use ottla_model::{ErrorCode, ProducerEpoch, ProducerId};
 
 use super::effect::ProduceFault;
 use super::input::{Confirmed, Produce, Writer};
@@ -228,6 +228,28 @@ impl Partition {
             .endings
             .is_new(transaction, producer, epoch, producers);
         Some(is_new == Ok(true))
+    }
+
+    /// The epoch of the producer's open transaction, and a number for a marker that ends this
+    /// transaction and no later one.
+    pub fn transaction_to_abort(
+        &self,
+        producer: ProducerId,
+        epoch: ProducerEpoch,
+    ) -> Result<Option<(ProducerEpoch, i64)>, ErrorCode> {
+        let (State::Leading(leading), Some(producers)) = (&self.state, self.log.producers()) else {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        };
+        check_epoch(producer, epoch, producers).map_err(|_| ErrorCode::InvalidProducerEpoch)?;
+        // A transaction without a number began under an earlier leader; all later ones have one.
+        let number = leading
+            .endings
+            .last
+            .get(&producer)
+            .map_or(0, |(number, _)| *number);
+        Ok(producers
+            .open_transaction(producer)
+            .map(|(_, epoch)| (epoch, number)))
     }
 
     /// Called before a batch of a transaction is produced. Returns a ticket if the coordinator has

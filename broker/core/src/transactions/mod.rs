@@ -37,8 +37,6 @@ mod simulation;
 #[cfg(test)]
 mod tests;
 
-/// The longest transaction timeout unless a setting changes it, as in Kafka.
-pub const TIMEOUT_MAX_MS: i32 = 15 * 60 * 1_000;
 /// The most transactional ids of one coordinator.
 const IDS_MAX: usize = 200_000;
 const ID_BYTES_MAX: usize = 1_024;
@@ -47,8 +45,6 @@ const ID_BYTES_MAX: usize = 1_024;
 const PARTITIONS_MAX: usize = 10_000;
 /// The most transactions that one step ends because of their timeout.
 const TIMEOUTS_AT_ONCE: usize = 100;
-/// How long an unused id is kept.
-const IDS_KEPT_MS: i64 = 7 * 24 * 3_600 * 1_000;
 /// How often unused ids are looked for.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
 /// The most ids that one step forgets.
@@ -63,6 +59,8 @@ pub struct Context {
     pub producer: ProducerId,
     /// The longest timeout that a producer may have.
     pub timeout_max_ms: i32,
+    /// How long an unused id is kept.
+    pub id_expiration_ms: i64,
 }
 
 /// The state of one coordinator.
@@ -186,7 +184,7 @@ impl Transactions {
 
     /// Forgets ids that are unused for long. Returns whether there may be more.
     fn expire(&mut self, context: &Context, effects: &mut Effects) -> bool {
-        let kept_from = TimestampMs(context.wall.0 - IDS_KEPT_MS);
+        let kept_from = TimestampMs(context.wall.0 - context.id_expiration_ms);
         let unused = self.ids.iter();
         let unused = unused.filter(|(_, it)| it.state.is_idle() && it.updated < kept_from);
         let unused = unused.take(EXPIRED_AT_ONCE).map(|(id, _)| id.clone());

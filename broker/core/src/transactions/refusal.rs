@@ -12,7 +12,8 @@ pub enum Refusal {
     #[error("a transactional id must have between 1 and {ID_BYTES_MAX} bytes")]
     InvalidId,
     #[error(
-        "the transaction timeout is {timeout_ms} ms; it must be between 1 and {timeout_max_ms} ms"
+        "the transaction timeout is {timeout_ms} ms; it must be between 1 and {timeout_max_ms} ms \
+         (transaction.max.timeout.ms)"
     )]
     InvalidTimeout {
         timeout_ms: i32,

@@ -15,6 +15,8 @@ mod reload;
 mod stories;
 mod two;
 
+const TIMEOUT_MAX_MS: i32 = 900_000;
+
 pub const TIMEOUT_MS: i32 = 60_000;
 
 /// A step whose records are not committed yet.
@@ -80,6 +82,7 @@ impl Coordinator {
             wall: TimestampMs(i64::try_from(self.now.0 / 1_000_000).unwrap()),
             producer: ProducerId(self.next_producer),
             timeout_max_ms: TIMEOUT_MAX_MS,
+            id_expiration_ms: 7 * 24 * 3_600_000,
         }
     }
 

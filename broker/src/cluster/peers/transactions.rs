@@ -8,7 +8,7 @@ use ottla_broker_core::transactions::{Add, Added, Partitions, TransactionNumber}
 use ottla_model::batch::{Ending, Marker};
 use ottla_model::error::ApiError;
 use ottla_model::limits::INTERNAL_MESSAGE_BYTES_MAX;
-use ottla_model::{LeaderEpoch, TopicIdPartition};
+use ottla_model::{LeaderEpoch, ProducerId, TopicIdPartition};
 use ottla_proto::convert::topic_id_partition;
 use ottla_proto::v1;
 use ottla_proto::v1::replica_service_client::ReplicaServiceClient;
@@ -98,6 +98,32 @@ impl Peer {
             number: TransactionNumber(response.transaction),
             missing: partitions(&response.missing)?,
         })
+    }
+
+    /// Aborts the unfinished transaction of a producer, if the broker coordinates one. Returns
+    /// whether it does. One that is being committed is refused.
+    pub async fn abort_producer(&mut self, producer: ProducerId) -> Result<bool, ApiError> {
+        use v1::TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
+        let list = v1::ListTransactionsRequest {};
+        let listed = self.transactions(list, |client, request| async move {
+            let mut client = client.max_decoding_message_size(INTERNAL_MESSAGE_BYTES_MAX);
+            client.list_transactions(request).await
+        });
+        let unfinished = listed.await?.transactions.into_iter().find(|it| {
+            it.producer.is_some_and(|it| it.producer_id == producer.0)
+                && matches!(it.state(), Ongoing | PrepareAbort | PrepareCommit)
+        });
+        let Some(unfinished) = unfinished else {
+            return Ok(false);
+        };
+        let abort = v1::AbortTransactionRequest {
+            transactional_id: unfinished.transactional_id,
+            number: unfinished.number,
+        };
+        let aborted = self.transactions(abort, |mut client, request| async move {
+            client.abort_transaction(request).await
+        });
+        aborted.await.map(|_| true)
     }
 
     /// Calls the broker's service of transactions, on behalf of the client.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_access::Operation;
 use ottla_model::admin::{AdminReply, AdminRequest, ElectLeaders};
+use ottla_model::config::{Scope, Setting};
 use ottla_model::error::ApiError;
 use ottla_proto::status::to_status;
 use ottla_proto::v1::admin_service_server::AdminService;
@@ -20,7 +21,7 @@ use crate::base::{Caller, Listener};
 use crate::cluster::decisions::Refused;
 use crate::service::brokers::ReplicaStatus;
 use crate::service::lookup::{TopicRef, find};
-use crate::service::{Broker, BrokerCell, brokers, topics};
+use crate::service::{Broker, BrokerCell, brokers, settings, topics};
 
 const DEFAULT_PATIENCE: Duration = Duration::from_secs(10);
 /// The part of a call's timeout that is reserved for the response.
@@ -140,12 +141,30 @@ impl AdminService for AdminRpc {
     ) -> Result<Response<v1::DescribeClusterConfigsResponse>, Status> {
         let broker = self.broker()?;
         let caller = caller(&request, Listener::Client);
-        let image = broker.image.current();
-        let configs = topics::configured_cluster(broker, &caller, &image);
-        let configs = configs.map_err(|error| to_status(&error))?;
-        let configs = configs.map(described_config);
+        let configs = settings::of_cluster(broker, &caller).map_err(|error| to_status(&error))?;
         Ok(Response::new(v1::DescribeClusterConfigsResponse {
-            configs: configs.collect(),
+            configs: described_configs(configs, Scope::Cluster),
+        }))
+    }
+
+    async fn alter_group_configs(
+        &self,
+        request: Request<v1::AlterGroupConfigsRequest>,
+    ) -> Result<Response<v1::AlterGroupConfigsResponse>, Status> {
+        let read = |wire| Ok(AdminRequest::AlterGroup(admin::alter_group(wire)));
+        self.change(request, read).await?;
+        Ok(Response::new(v1::AlterGroupConfigsResponse {}))
+    }
+
+    async fn describe_group_configs(
+        &self,
+        request: Request<v1::DescribeGroupConfigsRequest>,
+    ) -> Result<Response<v1::DescribeGroupConfigsResponse>, Status> {
+        let caller = caller(&request, Listener::Client);
+        let configs = settings::of_group(self.broker()?, &caller, &request.get_ref().group);
+        let configs = configs.map_err(|error| to_status(&error))?;
+        Ok(Response::new(v1::DescribeGroupConfigsResponse {
+            configs: described_configs(configs, Scope::Group),
         }))
     }
 
@@ -335,13 +354,18 @@ fn list_topics(
     }
 }
 
-fn described_config(setting: topics::Setting<'_>) -> v1::DescribedConfig {
-    v1::DescribedConfig {
-        name: setting.name.to_owned(),
-        value: setting.value.to_owned(),
-        is_set: setting.is_set,
-        documentation: setting.doc.to_owned(),
-    }
+/// A default that depends on the topic or the cluster is empty.
+fn described_configs(settings: Vec<Setting>, of: Scope) -> Vec<v1::DescribedConfig> {
+    let described = settings.into_iter().map(|setting| v1::DescribedConfig {
+        name: setting.key.name.to_owned(),
+        value: match setting.source {
+            Some(_) => setting.value,
+            None => setting.key.default.to_owned(),
+        },
+        is_set: setting.source == Some(of),
+        documentation: setting.key.documentation(),
+    });
+    described.collect()
 }
 
 fn describe_topic(
@@ -358,13 +382,11 @@ fn describe_topic(
         TopicRef::Name(name),
     );
     let topic = topic.map_err(|error| error.in_field("name"))?;
-    let is_shown = topics::shows_settings(broker, caller, name);
-    let configs = topics::settings(topic)
-        .filter(|_| is_shown)
-        .map(described_config);
+    let configs =
+        settings::are_shown(broker, caller, name).then(|| settings::of_topic(&image, topic));
     Ok(v1::DescribeTopicResponse {
         topic: Some(view::topic(&image, topic)),
-        configs: configs.collect(),
+        configs: described_configs(configs.unwrap_or_default(), Scope::Topic),
     })
 }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::Stream;
 use ottla_broker_core::groups::{
-    Beat, Beaten, ClientName, Commit, GroupDescription, GroupKind, GroupSummary,
-    HEARTBEAT_INTERVAL, LEAVES, MemberDescription, MemberRef, Name, NewOffset, Partitions,
+    Beat, Beaten, ClientName, Commit, GroupDescription, GroupKind, GroupSummary, LEAVES,
+    MemberDescription, MemberRef, Name, NewOffset, Partitions,
 };
 use ottla_broker_core::transactions::Version;
 use ottla_metadata::MetadataImage;
@@ -220,7 +220,10 @@ impl Member {
         let now = (beaten.epoch, beaten.assignment.clone().unwrap_or(known));
         if must_respond || before.as_ref() != Some(&now) {
             let image = broker.image.current();
-            let interval = HEARTBEAT_INTERVAL.as_millis();
+            let interval = image
+                .group_config(&beat.group)
+                .heartbeat_interval
+                .as_millis();
             let response = v1::JoinGroupResponse {
                 epoch: now.0,
                 assignment: to_wire(&image, &now.1),

@@ -7,8 +7,8 @@ use ottla_broker_core::partition::{Acks, ProduceAck};
 use ottla_broker_core::transactions::Version;
 use ottla_model::error::ApiError;
 use ottla_model::limits::{
-    CLIENT_MESSAGE_BYTES_MAX, FIELDS_PER_MESSAGE_MAX, PARTITIONS_PER_MESSAGE_MAX,
-    PRODUCE_IN_FLIGHT_MAX,
+    FIELDS_PER_MESSAGE_MAX, PARTITIONS_PER_MESSAGE_MAX, PRODUCE_IN_FLIGHT_MAX,
+    PRODUCE_MESSAGE_BYTES_MAX,
 };
 use ottla_model::{ErrorCode, LeaderEpoch};
 use ottla_proto::messages::{MessageLimits, Messages, Room};
@@ -32,7 +32,7 @@ use crate::service::traced::ProduceTrace;
 
 /// The limits of a request message.
 pub const LIMITS: MessageLimits = MessageLimits {
-    bytes: CLIENT_MESSAGE_BYTES_MAX,
+    bytes: PRODUCE_MESSAGE_BYTES_MAX,
     fields: FIELDS_PER_MESSAGE_MAX,
 };
 

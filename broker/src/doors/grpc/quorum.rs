@@ -15,12 +15,9 @@ pub async fn alter(
 ) -> Result<v1::AlterQuorumResponse, ApiError> {
     let controllers = quorum::controllers(broker, caller)?;
     let is_made = !request.validate_only;
-    let author = caller.principal.as_ref().filter(|it| !it.is_anonymous());
-    let request = v1::ChangeQuorumRequest {
-        request: Some(request),
-        principal: author.map_or_else(String::new, ToString::to_string),
-    };
-    let response = controllers.change_quorum(deadline, request).await?;
+    let response = controllers
+        .change_quorum(deadline, caller.principal.as_ref(), request)
+        .await?;
     if is_made {
         quorum::note_change(caller, &response.steps);
     }

@@ -204,6 +204,14 @@ impl TransactionService for TransactionRpc {
     ) -> Result<Response<v1::ListTransactionsResponse>, Status> {
         let broker = self.cell.get().map_err(|error| to_status(&error))?;
         let caller = caller(&request, self.listener);
+        // Another broker concludes from the list that a transaction has no coordinator.
+        if caller.principal.is_none() && transactions::is_loading(broker) {
+            let message = "the broker is loading its transactions";
+            return Err(to_status(&ApiError::new(
+                ErrorCode::CoordinatorLoadInProgress,
+                message,
+            )));
+        }
         let listed = transactions::list(broker, &caller, &Filter::default());
         let described = listed
             .iter()

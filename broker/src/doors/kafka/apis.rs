@@ -8,15 +8,16 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ottla_kafka::messages::acls::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use ottla_kafka::messages::api_versions::{
-    ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeature, SupportedFeature,
+    ApiVersion, ApiVersionsRequest, ApiVersionsResponse, UpdateFeaturesRequest,
 };
 use ottla_kafka::messages::cluster::{
-    AlterReplicaLogDirsRequest, DescribeClusterRequest, DescribeLogDirsRequest,
-    DescribeProducersRequest, DescribeQuorumRequest, DescribeTopicPartitionsRequest,
-    UnregisterBrokerRequest,
+    AddRaftVoterRequest, AlterReplicaLogDirsRequest, DescribeClusterRequest,
+    DescribeLogDirsRequest, DescribeProducersRequest, DescribeQuorumRequest,
+    DescribeTopicPartitionsRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
 };
 use ottla_kafka::messages::configs::{
     AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+    ListConfigResourcesRequest,
 };
 use ottla_kafka::messages::consumer_groups::ConsumerGroupHeartbeatRequest;
 use ottla_kafka::messages::fetch::FetchRequest;
@@ -47,17 +48,18 @@ use ottla_kafka::messages::topics::{
 };
 use ottla_kafka::messages::transactions::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DescribeTransactionsRequest, EndTxnRequest,
-    ListTransactionsRequest, TxnOffsetCommitRequest,
+    ListTransactionsRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
 };
-use ottla_kafka::{DecodeError, Id, Message, Reader, Text, Topic, response_header};
+use ottla_kafka::{DecodeError, Id, Message, Reader, Topic, response_header};
 use ottla_metadata::MetadataImage;
 use ottla_model::{ErrorCode, TopicId};
 
 use super::pause::Toll;
 use super::sessions::FetchSession;
 use super::{
-    acls, cluster, configs, elections, errors, fetch, group_admin, group_offsets, groups, log_dirs,
-    login, metadata, offsets, produce, quotas, reassignments, scram, topics, transactions,
+    acls, cluster, config_changes, configs, elections, errors, features, fetch, group_admin,
+    group_offsets, groups, log_dirs, login, markers, metadata, offsets, produce, quotas,
+    reassignments, scram, topics, transactions, voters,
 };
 use crate::base::Caller;
 use crate::base::memory::{CallBudget, Unread};
@@ -65,8 +67,8 @@ use crate::service::Broker;
 use crate::service::login::Login;
 use crate::service::traced::ProduceTrace;
 
-/// The feature with which each transaction has a producer epoch of its own (KIP-890).
-const TRANSACTION_VERSION: (&str, i16) = ("transaction.version", 2);
+/// Kafka's number for a client that has reached another broker than it meant to (KIP-1242).
+const REBOOTSTRAP_REQUIRED: i16 = 129;
 /// The name of this door in metrics.
 pub const PROTOCOL: &str = "kafka";
 
@@ -217,12 +219,12 @@ macro_rules! apis {
 /// All APIs, in ascending order of their keys.
 pub const APIS: &[Api] = apis! {
     ProduceRequest "Produce" 0..=13 from 3: in_order produce::begin,
-    FetchRequest "Fetch" 4..=17 from 4: beside fetch::answer,
-    ListOffsetsRequest "ListOffsets" 1..=10 from 1: beside offsets::list,
-    MetadataRequest "Metadata" 0..=12 from 0: beside metadata::answer,
-    OffsetCommitRequest "OffsetCommit" 2..=9 from 2: beside group_offsets::commit,
-    OffsetFetchRequest "OffsetFetch" 1..=9 from 1: beside group_offsets::fetch,
-    FindCoordinatorRequest "FindCoordinator" 0..=4 from 0: beside groups::find_coordinator,
+    FetchRequest "Fetch" 4..=18 from 4: beside fetch::answer,
+    ListOffsetsRequest "ListOffsets" 1..=11 from 1: beside offsets::list,
+    MetadataRequest "Metadata" 0..=13 from 0: beside metadata::answer,
+    OffsetCommitRequest "OffsetCommit" 2..=10 from 2: beside group_offsets::commit,
+    OffsetFetchRequest "OffsetFetch" 1..=10 from 1: beside group_offsets::fetch,
+    FindCoordinatorRequest "FindCoordinator" 0..=6 from 0: beside groups::find_coordinator,
     JoinGroupRequest "JoinGroup" 0..=9 from 0: beside groups::join,
     HeartbeatRequest "Heartbeat" 0..=4 from 0: beside groups::heartbeat,
     LeaveGroupRequest "LeaveGroup" 0..=5 from 0: beside groups::leave,
@@ -230,7 +232,7 @@ pub const APIS: &[Api] = apis! {
     DescribeGroupsRequest "DescribeGroups" 0..=6 from 0: beside group_admin::describe,
     ListGroupsRequest "ListGroups" 0..=5 from 0: beside group_admin::list,
     SaslHandshakeRequest "SaslHandshake" 0..=1 from 0: in_turn login::handshake,
-    ApiVersionsRequest "ApiVersions" 0..=4 from 0: beside api_versions,
+    ApiVersionsRequest "ApiVersions" 0..=5 from 0: beside api_versions,
     CreateTopicsRequest "CreateTopics" 2..=7 from 2: in_turn topics::create,
     DeleteTopicsRequest "DeleteTopics" 1..=6 from 1: in_turn topics::delete,
     DeleteRecordsRequest "DeleteRecords" 0..=2 from 0: in_turn offsets::delete_records,
@@ -239,21 +241,22 @@ pub const APIS: &[Api] = apis! {
     AddPartitionsToTxnRequest "AddPartitionsToTxn" 0..=3 from 0: in_turn transactions::add_partitions,
     AddOffsetsToTxnRequest "AddOffsetsToTxn" 0..=4 from 0: in_turn transactions::add_offsets,
     EndTxnRequest "EndTxn" 0..=5 from 0: in_turn transactions::end,
-    TxnOffsetCommitRequest "TxnOffsetCommit" 0..=5 from 0: in_turn transactions::commit_offsets,
+    WriteTxnMarkersRequest "WriteTxnMarkers" 1..=2 from 1: in_turn markers::write,
+    TxnOffsetCommitRequest "TxnOffsetCommit" 0..=6 from 0: in_turn transactions::commit_offsets,
     DescribeAclsRequest "DescribeAcls" 1..=3 from 1: beside acls::describe,
     CreateAclsRequest "CreateAcls" 1..=3 from 1: in_turn acls::create,
     DeleteAclsRequest "DeleteAcls" 1..=3 from 1: in_turn acls::delete,
     DescribeConfigsRequest "DescribeConfigs" 1..=4 from 1: beside configs::describe,
-    AlterConfigsRequest "AlterConfigs" 0..=2 from 0: in_turn configs::alter,
+    AlterConfigsRequest "AlterConfigs" 0..=2 from 0: in_turn config_changes::alter,
     AlterReplicaLogDirsRequest "AlterReplicaLogDirs" 1..=2 from 1:
         in_turn log_dirs::alter,
-    DescribeLogDirsRequest "DescribeLogDirs" 1..=4 from 1: beside log_dirs::describe,
+    DescribeLogDirsRequest "DescribeLogDirs" 1..=5 from 1: beside log_dirs::describe,
     SaslAuthenticateRequest "SaslAuthenticate" 0..=2 from 0: in_turn login::authenticate,
     CreatePartitionsRequest "CreatePartitions" 0..=3 from 0: in_turn topics::grow,
-    DeleteGroupsRequest "DeleteGroups" 0..=2 from 0: beside group_admin::delete,
+    DeleteGroupsRequest "DeleteGroups" 0..=3 from 0: beside group_admin::delete,
     ElectLeadersRequest "ElectLeaders" 0..=2 from 0: in_turn elections::elect_leaders,
     IncrementalAlterConfigsRequest "IncrementalAlterConfigs" 0..=1 from 0:
-        in_turn configs::alter_incrementally,
+        in_turn config_changes::alter_incrementally,
     AlterPartitionReassignmentsRequest "AlterPartitionReassignments" 0..=1 from 0:
         in_turn reassignments::alter,
     ListPartitionReassignmentsRequest "ListPartitionReassignments" 0..=0 from 0:
@@ -266,17 +269,21 @@ pub const APIS: &[Api] = apis! {
     AlterUserScramCredentialsRequest "AlterUserScramCredentials" 0..=0 from 0:
         in_turn scram::alter_credentials,
     DescribeQuorumRequest "DescribeQuorum" 0..=2 from 0: beside cluster::quorum,
-    DescribeClusterRequest "DescribeCluster" 0..=1 from 0: beside cluster::describe,
+    UpdateFeaturesRequest "UpdateFeatures" 0..=2 from 0: beside features::update,
+    DescribeClusterRequest "DescribeCluster" 0..=2 from 0: beside cluster::describe,
     DescribeProducersRequest "DescribeProducers" 0..=0 from 0: beside cluster::producers,
     UnregisterBrokerRequest "UnregisterBroker" 0..=0 from 0: in_turn cluster::unregister,
     DescribeTransactionsRequest "DescribeTransactions" 0..=0 from 0:
         beside transactions::describe,
-    ListTransactionsRequest "ListTransactions" 0..=1 from 0: beside transactions::list,
+    ListTransactionsRequest "ListTransactions" 0..=2 from 0: beside transactions::list,
     ConsumerGroupHeartbeatRequest "ConsumerGroupHeartbeat" 0..=1 from 0: beside group_admin::beat,
     ConsumerGroupDescribeRequest "ConsumerGroupDescribe" 0..=1 from 0:
         beside group_admin::describe_consumers,
+    ListConfigResourcesRequest "ListConfigResources" 0..=1 from 0: beside configs::list,
     DescribeTopicPartitionsRequest "DescribeTopicPartitions" 0..=0 from 0:
         beside metadata::topic_partitions,
+    AddRaftVoterRequest "AddRaftVoter" 0..=1 from 0: in_turn voters::add,
+    RemoveRaftVoterRequest "RemoveRaftVoter" 0..=0 from 0: in_turn voters::remove,
 };
 
 /// Hands a produce request to the partitions before the next request is read. Its response follows
@@ -316,10 +323,22 @@ async fn api_versions(call: Call, request: ApiVersionsRequest) -> Answer {
         version = %request.client_software_version,
         "a Kafka client connected"
     );
-    call.answer(&versions(errors::NONE))
+    let cluster = metadata::cluster_id(&call.broker.image.current());
+    let error_code = match (request.cluster_id, request.node_id) {
+        (None, -1) => return call.answer(&versions(errors::NONE, call.version)),
+        (Some(id), node) if id == cluster && node == call.broker.config.node_id.0 => {
+            return call.answer(&versions(errors::NONE, call.version));
+        }
+        (None, _) | (_, -1) => errors::number(ErrorCode::InvalidRequest),
+        (Some(_), _) => REBOOTSTRAP_REQUIRED,
+    };
+    call.answer(&ApiVersionsResponse {
+        error_code,
+        ..ApiVersionsResponse::default()
+    })
 }
 
-fn versions(error_code: i16) -> ApiVersionsResponse {
+fn versions(error_code: i16, version: i16) -> ApiVersionsResponse {
     let api_keys = APIS.iter().map(|api| ApiVersion {
         api_key: api.key,
         min_version: *api.advertised.start(),
@@ -328,18 +347,10 @@ fn versions(error_code: i16) -> ApiVersionsResponse {
     ApiVersionsResponse {
         error_code,
         api_keys: api_keys.collect(),
-        supported_features: vec![SupportedFeature {
-            name: Text::from_static(TRANSACTION_VERSION.0),
-            min_version: 0,
-            max_version: TRANSACTION_VERSION.1,
-        }],
+        supported_features: features::supported(version),
         // Clients use features only with an epoch.
         finalized_features_epoch: 1,
-        finalized_features: vec![FinalizedFeature {
-            name: Text::from_static(TRANSACTION_VERSION.0),
-            max_version_level: TRANSACTION_VERSION.1,
-            min_version_level: TRANSACTION_VERSION.1,
-        }],
+        finalized_features: features::finalized(),
         ..ApiVersionsResponse::default()
     }
 }
@@ -349,7 +360,7 @@ fn versions(error_code: i16) -> ApiVersionsResponse {
 pub fn unknown_api_versions(correlation_id: i32) -> Answer {
     let mut writer = response_header(correlation_id, false);
     let unsupported = errors::number(ErrorCode::UnsupportedVersion);
-    versions(unsupported).encode(&mut writer, 0);
+    versions(unsupported, 0).encode(&mut writer, 0);
     Answer::Send {
         pieces: writer.frame(),
         unread: None,

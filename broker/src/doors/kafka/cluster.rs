@@ -18,8 +18,9 @@ use tokio::time::Instant;
 use super::allowed::operations;
 use super::apis::{Answer, Call};
 use super::errors::{self, message, number};
-use super::metadata::{brokers, cluster_id, controller, partition_ref, text};
+use super::metadata::{cluster_id, controller, partition_ref, text};
 use crate::cluster::quorum::Quorum;
+use crate::service::brokers::for_clients;
 use crate::service::lookup::TopicRef;
 use crate::service::producers::active_producers;
 use crate::service::topics::change;
@@ -27,17 +28,40 @@ use crate::service::topics::change;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The topic by which Kafka's tools ask for the metadata log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
+/// Kafka's numbers for the kinds of endpoints, and for the refusals of the wrong kind.
+const BROKERS: i8 = 1;
+const CONTROLLERS: i8 = 2;
+const MISMATCHED_ENDPOINT_TYPE: i16 = 114;
+const UNSUPPORTED_ENDPOINT_TYPE: i16 = 115;
 
 pub async fn describe(call: Call, request: DescribeClusterRequest) -> Answer {
-    let image = call.broker.image.current();
-    let brokers = brokers(&call, &image)
-        .into_iter()
-        .map(|broker| DescribedBroker {
-            broker_id: broker.node_id,
-            host: broker.host,
-            port: broker.port,
-            rack: broker.rack,
+    let refusal = match request.endpoint_type {
+        BROKERS => None,
+        CONTROLLERS => Some((
+            MISMATCHED_ENDPOINT_TYPE,
+            "this is a broker; use --bootstrap-server",
+        )),
+        _ => Some((UNSUPPORTED_ENDPOINT_TYPE, "there is no such endpoint type")),
+    };
+    if let Some((error_code, why)) = refusal {
+        return call.answer(&DescribeClusterResponse {
+            error_code,
+            error_message: Some(text(why)),
+            ..DescribeClusterResponse::default()
         });
+    }
+    let image = call.broker.image.current();
+    let mut listed = for_clients(&call.broker, &image);
+    if request.include_fenced_brokers {
+        listed = image.brokers.values().cloned().collect();
+    }
+    let brokers = listed.iter().map(|broker| DescribedBroker {
+        broker_id: broker.broker.0,
+        host: text(&broker.client_endpoint.host),
+        port: i32::from(broker.client_endpoint.port),
+        rack: broker.rack.as_deref().map(text),
+        is_fenced: broker.fenced,
+    });
     call.answer(&DescribeClusterResponse {
         cluster_id: cluster_id(&image),
         controller_id: controller(&call),

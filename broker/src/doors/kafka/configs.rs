@@ -1,61 +1,49 @@
-//! `DescribeConfigs`, `AlterConfigs` and `IncrementalAlterConfigs`.
+//! `DescribeConfigs` and `ListConfigResources`.
 
 use ottla_access::Operation;
 use ottla_kafka::Text;
 use ottla_kafka::messages::configs::{
-    AlterConfigsRequest, AlterConfigsResponse, AlteredResourceResponse, ConfigSynonym,
-    DescribeConfigsRequest, DescribeConfigsResponse, DescribedConfig, DescribedConfigs,
-    DescribedResource, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-    IncrementalConfig,
+    ConfigSynonym, DescribeConfigsRequest, DescribeConfigsResponse, DescribedConfig,
+    DescribedConfigs, DescribedResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
+    ListedResource,
 };
-use ottla_metadata::{MetadataImage, TopicImage};
-use ottla_model::admin::{AdminRequest, AlterCluster, AlterTopic};
-use ottla_model::config::ConfigType;
+use ottla_model::ErrorCode;
+use ottla_model::config::{ConfigType, Scope, Setting};
 use ottla_model::error::ApiError;
-use ottla_model::{ErrorCode, TopicName};
-use tokio::time::{Duration, Instant};
 
 use super::apis::{Answer, Call};
 use super::errors::{self, message, number};
-use super::metadata::text;
-use super::throttles;
+use super::metadata::{missing, text};
 use crate::base::config::BrokerConfig;
-use crate::service::lookup::{TopicRef, topic};
-use crate::service::topics::{
-    Setting, change, cluster_settings, configured_cluster, permitted, settings,
-};
-
-/// How long a change of settings may take. Its request has no timeout.
-const PATIENCE: Duration = Duration::from_secs(30);
+use crate::service::lookup::TopicRef;
+use crate::service::settings;
+use crate::service::topics::permitted;
 
 /// Kafka's numbers for what settings belong to.
-mod resource {
+pub mod resource {
     pub const TOPIC: i8 = 2;
     pub const BROKER: i8 = 4;
+    pub const BROKER_LOGGER: i8 = 8;
+    pub const CLIENT_METRICS: i8 = 16;
+    pub const GROUP: i8 = 32;
 }
 
-/// Kafka's numbers for where a value comes from.
-mod source {
-    pub const TOPIC: i8 = 1;
-    pub const ALL_BROKERS: i8 = 3;
-    pub const FILE: i8 = 4;
-    pub const DEFAULT: i8 = 5;
-}
+/// Kafka's number for a value from a broker's file.
+const FROM_FILE: i8 = 4;
 
-/// Kafka's numbers for changes of a setting.
-mod operation {
-    pub const SET: i8 = 0;
-    pub const DELETE: i8 = 1;
-    pub const APPEND: i8 = 2;
-    pub const SUBTRACT: i8 = 3;
-}
-
-/// Where a topic setting's value comes from.
-pub fn source_of(setting: &Setting<'_>) -> i8 {
-    match setting.is_set {
-        true => source::TOPIC,
-        false => source::DEFAULT,
+/// Kafka's number for where a value comes from.
+pub fn source(source: Option<Scope>) -> i8 {
+    match source {
+        Some(Scope::Topic) => 1,
+        Some(Scope::Cluster) => 3,
+        None => 5,
+        Some(Scope::Group) => 8,
     }
+}
+
+/// The value of a setting as Kafka prints it.
+pub fn value(setting: &Setting) -> Option<Text> {
+    setting.key.printed(&setting.value).as_deref().map(text)
 }
 
 /// Kafka's number for a type of settings.
@@ -71,26 +59,13 @@ fn number_of(kind: ConfigType) -> i8 {
 }
 
 pub async fn describe(call: Call, request: DescribeConfigsRequest) -> Answer {
-    let image = call.broker.image.current();
     let results = request.resources.iter().map(|wanted| {
-        let configs = match wanted.resource_type {
-            resource::TOPIC => {
-                let named = TopicRef::Name(&wanted.resource_name);
-                let (broker, caller) = (&call.broker, &call.caller);
-                let topic = permitted(broker, caller, Operation::DescribeConfigs, &image, named);
-                topic.map(|topic| describe_topic(&request, wanted, topic))
-            }
-            resource::BROKER => describe_broker(&call, &request, wanted, &image),
-            other => Err(unsupported(other)),
-        };
-        let (configs, error) = match configs {
+        let (configs, error) = match describe_one(&call, &request, wanted) {
             Ok(configs) => (configs, None),
             Err(error) => (Vec::new(), Some(error)),
         };
         DescribedConfigs {
-            error_code: error
-                .as_ref()
-                .map_or(errors::NONE, |error| number(error.code)),
+            error_code: errors::of(error.as_ref()),
             error_message: error.as_ref().and_then(message),
             resource_type: wanted.resource_type,
             resource_name: wanted.resource_name.clone(),
@@ -104,84 +79,115 @@ pub async fn describe(call: Call, request: DescribeConfigsRequest) -> Answer {
     })
 }
 
-fn unsupported(resource_type: i8) -> ApiError {
-    let message = format!("settings of resource type {resource_type} are not supported");
-    ApiError::new(ErrorCode::InvalidRequest, message)
-}
-
-fn describe_broker(
+fn describe_one(
     call: &Call,
     request: &DescribeConfigsRequest,
     wanted: &DescribedResource,
-    image: &MetadataImage,
 ) -> Result<Vec<DescribedConfig>, ApiError> {
-    let settings = configured_cluster(&call.broker, &call.caller, image)?;
-    check_broker(call, &wanted.resource_name)?;
-    let mut configs = describe_cluster(request, wanted, settings);
-    if !wanted.resource_name.is_empty() {
-        configs.extend(describe_node(request, wanted, &call.broker.config));
-    }
-    Ok(configs)
+    let (broker, caller, name) = (&call.broker, &call.caller, &*wanted.resource_name);
+    let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
+    let mut of_node = Vec::new();
+    let settings = match wanted.resource_type {
+        resource::TOPIC => {
+            let (image, named) = (broker.image.current(), TopicRef::Name(name));
+            let topic = permitted(broker, caller, Operation::DescribeConfigs, &image, named);
+            settings::of_topic(&image, topic.map_err(|error| missing(named, error))?)
+        }
+        resource::GROUP => match settings::of_group(broker, caller, name)? {
+            _ if name.is_empty() => return invalid("the group id must not be empty".to_owned()),
+            settings => settings,
+        },
+        resource::BROKER => {
+            let mut settings = settings::of_cluster(broker, caller)?;
+            let own = broker.config.node_id.to_string();
+            match name {
+                // The defaults of all brokers are those that were set.
+                "" => {
+                    settings.retain(|it| it.source.is_some());
+                    settings.iter_mut().for_each(|it| it.synonyms.truncate(1));
+                }
+                _ if name == own => of_node = describe_node(request, &broker.config),
+                _ => {
+                    return invalid(format!(
+                        "this is broker {own}, not '{name}'; ask that broker"
+                    ));
+                }
+            }
+            settings
+        }
+        other => {
+            settings::permit_cluster(broker, caller)?;
+            return Err(unsupported(other));
+        }
+    };
+    // As in Kafka, an empty list means all.
+    let keys = wanted.configuration_keys.as_deref().unwrap_or_default();
+    let all = settings
+        .iter()
+        .map(|it| described(request, it))
+        .chain(of_node);
+    Ok(all
+        .filter(|it| keys.is_empty() || keys.contains(&it.name))
+        .collect())
 }
 
-/// Checks that a request for a broker's settings is about this broker or about all of them.
-fn check_broker(call: &Call, name: &str) -> Result<(), ApiError> {
-    let own = call.broker.config.node_id.to_string();
-    if name.is_empty() || name == own {
-        return Ok(());
-    }
-    let message = format!("this is broker {own}, not '{name}'; ask that broker");
-    Err(ApiError::new(ErrorCode::InvalidRequest, message))
-}
-
-fn describe_topic(
-    request: &DescribeConfigsRequest,
-    wanted: &DescribedResource,
-    topic: &TopicImage,
-) -> Vec<DescribedConfig> {
-    let described = settings(topic)
-        .filter(|setting| is_wanted(wanted, setting.name))
-        .map(|setting| {
-            let own = setting.is_set.then_some(source::TOPIC);
-            let values = (setting.value_for(topic), setting.default_value_for(topic));
-            described(request, &setting, own, (&values.0, &values.1))
-        });
-    described.collect()
+pub fn unsupported(resource_type: i8) -> ApiError {
+    let message = match resource_type {
+        resource::BROKER_LOGGER => "set log levels with --log-level of `ottla server`".to_owned(),
+        resource::CLIENT_METRICS => "Ottla collects no metrics of clients".to_owned(),
+        other => format!("there is no resource type {other}"),
+    };
+    ApiError::new(ErrorCode::InvalidRequest, message)
 }
 
 /// What clients read of the settings in a node's file, under Kafka's names.
-fn describe_node(
-    request: &DescribeConfigsRequest,
-    wanted: &DescribedResource,
-    config: &BrokerConfig,
-) -> Vec<DescribedConfig> {
-    let id = || Some(Text::from(config.node_id.to_string()));
-    let rack = config.rack.as_deref().map(text);
+fn describe_node(request: &DescribeConfigsRequest, config: &BrokerConfig) -> Vec<DescribedConfig> {
+    use ConfigType::{Int, List, Long};
+    let shown = |value: &dyn ToString| Some(Text::from(value.to_string()));
+    let log_dir = config.data_dir.join("log");
     let settings = [
-        ("broker.id", id(), ConfigType::Int),
-        ("broker.rack", rack, ConfigType::Text),
-        ("node.id", id(), ConfigType::Int),
+        ("broker.id", shown(&config.node_id), Int),
+        (
+            "broker.rack",
+            config.rack.as_deref().map(text),
+            ConfigType::Text,
+        ),
+        (
+            "log.cleaner.backoff.ms",
+            shown(&config.compaction_check_interval.as_millis()),
+            Long,
+        ),
+        ("log.dirs", shown(&log_dir.display()), List),
+        (
+            "log.retention.check.interval.ms",
+            shown(&config.retention_check_interval.as_millis()),
+            Long,
+        ),
+        ("node.id", shown(&config.node_id), Int),
+        ("process.roles", shown(&config.roles.join(",")), List),
+        (
+            "producer.id.expiration.ms",
+            shown(&config.producer_expiration_ms),
+            Long,
+        ),
+        (
+            "replica.lag.time.max.ms",
+            shown(&config.replica_lag_time_max.as_millis()),
+            Long,
+        ),
     ];
-    let settings = settings.into_iter().filter(|it| is_wanted(wanted, it.0));
-    let described = settings.map(|(name, value, kind)| {
-        let synonym = ConfigSynonym {
+    let described = settings.into_iter().map(|(name, value, kind)| {
+        let synonym = (request.include_synonyms && value.is_some()).then(|| ConfigSynonym {
             name: text(name),
             value: value.clone(),
-            source: source::FILE,
-        };
-        let is_set = value.is_some();
+            source: FROM_FILE,
+        });
         DescribedConfig {
             name: text(name),
-            value,
             read_only: true,
-            config_source: match is_set {
-                true => source::FILE,
-                false => source::DEFAULT,
-            },
-            synonyms: match is_set && request.include_synonyms {
-                true => vec![synonym],
-                false => Vec::new(),
-            },
+            config_source: value.as_ref().map_or(source(None), |_| FROM_FILE),
+            value,
+            synonyms: Vec::from_iter(synonym),
             config_type: number_of(kind),
             ..DescribedConfig::default()
         }
@@ -189,231 +195,65 @@ fn describe_node(
     described.collect()
 }
 
-/// The settings of the cluster, which Kafka has as dynamic settings of all brokers. The others are
-/// in the nodes' files.
-fn describe_cluster<'i>(
-    request: &DescribeConfigsRequest,
-    wanted: &DescribedResource,
-    settings: impl Iterator<Item = Setting<'i>>,
-) -> Vec<DescribedConfig> {
-    let described = settings
-        .filter(|setting| is_wanted(wanted, setting.name))
-        .map(|setting| {
-            let own = setting.is_set.then_some(source::ALL_BROKERS);
-            described(request, &setting, own, (setting.value, setting.default))
-        });
-    described.collect()
-}
-
-fn is_wanted(wanted: &DescribedResource, name: &str) -> bool {
-    let keys = wanted.configuration_keys.as_ref();
-    keys.is_none_or(|keys| keys.iter().any(|key| **key == *name))
-}
-
-/// A setting with its value in effect and its default. `own` is the source of a value that was set.
-fn described(
-    request: &DescribeConfigsRequest,
-    setting: &Setting<'_>,
-    own: Option<i8>,
-    (value, default): (&str, &str),
-) -> DescribedConfig {
-    let synonym = |value, source| ConfigSynonym {
-        name: text(setting.name),
-        value: Some(text(value)),
-        source,
-    };
-    // The value in effect comes first.
-    let set = own.map(|source| synonym(value, source));
-    let synonyms = set.into_iter().chain([synonym(default, source::DEFAULT)]);
+fn described(request: &DescribeConfigsRequest, setting: &Setting) -> DescribedConfig {
+    let synonyms = setting.synonyms.iter().filter(|_| request.include_synonyms);
+    let synonyms = synonyms.map(|synonym| ConfigSynonym {
+        name: text(synonym.name),
+        value: Some(text(&synonym.value)),
+        source: source(synonym.source),
+    });
+    let documentation = || text(&setting.key.documentation());
     DescribedConfig {
-        name: text(setting.name),
-        value: Some(text(value)),
-        config_source: own.unwrap_or(source::DEFAULT),
-        synonyms: match request.include_synonyms {
-            true => synonyms.collect(),
-            false => Vec::new(),
-        },
-        config_type: number_of(setting.kind),
-        documentation: request.include_documentation.then(|| text(setting.doc)),
+        name: text(setting.key.name),
+        value: value(setting),
+        config_source: source(setting.source),
+        synonyms: synonyms.collect(),
+        config_type: number_of(setting.key.config_type()),
+        documentation: request.include_documentation.then(documentation),
         ..DescribedConfig::default()
     }
 }
 
-/// A change of settings, for one resource.
-struct Change<'a> {
-    resource_type: i8,
-    resource_name: &'a Text,
-    set: Vec<(String, String)>,
-    unset: Vec<String>,
-}
-
-impl Change<'_> {
-    /// Whether a change for a broker is one of the cluster. Limits hold for all brokers, also if a
-    /// tool sets them one by one.
-    fn is_for_all_brokers(&self) -> bool {
-        let set = self.set.iter().map(|(name, _)| name);
-        let mut names = set.chain(&self.unset);
-        self.resource_name.is_empty() || names.all(|name| throttles::is_limit(name))
-    }
-}
-
-async fn apply(
-    call: &Call,
-    validate_only: bool,
-    mut wanted: Change<'_>,
-) -> AlteredResourceResponse {
-    let is_for_all = wanted.is_for_all_brokers();
-    if wanted.resource_type == resource::BROKER && is_for_all {
-        throttles::of_cluster(&mut wanted.set, &mut wanted.unset);
-    }
-    let altered = async {
-        let invalid = |error: ottla_model::name::TopicNameError| {
-            ApiError::new(ErrorCode::InvalidTopic, error.to_string())
-        };
-        let request = match wanted.resource_type {
-            resource::TOPIC => AdminRequest::AlterTopic(AlterTopic {
-                name: TopicName::new(&**wanted.resource_name).map_err(invalid)?,
-                set: wanted.set,
-                unset: wanted.unset,
-                validate_only,
-            }),
-            resource::BROKER if is_for_all => AdminRequest::AlterCluster(AlterCluster {
-                set: wanted.set,
-                unset: wanted.unset,
-                validate_only,
-            }),
-            resource::BROKER => {
-                let message = "settings of a single broker are in its file; only settings of all \
-                               brokers, and the limits of reassignments, can be changed";
-                return Err(ApiError::new(ErrorCode::InvalidRequest, message));
-            }
-            other => return Err(unsupported(other)),
-        };
-        let until = Instant::now() + PATIENCE;
-        let changed = change(&call.broker, &call.caller, until, request).await;
-        changed.map_err(|refused| refused.error)
+pub async fn list(call: Call, request: ListConfigResourcesRequest) -> Answer {
+    let (config_resources, error_code) = match listed(&call, &request.resource_types) {
+        Ok(resources) => (resources, errors::NONE),
+        Err(code) => (Vec::new(), number(code)),
     };
-    let error = altered.await.err();
-    AlteredResourceResponse {
-        error_code: error
-            .as_ref()
-            .map_or(errors::NONE, |error| number(error.code)),
-        error_message: error.as_ref().and_then(message),
-        resource_type: wanted.resource_type,
-        resource_name: wanted.resource_name.clone(),
-    }
-}
-
-/// Replaces all settings of a resource.
-pub async fn alter(call: Call, request: AlterConfigsRequest) -> Answer {
-    let mut responses = Vec::with_capacity(request.resources.len());
-    for wanted in &request.resources {
-        let set = wanted.configs.iter().filter_map(|config| {
-            let value = config.value.as_ref()?;
-            Some((config.name.to_string(), value.to_string()))
-        });
-        let set: Vec<_> = set.collect();
-        let image = call.broker.image.current();
-        let before: Vec<_> = match wanted.resource_type {
-            resource::BROKER => {
-                // Those of a single broker are its limits.
-                let is_own = |setting: &Setting<'_>| {
-                    wanted.resource_name.is_empty() || throttles::is_limit(setting.name)
-                };
-                cluster_settings(&image).filter(is_own).collect()
-            }
-            _ => topic(&image, TopicRef::Name(&wanted.resource_name))
-                .map_or_else(|_| Vec::new(), |topic| settings(topic).collect()),
-        };
-        let before = before.iter().filter(|setting| setting.is_set);
-        let unset = before
-            .filter(|setting| set.iter().all(|(kept, _)| kept != setting.name))
-            .map(|setting| setting.name.to_owned());
-        let change = Change {
-            resource_type: wanted.resource_type,
-            resource_name: &wanted.resource_name,
-            unset: unset.collect(),
-            set,
-        };
-        responses.push(apply(&call, request.validate_only, change).await);
-    }
-    call.answer(&AlterConfigsResponse {
-        responses,
-        ..AlterConfigsResponse::default()
+    call.answer(&ListConfigResourcesResponse {
+        error_code,
+        config_resources,
+        ..ListConfigResourcesResponse::default()
     })
 }
 
-pub async fn alter_incrementally(call: Call, request: IncrementalAlterConfigsRequest) -> Answer {
-    let mut responses = Vec::with_capacity(request.resources.len());
-    for wanted in &request.resources {
-        let image = call.broker.image.current();
-        let known = topic(&image, TopicRef::Name(&wanted.resource_name)).ok();
-        let mut change = Change {
-            resource_type: wanted.resource_type,
-            resource_name: &wanted.resource_name,
-            set: Vec::new(),
-            unset: Vec::new(),
-        };
-        let mut refused = None;
-        for config in &wanted.configs {
-            match value_after(known, config) {
-                Ok(Some(value)) => change.set.push((config.name.to_string(), value)),
-                Ok(None) => change.unset.push(config.name.to_string()),
-                Err(error) => refused = Some(error),
-            }
-        }
-        responses.push(match refused {
-            None => apply(&call, request.validate_only, change).await,
-            Some(error) => AlteredResourceResponse {
-                error_code: number(error.code),
-                error_message: message(&error),
-                resource_type: wanted.resource_type,
-                resource_name: wanted.resource_name.clone(),
-            },
-        });
+fn listed(call: &Call, types: &[i8]) -> Result<Vec<ListedResource>, ErrorCode> {
+    use resource::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
+    settings::permit_cluster(&call.broker, &call.caller).map_err(|error| error.code)?;
+    if !types
+        .iter()
+        .all(|it| [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP].contains(it))
+    {
+        return Err(ErrorCode::UnsupportedVersion);
     }
-    call.answer(&IncrementalAlterConfigsResponse {
-        responses,
-        ..IncrementalAlterConfigsResponse::default()
-    })
-}
-
-/// The value of a setting after a change; `None` means its default.
-fn value_after(
-    topic: Option<&TopicImage>,
-    config: &IncrementalConfig,
-) -> Result<Option<String>, ApiError> {
-    let value = config.value.as_deref().unwrap_or_default();
-    let listed = || {
-        let setting = topic.and_then(|topic| settings(topic).find(|it| *it.name == *config.name));
-        let known = setting.map(|setting| setting.value.to_owned());
-        let known = known.unwrap_or_default();
-        let entries = known
-            .split(',')
-            .map(str::trim)
-            .filter(|entry| !entry.is_empty());
-        entries.map(str::to_owned).collect::<Vec<_>>()
-    };
-    match config.config_operation {
-        operation::SET => Ok(Some(value.to_owned())),
-        operation::DELETE => Ok(None),
-        operation::APPEND => {
-            let mut entries = listed();
-            for entry in value.split(',').map(str::trim) {
-                if !entries.iter().any(|known| known == entry) {
-                    entries.push(entry.to_owned());
-                }
-            }
-            Ok(Some(entries.join(",")))
-        }
-        operation::SUBTRACT => {
-            let mut entries = listed();
-            entries.retain(|known| value.split(',').all(|entry| entry.trim() != known));
-            Ok(Some(entries.join(",")))
-        }
-        other => {
-            let message = format!("there is no change of settings with the number {other}");
-            Err(ApiError::new(ErrorCode::InvalidRequest, message))
-        }
-    }
+    let image = call.broker.image.current();
+    let topics = image
+        .topics
+        .iter()
+        .map(|it| (TOPIC, text(it.name.as_str())));
+    let brokers = image
+        .brokers
+        .keys()
+        .map(|it| (BROKER, text(&it.to_string())));
+    let groups = image.group_configs.keys().map(|it| (GROUP, text(it)));
+    // Version 0 lists only subscriptions to client metrics.
+    let is_wanted = |kind| call.version > 0 && (types.is_empty() || types.contains(&kind));
+    let wanted = topics
+        .chain(brokers)
+        .chain(groups)
+        .filter(|it| is_wanted(it.0));
+    let listed = wanted.map(|(resource_type, resource_name)| ListedResource {
+        resource_name,
+        resource_type,
+    });
+    Ok(listed.collect())
 }

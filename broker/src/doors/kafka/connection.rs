@@ -90,12 +90,14 @@ async fn converse(
         budget: CallBudget::of_call(login_memory, Some(&connection)),
     };
     let (queue, waiting) = mpsc::channel(IN_FLIGHT_MAX);
+    let image = Arc::clone(&broker.image);
     let mut client = Client::new(broker, connection.clone());
     let reading = async {
         // Owned, so that the responses end with the requests.
         let queue = queue;
         loop {
-            let next = frames.next(client.must_log_in().then_some(&login));
+            let bytes_max = || image.current().cluster_config().request_bytes_max;
+            let next = frames.next(bytes_max, client.must_log_in().then_some(&login));
             let next = timeout(KAFKA_IDLE_TIMEOUT, next)
                 .await
                 .map_err(|_| Fault::Idle)?;

@@ -24,6 +24,11 @@ pub fn number(code: ErrorCode) -> i16 {
     known.number()
 }
 
+/// The number for the outcome of a request.
+pub fn of(error: Option<&ApiError>) -> i16 {
+    error.map_or(NONE, |error| number(error.code))
+}
+
 /// Whether an error tells a member of a group what to do next. Every member gets some, so nothing
 /// is wrong.
 pub fn is_instruction(code: ErrorCode) -> bool {

@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use ottla_kafka::Message as _;
+use ottla_kafka::messages::produce::ProduceRequest;
 use ottla_model::error::ApiError;
 use ottla_model::limits::CLIENT_MESSAGE_BYTES_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -18,8 +20,12 @@ const READ_BYTES: usize = 16 * 1024;
 /// Why no frame came.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
-    #[error("the request has {0} bytes; at most {CLIENT_MESSAGE_BYTES_MAX} are accepted")]
-    TooLarge(u32),
+    #[error("the request has {0} bytes; at most {1} are accepted (socket.request.max.bytes)")]
+    TooLarge(u32, usize),
+    #[error(
+        "the request has {0} bytes; only Produce may have more than {CLIENT_MESSAGE_BYTES_MAX}"
+    )]
+    TooLargeForApi(u32),
     #[error("the request has {0} bytes, too many before a login (limits.sasl_max_receive_bytes)")]
     TooLargeBeforeLogin(u32),
     #[error("{0}")]
@@ -53,9 +59,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     /// The next frame without its length, with the reservation of its memory. `None` when the
-    /// client has closed the connection.
+    /// client has closed the connection. `bytes_max` is asked when the length has arrived.
     pub async fn next(
         &mut self,
+        bytes_max: impl FnOnce() -> usize,
         login: Option<&LoginLimits>,
     ) -> Result<Option<(Bytes, Option<Unread>)>, FrameError> {
         while self.buffer.len() < 4 {
@@ -69,31 +76,49 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
         let length = self.buffer.get_u32();
         let bytes = length as usize;
-        if bytes > CLIENT_MESSAGE_BYTES_MAX {
-            return Err(FrameError::TooLarge(length));
+        let bytes_max = bytes_max();
+        if bytes > bytes_max {
+            return Err(FrameError::TooLarge(length, bytes_max));
+        }
+        if login.is_some_and(|login| bytes > login.frame_bytes) {
+            return Err(FrameError::TooLargeBeforeLogin(length));
+        }
+        let is_large = bytes > CLIENT_MESSAGE_BYTES_MAX;
+        if is_large {
+            let key = ProduceRequest::KEY.to_be_bytes();
+            self.fill(key.len(), None).await?;
+            if !self.buffer.starts_with(&key) {
+                return Err(FrameError::TooLargeForApi(length));
+            }
         }
         let room = match login {
-            Some(login) if bytes > login.frame_bytes => {
-                return Err(FrameError::TooLargeBeforeLogin(length));
-            }
             // An ordinary login fits the connection's buffer, and waits for nobody.
             Some(_) if bytes <= READ_BYTES => None,
             Some(login) => Some(login.budget.reserve_request(bytes).await),
             None => Some(self.room.reserve_request(bytes).await),
         };
         let room = room.transpose().map_err(FrameError::NoRoom)?;
-        if self.buffer.len() < bytes {
-            self.buffer.reserve(bytes - self.buffer.len());
+        self.fill(bytes, room.as_ref()).await?;
+        let frame = self.buffer.split_to(bytes).freeze();
+        if is_large {
+            // The connection would keep the frame's memory.
+            self.buffer = BytesMut::from(&self.buffer[..]);
         }
+        Ok(Some((frame, room)))
+    }
+
+    /// Reads until the buffer has this many bytes.
+    async fn fill(&mut self, bytes: usize, room: Option<&Unread>) -> io::Result<()> {
+        self.buffer.reserve(bytes.saturating_sub(self.buffer.len()));
         while self.buffer.len() < bytes {
             if self.stream.read_buf(&mut self.buffer).await? == 0 {
-                return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+                return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            if let Some(room) = &room {
+            if let Some(room) = room {
                 room.left();
             }
         }
-        Ok(Some((self.buffer.split_to(bytes).freeze(), room)))
+        Ok(())
     }
 }
 
@@ -153,10 +178,10 @@ mod tests {
         };
         let read = async {
             for _ in 0..3 {
-                let (frame, _room) = reader.next(None).await.unwrap().unwrap();
+                let (frame, _room) = reader.next(|| 100 << 20, None).await.unwrap().unwrap();
                 assert_eq!(frame, pieces().concat()[4..]);
             }
-            assert!(reader.next(None).await.unwrap().is_none());
+            assert!(reader.next(|| 100 << 20, None).await.unwrap().is_none());
         };
         tokio::join!(write, read);
     }
@@ -165,8 +190,27 @@ mod tests {
     async fn a_frame_that_is_too_large_is_refused_by_its_length() {
         let room = CallBudget::of_call(&Arc::new(UnreadRoom::of_requests()), None);
         let mut reader = FrameReader::new(&[0x7f, 0, 0, 0][..], room);
-        let refused = reader.next(None).await.err().expect("a refusal");
-        assert!(matches!(refused, FrameError::TooLarge(0x7f00_0000)));
+        let refused = reader
+            .next(|| 100 << 20, None)
+            .await
+            .err()
+            .expect("a refusal");
+        assert!(matches!(refused, FrameError::TooLarge(0x7f00_0000, _)));
+    }
+
+    #[tokio::test]
+    async fn only_a_produce_request_may_be_very_large() {
+        for key in [0, 3] {
+            let mut frame = vec![0; 4 + (17 << 20)];
+            frame[..6].copy_from_slice(&[1, 0x10, 0, 0, 0, key]);
+            let room = CallBudget::of_call(&Arc::new(UnreadRoom::of_requests()), None);
+            let mut reader = FrameReader::new(&frame[..], room);
+            match reader.next(|| 100 << 20, None).await {
+                Ok(read) => assert_eq!((key, read.unwrap().0.len()), (0, 17 << 20)),
+                Err(error) => assert!(key == 3 && matches!(error, FrameError::TooLargeForApi(_))),
+            }
+            assert!(reader.buffer.capacity() <= READ_BYTES);
+        }
     }
 
     #[tokio::test]

@@ -2,9 +2,7 @@
 //! assigns (KIP-848): `ConsumerGroupHeartbeat` and `ConsumerGroupDescribe`.
 
 use ottla_access::Resource;
-use ottla_broker_core::groups::{
-    Beat, GroupDescription, GroupKind, HEARTBEAT_INTERVAL, MemberDescription, Partitions,
-};
+use ottla_broker_core::groups::{Beat, GroupDescription, GroupKind, MemberDescription, Partitions};
 use ottla_kafka::messages::consumer_groups::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
 };
@@ -14,6 +12,7 @@ use ottla_kafka::messages::group_admin::{
     DescribedAssignment, DescribedConsumer, DescribedConsumerGroup, DescribedGroup,
     DescribedMember, DescribedTopicPartitions, ListGroupsRequest, ListGroupsResponse, ListedGroup,
 };
+use ottla_kafka::messages::metadata::NO_OPERATIONS;
 use ottla_kafka::{Id, Nullable, Text};
 use ottla_metadata::MetadataImage;
 use ottla_model::{ErrorCode, TopicId};
@@ -81,10 +80,15 @@ pub async fn describe(call: Call, request: DescribeGroupsRequest) -> Answer {
                     _ => number(ErrorCode::GroupIdNotFound),
                 },
                 group_state: text("Dead"),
+                authorized_operations: match call.version {
+                    ..6 => group.authorized_operations,
+                    _ => NO_OPERATIONS,
+                },
                 ..group
             },
             Err(code) => DescribedGroup {
                 error_code: number(code),
+                authorized_operations: NO_OPERATIONS,
                 ..group
             },
         }
@@ -120,6 +124,7 @@ pub async fn delete(call: Call, request: DeleteGroupsRequest) -> Answer {
         results.push(DeletedGroup {
             group_id,
             error_code: outcome(deleted),
+            error_message: None,
         });
     }
     call.answer(&DeleteGroupsResponse {
@@ -170,13 +175,14 @@ pub async fn beat(call: Call, request: ConsumerGroupHeartbeatRequest) -> Answer 
         owned: request.topic_partitions.as_deref().map(partitions),
         classic: None,
     };
-    let interval = i32::try_from(HEARTBEAT_INTERVAL.as_millis()).unwrap_or(i32::MAX);
+    let config = call.broker.image.current().group_config(&beat.group);
+    let interval = i32::try_from(config.heartbeat_interval.as_millis()).unwrap_or(i32::MAX);
     call.answer(
         &match groups::beat(&call.broker, &call.caller, &beat).await {
             Ok(beaten) => ConsumerGroupHeartbeatResponse {
                 member_id: Some(text(&beaten.member)),
                 member_epoch: beaten.epoch,
-                heartbeat_interval_ms: interval,
+                heartbeat_interval_ms: if beaten.epoch < 0 { 0 } else { interval },
                 assignment: Nullable(beaten.assignment.as_ref().map(assignment)),
                 ..ConsumerGroupHeartbeatResponse::default()
             },
@@ -217,6 +223,7 @@ pub async fn describe_consumers(call: Call, request: ConsumerGroupDescribeReques
         };
         DescribedConsumerGroup {
             error_code,
+            authorized_operations: NO_OPERATIONS,
             ..group
         }
     });
@@ -251,7 +258,7 @@ fn consumers(
         client_id: text(&member.client.id),
         client_host: text(&member.client.host),
         subscribed_topic_names: member.topics.iter().map(|topic| text(topic)).collect(),
-        subscribed_topic_regex: member.regex.as_deref().map(text),
+        subscribed_topic_regex: Some(text(member.regex.as_deref().unwrap_or_default())),
         assignment: named(&member.assigned),
         target_assignment: named(&member.target),
         // Kafka's numbers: 0 for the classic protocol, 1 for the consumer protocol.

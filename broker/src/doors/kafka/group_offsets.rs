@@ -5,18 +5,19 @@ use std::collections::BTreeMap;
 use ottla_broker_core::groups::{
     Commit, ListedOffset, MemberRef, Name, NamedPartitions, NewOffset,
 };
-use ottla_kafka::Text;
 use ottla_kafka::messages::group_offsets::{
     FetchedGroup, FetchedOffset, FetchedTopic, OffsetCommitRequest, OffsetCommitResponse,
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchGroup, OffsetFetchRequest,
     OffsetFetchResponse, OffsetFetchTopic, OffsetPartitionResult, OffsetTopicResult,
 };
-use ottla_model::ErrorCode;
+use ottla_kafka::{Id, Text};
+use ottla_metadata::MetadataImage;
+use ottla_model::{ErrorCode, TopicId};
 
 use super::apis::{Answer, Call};
 use super::errors::{self, number};
 use super::groups::{name, names, outcome};
-use super::metadata::text;
+use super::metadata::{id, text};
 use crate::base::Isolation;
 use crate::service::groups;
 
@@ -24,21 +25,43 @@ use crate::service::groups;
 /// changed during the request, it takes -1 for "no commit" and resets, and this for "fetch again".
 const OFFSET_STORED: i64 = -1000;
 
+/// Fills in the name of a topic that a request has by id. That of an unknown id stays empty.
+pub fn resolve(image: &MetadataImage, topic_id: Id, name: &mut Text) {
+    if let Some(topic) = image.topic(TopicId::from_bytes(topic_id.0)) {
+        *name = text(topic.name.as_str());
+    }
+}
+
+/// The error of a partition whose topic went through [`resolve`].
+pub fn resolved(code: ErrorCode, topic_id: Id, name: &str) -> ErrorCode {
+    let is_of_topic = matches!(
+        code,
+        ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed
+    );
+    match is_of_topic && name.is_empty() && !topic_id.is_none() {
+        true => ErrorCode::UnknownTopicId,
+        false => code,
+    }
+}
+
 /// Groups one result for each partition by topic, in the order of the request.
 fn by_topic(
-    partitions: impl Iterator<Item = (Text, i32)>,
+    partitions: impl Iterator<Item = (Text, Id, i32)>,
     results: impl IntoIterator<Item = Result<(), ErrorCode>>,
 ) -> Vec<OffsetTopicResult> {
     let mut topics: Vec<OffsetTopicResult> = Vec::new();
-    for ((topic, partition_index), result) in partitions.zip(results) {
+    for ((topic, topic_id, partition_index), result) in partitions.zip(results) {
         let result = OffsetPartitionResult {
             partition_index,
-            error_code: outcome(result),
+            error_code: outcome(result.map_err(|code| resolved(code, topic_id, &topic))),
         };
         match topics.last_mut() {
-            Some(last) if last.name == topic => last.partitions.push(result),
+            Some(last) if last.name == topic && last.topic_id == topic_id => {
+                last.partitions.push(result)
+            }
             _ => topics.push(OffsetTopicResult {
                 name: topic,
+                topic_id,
                 partitions: vec![result],
             }),
         }
@@ -46,7 +69,11 @@ fn by_topic(
     topics
 }
 
-pub async fn commit(call: Call, request: OffsetCommitRequest) -> Answer {
+pub async fn commit(call: Call, mut request: OffsetCommitRequest) -> Answer {
+    let image = call.broker.image.current();
+    for topic in &mut request.topics {
+        resolve(&image, topic.topic_id, &mut topic.name);
+    }
     let offsets = request.topics.iter().flat_map(|topic| {
         let topic_name = name(&topic.name);
         topic.partitions.iter().map(move |partition| NewOffset {
@@ -72,7 +99,13 @@ pub async fn commit(call: Call, request: OffsetCommitRequest) -> Answer {
     let results = committed.unwrap_or_else(|code| vec![Err(code); count]);
     let partitions = request.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
-        partitions.map(|partition| (topic.name.clone(), partition.partition_index))
+        partitions.map(|partition| {
+            (
+                topic.name.clone(),
+                topic.topic_id,
+                partition.partition_index,
+            )
+        })
     });
     call.answer(&OffsetCommitResponse {
         topics: by_topic(partitions, results),
@@ -110,17 +143,22 @@ fn failed(version: i16, asked: Vec<OffsetFetchTopic>, code: ErrorCode) -> Vec<Fe
         7.. if code.is_retriable() => ErrorCode::UnstableOffsetCommit,
         _ => return Vec::new(),
     };
-    let topics = asked.into_iter().map(|topic| {
-        let indexes = topic.partition_indexes.into_iter();
-        FetchedTopic {
-            name: topic.name,
-            partitions: indexes.map(|it| no_offset(it, Some(code))).collect(),
-        }
-    });
-    topics.collect()
+    asked
+        .into_iter()
+        .map(|topic| refused(topic, code))
+        .collect()
 }
 
-fn fetched(listed: Vec<ListedOffset>) -> Vec<FetchedTopic> {
+fn refused(topic: OffsetFetchTopic, code: ErrorCode) -> FetchedTopic {
+    let indexes = topic.partition_indexes.into_iter();
+    FetchedTopic {
+        name: topic.name,
+        topic_id: topic.topic_id,
+        partitions: indexes.map(|it| no_offset(it, Some(code))).collect(),
+    }
+}
+
+fn fetched(image: &MetadataImage, listed: Vec<ListedOffset>) -> Vec<FetchedTopic> {
     let mut topics: BTreeMap<Name, Vec<FetchedOffset>> = BTreeMap::new();
     for (topic, partition_index, value) in listed {
         let offset = match value {
@@ -137,6 +175,9 @@ fn fetched(listed: Vec<ListedOffset>) -> Vec<FetchedTopic> {
     }
     let topics = topics.into_iter().map(|(topic, partitions)| FetchedTopic {
         name: text(&topic),
+        topic_id: image
+            .topic_by_name(&topic)
+            .map_or_else(Id::default, |it| id(it.id)),
         partitions,
     });
     topics.collect()
@@ -171,13 +212,34 @@ pub async fn fetch(call: Call, request: OffsetFetchRequest) -> Answer {
     })
 }
 
-async fn fetch_group(call: &Call, group: OffsetFetchGroup, isolation: Isolation) -> FetchedGroup {
+async fn fetch_group(
+    call: &Call,
+    mut group: OffsetFetchGroup,
+    isolation: Isolation,
+) -> FetchedGroup {
     let member = names(group.member_id.as_ref()).map(|member| (member, group.member_epoch));
+    let image = call.broker.image.current();
+    let mut unknown = Vec::new();
+    if let Some(topics) = group.topics.as_mut().filter(|_| call.version >= 10) {
+        topics
+            .iter_mut()
+            .for_each(|it| resolve(&image, it.topic_id, &mut it.name));
+        unknown.extend(topics.extract_if(.., |it| it.name.is_empty()));
+    }
     let topics = wanted(group.topics.as_ref());
     let (broker, caller) = (&call.broker, &call.caller);
     let (topics, error_code) =
         match groups::offsets(broker, caller, &group.group_id, member, topics, isolation).await {
-            Ok(listed) => (fetched(listed), errors::NONE),
+            Ok(listed) => {
+                let mut topics = fetched(&image, listed);
+                topics.retain(|it| call.version < 10 || !it.topic_id.is_none());
+                topics.extend(
+                    unknown
+                        .into_iter()
+                        .map(|it| refused(it, ErrorCode::UnknownTopicId)),
+                );
+                (topics, errors::NONE)
+            }
             Err(code) => {
                 let asked = group.topics.unwrap_or_default();
                 (failed(call.version, asked, code), number(code))
@@ -213,7 +275,7 @@ pub async fn delete(call: Call, request: OffsetDeleteRequest) -> Answer {
     };
     let named = request.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
-        partitions.map(|partition| (topic.name.clone(), partition.partition_index))
+        partitions.map(|partition| (topic.name.clone(), Id::default(), partition.partition_index))
     });
     call.answer(&OffsetDeleteResponse {
         error_code,
@@ -229,10 +291,10 @@ mod tests {
     #[test]
     fn an_offset_that_a_transaction_may_change_is_an_error_of_its_partition() {
         let at = |partition, value| (Name::from("t"), partition, value);
-        let topics = fetched(vec![
-            at(0, Ok(None)),
-            at(1, Err(ErrorCode::UnstableOffsetCommit)),
-        ]);
+        let topics = fetched(
+            &MetadataImage::default(),
+            vec![at(0, Ok(None)), at(1, Err(ErrorCode::UnstableOffsetCommit))],
+        );
         let partitions = topics[0].partitions.iter();
         let told = partitions.map(|it| (it.committed_offset, it.error_code));
         let unstable = ErrorCode::UnstableOffsetCommit.number();
@@ -245,6 +307,7 @@ mod tests {
             let asked = OffsetFetchTopic {
                 name: text("t"),
                 partition_indexes: vec![0, 1],
+                ..OffsetFetchTopic::default()
             };
             let topics = failed(version, vec![asked], code).into_iter();
             topics

@@ -126,7 +126,7 @@ fn described_topic<'i>(
 
 /// The error for a topic that was not found. Clients wait for a missing topic to be created, but
 /// not for one whose name no topic can have.
-fn missing(named: TopicRef<'_>, error: ApiError) -> ApiError {
+pub fn missing(named: TopicRef<'_>, error: ApiError) -> ApiError {
     let TopicRef::Name(name) = named else {
         return error;
     };

@@ -76,7 +76,7 @@ async fn find(
         Ok(found) => ListOffsetsPartitionResponse {
             offset: found.offset.map_or(-1, |offset| offset.0),
             timestamp: found.timestamp.map_or(-1, |time| time.0),
-            leader_epoch: found.leader_epoch.0,
+            leader_epoch: found.offset.map_or(-1, |_| found.leader_epoch.0),
             ..response
         },
         Err(refused) => ListOffsetsPartitionResponse {
@@ -97,12 +97,12 @@ pub async fn ends_of_epochs(call: Call, request: OffsetForLeaderEpochRequest) ->
                 ..LeaderEpochPartitionResponse::default()
             };
             match end_of_epoch(&call.broker, &call.caller, at, current, wanted) {
-                Ok(Some((epoch, end))) => LeaderEpochPartitionResponse {
+                Ok(Some((epoch, end))) if wanted.0 >= 0 => LeaderEpochPartitionResponse {
                     leader_epoch: epoch.0,
                     end_offset: end.0,
                     ..response
                 },
-                Ok(None) => response,
+                Ok(_) => response,
                 Err(refused) => LeaderEpochPartitionResponse {
                     error_code: Expects::Offsets.number(refused.error.code),
                     ..response

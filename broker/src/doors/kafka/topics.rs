@@ -1,5 +1,6 @@
 //! `CreateTopics`, `DeleteTopics` and `CreatePartitions`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_access::{LimitKey, Operation};
@@ -9,19 +10,20 @@ use ottla_kafka::messages::topics::{
     CreateTopicsResponse, CreatedConfig, CreatedTopic, DeletableTopic, DeleteTopicsRequest,
     DeleteTopicsResponse, DeletedTopic, GrownTopic, GrownTopicResponse,
 };
-use ottla_metadata::TopicImage;
 use ottla_model::admin::{
     AdminReply, AdminRequest, CreatePartitions, CreateTopic, DeleteTopic, TopicCreated,
 };
+use ottla_model::config::Overrides;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId, TopicName};
 use tokio::time::Instant;
 
 use super::apis::{Answer, Call};
-use super::configs::source_of;
+use super::configs;
 use super::errors::{self, message, number};
 use super::metadata::{id, text, topic_ref};
-use crate::service::topics::{change, permitted, settings, shows_settings};
+use crate::service::settings;
+use crate::service::topics::{change, permit_change, permitted};
 
 /// The longest time that a change may take.
 const PATIENCE_MAX: Duration = Duration::from_secs(120);
@@ -80,8 +82,19 @@ fn knows_throttling(request: &AdminRequest, version: i16) -> bool {
 pub async fn create(call: Call, request: CreateTopicsRequest) -> Answer {
     let until = deadline(request.timeout_ms);
     let mut topics = Vec::with_capacity(request.topics.len());
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for wanted in &request.topics {
-        let created = create_one(&call, until, request.validate_only, wanted).await;
+        *counts.entry(&wanted.name).or_default() += 1;
+    }
+    for wanted in &request.topics {
+        let created = match counts.remove(&*wanted.name) {
+            None => continue,
+            Some(1) => create_one(&call, until, request.validate_only, wanted).await,
+            Some(_) => Err(ApiError::new(
+                ErrorCode::InvalidRequest,
+                "the topic is given twice",
+            )),
+        };
         topics.push(match created {
             Ok(created) => created,
             Err(error) => CreatedTopic {
@@ -115,10 +128,8 @@ async fn create_one(
         let message = format!("the assignment of partition {index} is missing or is given twice");
         return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
     }
-    let configs = wanted.configs.iter().filter_map(|config| {
-        let value = config.value.as_ref()?;
-        Some((config.name.to_string(), value.to_string()))
-    });
+    let configs = own_configs(wanted).into_iter();
+    let configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let request = CreateTopic {
         name: name(&wanted.name)?,
         // -1 stands for the default, and is required beside assignments.
@@ -129,7 +140,12 @@ async fn create_one(
         validate_only,
         request_id: None,
     };
-    let reply = changed(call, until, AdminRequest::CreateTopic(request)).await?;
+    let request = AdminRequest::CreateTopic(request);
+    if let Err(error) = check_not_zero(wanted) {
+        permit_change(&call.broker, &call.caller, &request)?;
+        return Err(error);
+    }
+    let reply = changed(call, until, request).await?;
     let AdminReply::TopicCreated(created) = reply else {
         let message = "unexpected response type from the controller";
         return Err(ApiError::new(ErrorCode::UnknownServerError, message));
@@ -137,35 +153,54 @@ async fn create_one(
     Ok(described(call, wanted, &created))
 }
 
+/// On the way to the controller, 0 would stand for the default.
+fn check_not_zero(wanted: &CreatableTopic) -> Result<(), ApiError> {
+    let (code, what) = match (wanted.num_partitions, wanted.replication_factor) {
+        _ if !wanted.assignments.is_empty() => return Ok(()),
+        (_, 0) => (ErrorCode::InvalidReplicationFactor, "replication factor"),
+        (0, _) => (ErrorCode::InvalidPartitions, "number of partitions"),
+        _ => return Ok(()),
+    };
+    Err(ApiError::new(
+        code,
+        format!("the {what} must be at least 1"),
+    ))
+}
+
+/// Of a setting that is given twice, the last value counts.
+fn own_configs(wanted: &CreatableTopic) -> Overrides<'_> {
+    let configs = wanted.configs.iter();
+    configs
+        .filter_map(|it| Some((&*it.name, it.value.as_deref()?)))
+        .collect()
+}
+
 fn described(call: &Call, wanted: &CreatableTopic, created: &TopicCreated) -> CreatedTopic {
     let image = call.broker.image.current();
-    let is_shown = shows_settings(&call.broker, &call.caller, &wanted.name);
-    let configs = image
-        .topic(created.topic)
+    let is_shown = settings::are_shown(&call.broker, &call.caller, &wanted.name);
+    let replicas = usize::try_from(created.replication_factor).unwrap_or(1);
+    let configs = settings::of_new_topic(&image, &own_configs(wanted), replicas);
+    let configs = configs
+        .iter()
         .filter(|_| is_shown)
-        .map(created_configs);
+        .map(|setting| CreatedConfig {
+            name: text(setting.key.name),
+            value: configs::value(setting),
+            config_source: configs::source(setting.source),
+            ..CreatedConfig::default()
+        });
     CreatedTopic {
         name: wanted.name.clone(),
         topic_id: id(created.topic),
         num_partitions: created.partitions,
         replication_factor: i16::try_from(created.replication_factor).unwrap_or(i16::MAX),
-        configs: Some(configs.unwrap_or_default()),
+        configs: Some(configs.collect()),
         topic_config_error_code: match is_shown {
             true => errors::NONE,
             false => number(ErrorCode::TopicAuthorizationFailed),
         },
         ..CreatedTopic::default()
     }
-}
-
-fn created_configs(topic: &TopicImage) -> Vec<CreatedConfig> {
-    let configs = settings(topic).map(|setting| CreatedConfig {
-        name: text(setting.name),
-        value: Some(text(&setting.value_for(topic))),
-        config_source: source_of(&setting),
-        ..CreatedConfig::default()
-    });
-    configs.collect()
 }
 
 pub async fn delete(call: Call, request: DeleteTopicsRequest) -> Answer {

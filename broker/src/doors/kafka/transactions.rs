@@ -14,16 +14,18 @@ use ottla_kafka::messages::transactions::{
     AddPartitionsToTxnResponse, AddedTopic, DescribeTransactionsRequest,
     DescribeTransactionsResponse, DescribedTransaction, EndTxnRequest, EndTxnResponse,
     ListTransactionsRequest, ListTransactionsResponse, ListedTransaction, PartitionResult,
-    TopicResult, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    TopicResult, TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetsResult,
 };
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicIdPartition};
 
 use super::apis::{Answer, Call};
 use super::errors::{self, number};
+use super::group_offsets::{resolve, resolved};
 use super::groups::{name, names};
 use super::metadata::text;
 use super::retriable::Expects;
+use crate::base::pattern::whole_match;
 use crate::service::joining::InTransaction;
 use crate::service::lookup::{TopicRef, topic};
 use crate::service::{groups, transactions};
@@ -83,9 +85,13 @@ pub async fn add_partitions(call: Call, request: AddPartitionsToTxnRequest) -> A
     let image = call.broker.image.current();
     let mut partitions = Partitions::new();
     let mut refused: BTreeMap<(usize, i32), i16> = BTreeMap::new();
+    let may_write =
+        transactions::permit_write(&call.broker, &call.caller, &request.transactional_id);
     for (at, wanted) in request.topics.iter().enumerate() {
         let resource = Resource::topic(&wanted.name);
-        let permitted = call.broker.permit(&call.caller, Operation::Write, resource);
+        let permitted = may_write.clone();
+        let permitted =
+            permitted.and_then(|()| call.broker.permit(&call.caller, Operation::Write, resource));
         let known = permitted.and_then(|()| topic(&image, TopicRef::Name(&wanted.name)));
         for index in &wanted.partitions {
             let partition = PartitionIndex(*index);
@@ -137,6 +143,7 @@ pub async fn add_partitions(call: Call, request: AddPartitionsToTxnRequest) -> A
 
 pub async fn add_offsets(call: Call, request: AddOffsetsToTxnRequest) -> Answer {
     let added = async {
+        transactions::permit_write(&call.broker, &call.caller, &request.transactional_id)?;
         let partition =
             groups::offsets_partition(&call.broker, &call.caller, &request.group_id).await?;
         let add = Add {
@@ -155,7 +162,11 @@ pub async fn add_offsets(call: Call, request: AddOffsetsToTxnRequest) -> Answer 
     })
 }
 
-pub async fn commit_offsets(call: Call, request: TxnOffsetCommitRequest) -> Answer {
+pub async fn commit_offsets(call: Call, mut request: TxnOffsetCommitRequest) -> Answer {
+    let image = call.broker.image.current();
+    for topic in &mut request.topics {
+        resolve(&image, topic.topic_id, &mut topic.name);
+    }
     let offsets = request.topics.iter().flat_map(|topic| {
         let topic_name = name(&topic.name);
         topic.partitions.iter().map(move |partition| NewOffset {
@@ -190,20 +201,24 @@ pub async fn commit_offsets(call: Call, request: TxnOffsetCommitRequest) -> Answ
     let results = committed
         .await
         .unwrap_or_else(|code| vec![Err(code); count]);
-    let mut results = results.into_iter().map(|result| {
-        let code = result.err().map(|it| Expects::TxnOffsetCommit.code(it));
-        code.map_or(errors::NONE, |code| {
-            number_in(call.version, code, i16::MAX, 4)
-        })
-    });
+    let mut results = results.into_iter();
     let topics = request.topics.iter().map(|topic| {
+        let error = |code| {
+            let code = resolved(
+                Expects::TxnOffsetCommit.code(code),
+                topic.topic_id,
+                &topic.name,
+            );
+            number_in(call.version, code, i16::MAX, 4)
+        };
         let partitions = topic.partitions.iter().zip(&mut results);
-        let partitions = partitions.map(|(partition, error_code)| PartitionResult {
+        let partitions = partitions.map(|(partition, result)| PartitionResult {
             partition_index: partition.partition_index,
-            error_code,
+            error_code: result.map_or_else(error, |()| errors::NONE),
         });
-        TopicResult {
+        TxnOffsetsResult {
             name: topic.name.clone(),
+            topic_id: topic.topic_id,
             partitions: partitions.collect(),
         }
     });
@@ -289,6 +304,13 @@ pub async fn list(call: Call, request: ListTransactionsRequest) -> Answer {
             ..ListTransactionsResponse::default()
         });
     }
+    let pattern = request.transactional_id_pattern.filter(|it| !it.is_empty());
+    let Ok(pattern) = pattern.as_deref().map(whole_match).transpose() else {
+        return call.answer(&ListTransactionsResponse {
+            error_code: number(ErrorCode::InvalidRegularExpression),
+            ..ListTransactionsResponse::default()
+        });
+    };
     let wanted = |text: &str| State::ALL.iter().find(|state| state.name() == text);
     let (known, unknown): (Vec<_>, Vec<_>) = request
         .state_filters
@@ -309,7 +331,10 @@ pub async fn list(call: Call, request: ListTransactionsRequest) -> Answer {
         true => transactions::list(&call.broker, &call.caller, &filter),
         false => Vec::new(),
     };
-    let states = listed.iter().map(|it| ListedTransaction {
+    let matching = listed
+        .iter()
+        .filter(|it| pattern.as_ref().is_none_or(|p| p.is_match(&it.id)));
+    let states = matching.map(|it| ListedTransaction {
         transactional_id: text(&it.id),
         producer_id: it.producer.id.0,
         transaction_state: text(it.state.name()),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_broker_core::partition::{FollowerPosition, Input, LeaderData};
 use ottla_model::batch::{BatchError, BatchHeader, next_batch, validate_stored_batch};
-use ottla_model::limits::{INTERNAL_MESSAGE_BYTES_MAX, REPLICATION_WINDOW_BYTES};
+use ottla_model::limits::{REPLICA_MESSAGE_BYTES_MAX, REPLICATION_WINDOW_BYTES};
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use ottla_proto::convert::topic_id_partition;
 use ottla_proto::messages::{MessageLimits, Messages, REPLICATE_PATH, open_stream};
@@ -230,7 +230,7 @@ impl LeaderLink {
             channel,
             REPLICATE_PATH,
             requests,
-            MessageLimits::of_bytes(INTERNAL_MESSAGE_BYTES_MAX),
+            MessageLimits::of_bytes(REPLICA_MESSAGE_BYTES_MAX),
         );
         let mut incoming: Messages<v1::ReplicateResponse> =
             tokio::time::timeout(OPEN_TIMEOUT, open)

@@ -2,7 +2,7 @@
 //! limits copies after a failure, so it should not outlast the moves.
 
 use ottla_client::Client;
-use ottla_model::config::{REFILL_RATE, check_cluster_config, shown_value, typed_value};
+use ottla_model::config::{REFILL_RATE, Scope, shown_value, typed_value};
 
 use crate::exit::{CommandError, CommandResult};
 use crate::output;
@@ -22,7 +22,7 @@ pub struct Limit {
 pub fn parse(typed: &str) -> CommandResult<String> {
     let refused = |error: String| CommandError::usage(format_args!("--bandwidth: {error}"));
     let rate = typed_value(REFILL_RATE, typed).map_err(|error| refused(error.to_string()))?;
-    let checked = check_cluster_config(REFILL_RATE, Some(&rate));
+    let checked = Scope::Cluster.check(REFILL_RATE, &rate);
     checked.map_err(|error| refused(error.to_string()))?;
     Ok(rate)
 }

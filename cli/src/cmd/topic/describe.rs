@@ -114,7 +114,7 @@ fn describe_text(topic: &Described) -> String {
         return text + "\nThe settings need the permission describe-configs.\n";
     }
     let mut settings = Table::new(["SETTING", "VALUE", "SOURCE"]);
-    for setting in &topic.configs {
+    for setting in topic.configs.iter().filter(|it| it.is_listed()) {
         settings.row([
             setting.name.clone(),
             shown_value(&setting.name, &setting.value),

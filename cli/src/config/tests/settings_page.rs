@@ -3,9 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_model::config::{
-    CLUSTER_CONFIGS, ConfigKey, TOPIC_CONFIGS, check_cluster_config, check_topic_config,
-};
+use ottla_model::config::Scope;
 
 use super::*;
 
@@ -37,8 +35,9 @@ fn page() -> String {
 
 /// The rows of the tables that give type, default and range of a key of the file.
 fn rows(page: &str) -> BTreeMap<String, Row> {
+    let (of_file, _) = page.split_once("## A topic's settings").unwrap();
     let mut rows = BTreeMap::new();
-    for line in page.lines().filter(|line| line.starts_with("| `")) {
+    for line in of_file.lines().filter(|line| line.starts_with("| `")) {
         let cells: Vec<&str> = line.trim_matches('|').split(" | ").map(str::trim).collect();
         if let [key, _kind, default, range, _doc] = cells.as_slice() {
             let row = Row {
@@ -143,40 +142,41 @@ fn the_ranges_on_the_page_are_those_in_force() {
 }
 
 #[test]
-fn the_topic_settings_on_the_page_are_the_codes_own() {
-    let refusal = |name: &str| check_topic_config(name, "?").unwrap_err().to_string();
-    is_on_page(TOPIC_CONFIGS, "a majority", refusal);
-}
-
-#[test]
-fn the_cluster_settings_on_the_page_are_the_codes_own() {
-    let refusal = |name: &str| {
-        let refused = check_cluster_config(name, Some("?"));
-        refused.unwrap_err().to_string()
-    };
-    is_on_page(CLUSTER_CONFIGS, "min(3, brokers)", refusal);
-}
-
-fn is_on_page(keys: &[ConfigKey], dependent: &str, refusal: impl Fn(&str) -> String) {
-    let mut table =
-        String::from("| setting | default | values | what it does |\n|---|---|---|---|\n");
-    for key in keys {
-        let refused = refusal(key.name);
-        let (_, values) = refused.split_once("expected ").unwrap();
-        let values = values
-            .strip_prefix("a whole number from ")
-            .unwrap_or(values);
-        let default = match key.default {
-            "" => dependent.to_owned(),
-            default => format!("`{default}`"),
-        };
-        table.push_str(&format!(
-            "| `{}` | {default} | {values} | {} |\n",
-            key.name, key.doc
-        ));
+fn the_tables_of_topic_group_and_cluster_settings_are_the_registrys() {
+    let mut missing = String::new();
+    for scope in [Scope::Topic, Scope::Group, Scope::Cluster] {
+        let mut table = match scope {
+            Scope::Cluster => "| setting | default | values | what it does |\n|---|---|---|---|\n",
+            _ => "| setting | default | values | what it does | the cluster's default |\n|---|---|---|---|---|\n",
+        }
+        .to_owned();
+        let mut keys: Vec<_> = scope
+            .keys()
+            .iter()
+            .filter(|it| it.default_of.is_none())
+            .collect();
+        keys.sort_by_key(|it| !it.has_effect);
+        for key in keys {
+            let default = match key.default {
+                "" => key.default_in_words.to_owned(),
+                default => format!("`{default}`"),
+            };
+            let values = key.expected().replace("a whole number from ", "");
+            let mut cells = vec![
+                format!("`{}`", key.name),
+                default,
+                values,
+                key.documentation(),
+            ];
+            if scope != Scope::Cluster {
+                let names: Vec<_> = key.inherited_from().map(|it| format!("`{it}`")).collect();
+                cells.push(names.join(", "));
+            }
+            table += &format!("| {} |\n", cells.join(" | "));
+        }
+        if !page().contains(&table) {
+            missing += &format!("\n{table}");
+        }
     }
-    assert!(
-        page().contains(&table),
-        "docs/settings.md must hold this table:\n{table}"
-    );
+    assert!(missing.is_empty(), "docs/settings.md must hold:{missing}");
 }

@@ -381,6 +381,8 @@ not_part_of_the_fake! {
     list_topics: ListTopicsRequest -> ListTopicsResponse;
     alter_topic: AlterTopicRequest -> AlterTopicResponse;
     alter_cluster: AlterClusterRequest -> AlterClusterResponse;
+    alter_group_configs: AlterGroupConfigsRequest -> AlterGroupConfigsResponse;
+    describe_group_configs: DescribeGroupConfigsRequest -> DescribeGroupConfigsResponse;
     describe_cluster_configs: DescribeClusterConfigsRequest -> DescribeClusterConfigsResponse;
     create_partitions: CreatePartitionsRequest -> CreatePartitionsResponse;
     delete_topic: DeleteTopicRequest -> DeleteTopicResponse;

@@ -61,3 +61,37 @@ fn a_wrong_setting_is_refused_by_name() {
         );
     }
 }
+
+#[test]
+fn a_default_holds_at_once_for_topics_without_a_value_of_their_own() {
+    let mut fixture = Fixture::with_brokers(1);
+    let mut own = create("own");
+    own.configs = vec![("retention.ms".to_owned(), " 5".to_owned())];
+    fixture.must(Request::CreateTopic(own));
+    fixture.must(Request::CreateTopic(create("heir")));
+    fixture.must(alter(&[("log.retention.hours", "3")], &[]));
+    let retention = |name| {
+        fixture
+            .image()
+            .topic_by_name(name)
+            .unwrap()
+            .config
+            .retention_ms
+    };
+    assert_eq!(
+        (retention("own"), retention("heir")),
+        (Some(5), Some(10_800_000))
+    );
+}
+
+#[test]
+fn a_default_has_the_consequences_of_a_topics_own_value() {
+    let mut fixture = Fixture::with_brokers(3);
+    fixture.must(Request::CreateTopic(create("t")));
+    let topic = fixture.image().topic_by_name("t").unwrap().id;
+    let leader = fixture.partition(topic).leader.unwrap().0;
+    let result = fixture.alter(topic, &[leader]);
+    assert!(!fixture.partition(topic).elr.is_empty(), "{result:?}");
+    fixture.must(alter(&[("min.insync.replicas", "1")], &[]));
+    assert!(fixture.partition(topic).elr.is_empty());
+}

@@ -87,3 +87,42 @@ fn a_new_cluster_does_not_wait_for_the_versions_of_its_controllers() {
     }));
     assert_eq!(check_nodes(fixture.image(), LEVEL_0_2, "ACLs"), Ok(()));
 }
+
+#[test]
+fn settings_and_names_that_version_0_2_would_misread_wait_for_the_upgrade() {
+    let topic = |name, configs: &[(&str, &str)]| {
+        let mut topic = crate::fixture::create(name);
+        let configs = configs.iter();
+        topic.configs = configs
+            .map(|(name, value)| (String::from(*name), String::from(*value)))
+            .collect();
+        Request::CreateTopic(topic)
+    };
+    let new = || {
+        [
+            topic("__heartbeat", &[]),
+            topic("a", &[("compression.type", "zstd")]),
+            topic("b", &[("max.message.bytes", "8388609")]),
+            topic("c", &[("cleanup.policy", "")]),
+            Request::AlterCluster(ottla_model::admin::AlterCluster {
+                set: vec![("log.retention.ms".to_owned(), "-1".to_owned())],
+                unset: Vec::new(),
+                validate_only: false,
+            }),
+        ]
+    };
+    let mut fixture = Fixture::at_first_level(2);
+    for request in new() {
+        assert_eq!(fixture.refused(request).code, ErrorCode::UnsupportedVersion);
+    }
+    fixture.must(topic(
+        "old",
+        &[("max.message.bytes", "8388608"), ("flush.ms", "1")],
+    ));
+    fixture.must(Request::Upgrade {
+        validate_only: false,
+    });
+    for request in new() {
+        fixture.must(request);
+    }
+}

@@ -45,7 +45,7 @@ fn alter(set: &[(&str, &str)], unset: &[&str]) -> Request {
 #[test]
 fn names_that_ottla_keeps_for_itself_are_not_given_away() {
     let mut fixture = Fixture::with_brokers(1);
-    let request = Request::CreateTopic(create("__mine"));
+    let request = Request::CreateTopic(create("__consumer_offsets"));
     refused(
         &mut fixture,
         request,
@@ -53,7 +53,8 @@ fn names_that_ottla_keeps_for_itself_are_not_given_away() {
         "name",
         "reserved",
     );
-    assert!(fixture.image().topic_by_name("__mine").is_none());
+    assert!(fixture.image().topics.is_empty());
+    fixture.must(Request::CreateTopic(create("__mine")));
 }
 
 #[test]
@@ -176,7 +177,7 @@ fn a_number_of_partitions_out_of_bounds_is_refused() {
 fn bad_settings_are_refused_by_name() {
     let mut fixture = Fixture::with_brokers(1);
     let code = ErrorCode::InvalidConfig;
-    let long = "9".repeat(5000);
+    let long = "9".repeat(40_000);
     let ms = "retention.ms";
     for (configs, field, part) in [
         (
@@ -186,7 +187,7 @@ fn bad_settings_are_refused_by_name() {
         ),
         (vec![(ms, "soon")], "configs[retention.ms]", "whole number"),
         (vec![(ms, "1"), (ms, "2")], "configs[retention.ms]", "twice"),
-        (vec![(ms, &long)], "configs[retention.ms]", "5000 bytes"),
+        (vec![(ms, &long)], "configs[retention.ms]", "40000 bytes"),
     ] {
         let request = Request::CreateTopic(CreateTopic {
             configs: pairs(&configs),

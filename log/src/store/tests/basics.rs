@@ -83,8 +83,6 @@ fn batches_that_do_not_continue_the_log_change_nothing() {
     cut_off.pop();
     let cut_off = log.append(2, Bytes::from(cut_off)).unwrap_err();
     assert!(matches!(cut_off, LogError::Batch { .. }), "{cut_off}");
-    let large = log.append(2, batch_at(2, 3, 1, 70_000, 0)).unwrap_err();
-    assert!(matches!(large, LogError::TooLarge { .. }), "{large}");
     assert_eq!(log.log_end(), Offset(2));
     assert_eq!(read_all(&log).unwrap().len(), 1);
 }

@@ -6,11 +6,7 @@ use crate::checksum::crc32c;
 use crate::compression::Compression;
 
 const NOW: i64 = 1_700_000_000_000;
-const WINDOW: TimestampWindow = TimestampWindow {
-    now: TimestampMs(NOW),
-    before_max_ms: i64::MAX,
-    after_max_ms: 3_600_000,
-};
+const UNVALIDATED: (&str, &str) = ("compression.validation.enable", "false");
 
 const ATTRIBUTES: usize = 21;
 const MAX_TIMESTAMP: usize = 35;
@@ -39,9 +35,109 @@ fn resealed(batch: &Bytes, at: usize, with: &[u8]) -> Bytes {
     bytes.into()
 }
 
+fn validate(batch: &mut Bytes, settings: &[(&str, &str)]) -> Result<BatchHeader, ErrorCode> {
+    let config = TopicConfig::resolve(settings.iter().copied());
+    validate_produced(batch, &config, TimestampMs(NOW)).map_err(|error| error.code())
+}
+
 fn judged(batch: &Bytes) -> Result<(), ErrorCode> {
-    let judged = validate_produced(&mut batch.clone(), Some(WINDOW)).map(drop);
-    judged.map_err(|error| error.code())
+    validate(&mut batch.clone(), &[]).map(drop)
+}
+
+/// A batch of `count` records with values of this size.
+fn filled(compression: Compression, count: usize, bytes: usize) -> Bytes {
+    let mut builder = BatchBuilder::new(compression);
+    builder.set_producer(ProducerId(7), ProducerEpoch(1), 5);
+    builder.set_transactional();
+    for index in 0..count {
+        let record = NewRecord {
+            value: Some(&vec![index as u8; bytes]),
+            ..NewRecord::default()
+        };
+        builder.push(&record).unwrap();
+    }
+    builder.build().unwrap()
+}
+
+/// The header of a batch with other records, compressed as it says.
+fn with_records(batch: &Bytes, compression: Compression, records: &[u8]) -> Bytes {
+    let mut header = BatchHeader::decode(batch).unwrap();
+    let config = TopicConfig::resolve([("max.message.bytes", "100000000")]);
+    rebuilt(&mut header, records, Some(compression), &config).unwrap()
+}
+
+#[test]
+fn compressed_records_that_consumers_could_not_read_are_refused() {
+    let plain = filled(Compression::None, 3, 50_000);
+    let records = &plain[HEADER_BYTES..];
+    let first = &records[..records.len() / 3];
+    for compression in &Compression::ALL[1..] {
+        let with = |records: &[u8]| with_records(&plain, *compression, records);
+        assert_eq!(judged(&with(records)), Ok(()), "{compression}");
+        for faulty in [
+            resealed(&with(records), HEADER_BYTES, &[0xee; 20]),
+            with(&records[..records.len() - 1]),
+            with(first),
+            with(&first.repeat(3)),
+            with(&[records, first].concat()),
+            with(&[0xff; 9]),
+            with(&[]),
+        ] {
+            assert_eq!(
+                judged(&faulty),
+                Err(ErrorCode::InvalidRecord),
+                "{compression}"
+            );
+            assert!(validate(&mut faulty.clone(), &[UNVALIDATED]).is_ok());
+            let compacted = [UNVALIDATED, ("cleanup.policy", "compact")];
+            assert!(validate(&mut faulty.clone(), &compacted).is_err());
+        }
+    }
+}
+
+#[test]
+fn decompression_is_bounded_for_a_record_and_for_the_batch() {
+    let limit = [("max.decompressed.message.bytes", "1000")];
+    let of = |compression, bytes| validate(&mut filled(compression, 3, bytes), &limit).map(drop);
+    assert_eq!(of(Compression::Zstd, 990), Ok(()));
+    assert_eq!(of(Compression::Zstd, 1000), Err(ErrorCode::InvalidRecord));
+    assert_eq!(of(Compression::None, 1000), Ok(()));
+    let mut bomb = filled(Compression::Zstd, 129, 1 << 20);
+    let refused = validate_produced(&mut bomb, &TopicConfig::default(), TimestampMs(NOW));
+    assert!(refused.unwrap_err().to_string().contains("134217728"));
+}
+
+#[test]
+fn a_batch_gets_the_codec_of_its_topic_and_keeps_everything_else() {
+    let codecs = ["uncompressed", "gzip", "snappy", "lz4", "zstd"];
+    for (codec, name) in Compression::ALL.into_iter().zip(codecs) {
+        for sent in Compression::ALL.map(|it| filled(it, 100, 1000)) {
+            let mut stored = sent.clone();
+            let header = validate(&mut stored, &[("compression.type", name)]).unwrap();
+            assert_eq!(header.attributes.compression(), Some(codec));
+            assert!(header.attributes.is_transactional() && header.base_sequence == 5);
+            let read = |batch| crate::batch::read_stored_batch(batch, 1 << 20).unwrap();
+            assert_eq!(read(&stored), (header, read(&sent).1));
+        }
+    }
+}
+
+#[test]
+fn the_level_and_the_size_limit_hold_for_a_recompressed_batch() {
+    let size = |settings: &[(&str, &str)]| {
+        validate(&mut filled(Compression::Zstd, 100, 1000), settings).map(|it| it.size)
+    };
+    let gzip = |level| {
+        size(&[
+            ("compression.type", "gzip"),
+            ("compression.gzip.level", level),
+        ])
+    };
+    assert!(gzip("9").unwrap() < gzip("1").unwrap());
+    let limit = ("max.message.bytes", "50000");
+    assert!(size(&[limit]).is_ok());
+    let expanded = size(&[limit, ("compression.type", "uncompressed")]);
+    assert_eq!(expanded, Err(ErrorCode::MessageTooLarge));
 }
 
 #[test]
@@ -101,23 +197,17 @@ fn producer_fields_are_all_there_or_the_producer_is_absent() {
 
 #[test]
 fn a_wrong_maximum_timestamp_is_corrected() {
-    let of_plain = [NOW + 9, NOW + 11, 0, -1, i64::MAX, i64::MIN];
-    // What a packed batch claims is believed if it is possible.
-    let of_packed = [NOW - 1, 0, -1, i64::MIN];
+    let wrong = [NOW - 1, NOW + 9, NOW + 11, 0, -1, i64::MAX, i64::MIN];
     for compression in Compression::ALL {
         let whole = batch(compression, &[NOW, NOW + 10, NOW + 5]);
-        let wrong = match compression {
-            Compression::None => &of_plain[..],
-            _ => &of_packed[..],
-        };
         for max in wrong {
             let mut batch = resealed(&whole, MAX_TIMESTAMP, &max.to_be_bytes());
-            let header = validate_produced(&mut batch, Some(WINDOW)).unwrap();
+            let header = validate(&mut batch, &[]).unwrap();
             assert_eq!(batch, whole, "{compression}, {max}");
             assert_eq!(Some(header), BatchHeader::decode(&whole));
         }
         let mut right = whole.clone();
-        validate_produced(&mut right, Some(WINDOW)).unwrap();
+        validate(&mut right, &[]).unwrap();
         assert_eq!(right.as_ptr(), whole.as_ptr(), "it is copied");
         // A damaged batch does not get a right checksum.
         let mut damaged = resealed(&whole, MAX_TIMESTAMP, &(-1i64).to_be_bytes()).to_vec();
@@ -132,7 +222,7 @@ fn records_without_timestamps_have_no_maximum() {
     for compression in Compression::ALL {
         let whole = batch(compression, &[-1, -1]);
         let mut claimed = resealed(&whole, MAX_TIMESTAMP, &0i64.to_be_bytes());
-        validate_produced(&mut claimed, Some(WINDOW)).unwrap();
+        validate(&mut claimed, &[]).unwrap();
         assert_eq!(claimed, whole, "{compression}");
     }
 }
@@ -142,7 +232,8 @@ fn a_maximum_that_cannot_be_found_is_refused() {
     let packed = batch(Compression::Zstd, &[NOW]);
     let unset = resealed(&packed, MAX_TIMESTAMP, &(-1i64).to_be_bytes());
     let garbage = resealed(&unset, 61, &[0xee; 8]);
-    assert_eq!(judged(&garbage), Err(ErrorCode::InvalidRecord));
+    let refused = validate(&mut garbage.clone(), &[UNVALIDATED]);
+    assert_eq!(refused, Err(ErrorCode::InvalidRecord));
 }
 
 #[test]
@@ -155,11 +246,8 @@ fn times_outside_the_window_are_refused() {
         for time in [i64::MAX, i64::MIN, -2] {
             assert_eq!(of(time), refused, "{time}");
         }
-        let narrow = TimestampWindow {
-            before_max_ms: 1_000,
-            ..WINDOW
-        };
-        let at = |time| validate_produced(&mut batch(compression, &[time]), Some(narrow)).is_ok();
+        let narrow = [("message.timestamp.before.max.ms", "1000")];
+        let at = |time| validate(&mut batch(compression, &[time]), &narrow).is_ok();
         assert!(at(NOW - 1_000) && !at(NOW - 1_001) && at(-1));
     }
     // One record among good ones.
@@ -171,6 +259,7 @@ fn times_outside_the_window_are_refused() {
 fn a_topic_with_append_time_does_not_look_at_the_producers() {
     for time in [NOW + 3_600_001, -2, i64::MAX] {
         let mut batch = batch(Compression::None, &[time]);
-        assert!(validate_produced(&mut batch, None).is_ok(), "{time}");
+        let appended = [("message.timestamp.type", "LogAppendTime")];
+        assert!(validate(&mut batch, &appended).is_ok(), "{time}");
     }
 }

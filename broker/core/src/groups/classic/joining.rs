@@ -3,10 +3,12 @@
 use bytes::Bytes;
 use ottla_model::{ErrorCode, Instant};
 
-use super::{ClassicGroup, GATHERING, GATHERING_MAX, Member, Phase, because, refuse_waiting};
+use super::{
+    ClassicGroup, INITIAL_DELAYS_MAX, Member, Phase, REBALANCE_TIMEOUT_MIN, because, refuse_waiting,
+};
 use crate::groups::Context;
 use crate::groups::effects::Effects;
-use crate::groups::limits::{MEMBERS_MAX, RECORD_BYTES_MAX, member_bytes};
+use crate::groups::limits::{RECORD_BYTES_MAX, member_bytes};
 use crate::groups::record::Name;
 use crate::groups::request::{Join, JoinRefused, Joined, JoinedMember, Reply, ReplyId};
 
@@ -35,7 +37,13 @@ impl ClassicGroup {
             .instance
             .as_ref()
             .and_then(|name| self.static_member(name));
-        if !self.has_capacity(known_as.as_ref().unwrap_or(&join.member), &new_id, &join) {
+        let member = known_as.as_ref().unwrap_or(&join.member);
+        if !self.has_capacity(
+            member,
+            &new_id,
+            &join,
+            context.settings.cluster().group_size_max,
+        ) {
             effects.reply(id, refuse(ErrorCode::GroupMaxSizeReached, &join.member));
             return;
         }
@@ -47,7 +55,7 @@ impl ClassicGroup {
                         .insert(new_id.clone(), now + join.session_timeout);
                     effects.reply(id, refuse(ErrorCode::MemberIdRequired, &new_id));
                 }
-                None => self.add(now, id, new_id, join, effects),
+                None => self.add(context, id, new_id, join, effects),
             }
             return;
         }
@@ -60,7 +68,7 @@ impl ClassicGroup {
             effects.reply(id, refuse(code, &join.member));
         } else if self.promised.remove(&join.member).is_some() {
             let member = join.member.clone();
-            self.add(now, id, member, join, effects);
+            self.add(context, id, member, join, effects);
         } else if self.members.contains_key(&join.member) {
             self.rejoin(now, id, join, effects);
         } else {
@@ -69,7 +77,7 @@ impl ClassicGroup {
     }
 
     /// Whether the group stays within its limits if this request adds or replaces `member`.
-    fn has_capacity(&self, member: &Name, new_id: &Name, join: &Join) -> bool {
+    fn has_capacity(&self, member: &Name, new_id: &Name, join: &Join, size_max: usize) -> bool {
         let known = self.members.get(member);
         let is_counted = known.is_some() || self.promised.contains_key(member);
         let id = if join.member.is_empty() {
@@ -84,7 +92,7 @@ impl ClassicGroup {
         let replaced = known.map_or(0, |it| it.bytes(member) - it.assignment.len());
         let bytes = self.bytes() - replaced + member_bytes(names, &join.protocols);
         bytes <= RECORD_BYTES_MAX
-            && (is_counted || self.members.len() + self.promised.len() < MEMBERS_MAX)
+            && (is_counted || self.members.len() + self.promised.len() < size_max)
     }
 
     /// Whether the members have a protocol in common with a further one.
@@ -106,7 +114,15 @@ impl ClassicGroup {
         found.map(|(id, _)| id.clone())
     }
 
-    fn add(&mut self, now: Instant, id: ReplyId, name: Name, join: Join, effects: &mut Effects) {
+    fn add(
+        &mut self,
+        context: &Context<'_>,
+        id: ReplyId,
+        name: Name,
+        join: Join,
+        effects: &mut Effects,
+    ) {
+        let now = context.now;
         if self.members.is_empty() {
             self.protocol_type = join.protocol_type.clone();
         }
@@ -134,7 +150,8 @@ impl ClassicGroup {
             ..
         } = &mut self.phase
         {
-            *end = (now + GATHERING).min(*began + GATHERING_MAX);
+            let delay = context.settings.cluster().initial_rebalance_delay;
+            *end = (now + delay).min(*began + delay * INITIAL_DELAYS_MAX);
         }
         self.try_to_begin(now, effects);
     }
@@ -249,7 +266,7 @@ impl ClassicGroup {
                 member.session_end = now + member.session_timeout;
             }
         }
-        self.phase = self.gather(now, was_empty.then(|| now + GATHERING));
+        self.phase = self.gather(now, was_empty.then_some(now));
         effects.classic(self);
     }
 
@@ -265,7 +282,7 @@ impl ClassicGroup {
         Phase::Joining {
             began: now,
             gathering,
-            until: now + timeout.unwrap_or_default().max(GATHERING_MAX),
+            until: now + timeout.unwrap_or_default().max(REBALANCE_TIMEOUT_MIN),
         }
     }
 

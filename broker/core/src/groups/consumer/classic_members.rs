@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
+use ottla_model::config::GroupConfig;
 use ottla_model::{ErrorCode, Instant};
 
-use super::{ConsumerGroup, Member, SESSION_TIMEOUT};
+use super::{ConsumerGroup, Member};
 use crate::groups::Context;
 use crate::groups::classic::{CONSUMERS, MovedMember};
 use crate::groups::effects::Effects;
@@ -17,9 +18,9 @@ use crate::groups::request::{
 };
 
 impl Member {
-    pub(super) fn session_timeout(&self) -> Duration {
+    pub(super) fn session_timeout(&self, config: &GroupConfig) -> Duration {
         let classic = self.value.classic.as_ref();
-        classic.map_or(SESSION_TIMEOUT, |session| {
+        classic.map_or(config.session_timeout, |session| {
             millis(session.session_timeout_ms)
         })
     }
@@ -95,7 +96,7 @@ impl ConsumerGroup {
                 protocols: join.protocols,
             }),
         };
-        let reply = match self.beat(context.now, context.topics, &beat, effects) {
+        let reply = match self.beat(context, &beat, effects) {
             Ok(beaten) => Reply::Joined(Ok(Joined {
                 generation: beaten.epoch,
                 protocol_type: Name::from(CONSUMERS),
@@ -127,13 +128,12 @@ impl ConsumerGroup {
         self.check_instance(at.instance.as_ref(), &at.member)?;
         let member = self.members.get_mut(&at.member);
         let member = member.ok_or(ErrorCode::UnknownMemberId)?;
-        if member.value.classic.is_none() {
-            return Err(ErrorCode::UnknownMemberId);
-        }
+        let session = member.value.classic.as_ref();
+        let session = session.ok_or(ErrorCode::UnknownMemberId)?;
         if member.current.epoch != at.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        member.session_end = now + member.session_timeout();
+        member.session_end = now + millis(session.session_timeout_ms);
         Ok(member)
     }
 

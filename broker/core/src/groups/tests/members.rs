@@ -162,3 +162,38 @@ fn a_group_that_outgrows_its_record_is_refused() {
     assert_eq!(refused.unwrap_err().0, ErrorCode::GroupMaxSizeReached);
     assert_eq!(coordinator.groups.list(), []);
 }
+
+#[test]
+fn a_silent_member_lasts_for_the_session_timeout_of_its_group() {
+    for (seconds, is_kept) in [(59, true), (60, false)] {
+        let mut coordinator = Coordinator::new(&[("t", 4)]);
+        coordinator.settings.1.session_timeout = Duration::from_secs(60);
+        let mut client = Client::new("one");
+        client.beat(&mut coordinator);
+        coordinator.fail_over();
+        coordinator.tick_after(Duration::from_secs(seconds));
+        assert_eq!(client.send(&mut coordinator, |_| {}).is_ok(), is_kept);
+    }
+}
+
+#[test]
+fn the_clusters_settings_bound_sessions_and_sizes() {
+    let mut coordinator = stable();
+    coordinator.settings.0.group_size_max = 1;
+    let id = coordinator.join("", |_| {});
+    assert_eq!(coordinator.refused(id).code, ErrorCode::GroupMaxSizeReached);
+    coordinator.settings.0.session_timeout_min = Duration::from_secs(11);
+    let id = coordinator.join("", |_| {});
+    assert_eq!(
+        coordinator.refused(id).code,
+        ErrorCode::InvalidSessionTimeout
+    );
+}
+
+#[test]
+fn without_an_initial_delay_the_first_member_does_not_wait() {
+    let mut coordinator = Coordinator::new(&[("t", 4)]);
+    coordinator.settings.0.initial_rebalance_delay = Duration::ZERO;
+    let id = coordinator.join("", |_| {});
+    assert_eq!(coordinator.joined(id).generation, 1);
+}

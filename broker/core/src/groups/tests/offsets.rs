@@ -211,3 +211,14 @@ fn a_group_id_that_a_record_cannot_hold_is_refused() {
     };
     assert_eq!(coordinator.commit(at, 5), Err(ErrorCode::InvalidGroupId));
 }
+
+#[test]
+fn offsets_are_kept_for_as_long_as_the_cluster_says() {
+    let mut coordinator = Coordinator::new(&[("t", 1)]);
+    coordinator.settings.0.offsets_retention_ms *= 5;
+    coordinator.commit(nobody(), 5).unwrap();
+    coordinator.tick_after(4 * WEEK);
+    assert_eq!(coordinator.committed(), Some(5));
+    coordinator.tick_after(2 * WEEK);
+    assert_eq!(coordinator.committed(), None);
+}

@@ -179,3 +179,22 @@ fn a_producer_in_a_transaction_writes_nothing_outside_of_it() {
     assert_eq!(write(&mut leader, plain, None), refused);
     assert_eq!(write(&mut leader, part(0, 2, 1), None), None);
 }
+
+#[test]
+fn an_administrators_marker_ends_no_later_transaction() {
+    let mut leader = Replica::leader_with_followers();
+    let to_abort = |leader: &Replica, epoch| {
+        leader
+            .core
+            .transaction_to_abort(PRODUCER, ProducerEpoch(epoch))
+    };
+    assert_eq!(to_abort(&leader, 1), Ok(None));
+    let ticket = confirm(&mut leader, &part(1, 0, 1));
+    assert_eq!(write_to(&mut leader, 4, part(1, 0, 1), ticket), None);
+    assert_eq!(to_abort(&leader, 0), Err(ErrorCode::InvalidProducerEpoch));
+    let (_, number) = to_abort(&leader, 1).unwrap().unwrap();
+    assert!(appends(&end(&mut leader, 1, number, Ending::Aborted)));
+    let ticket = confirm(&mut leader, &part(1, 1, 1));
+    assert_eq!(write_to(&mut leader, 5, part(1, 1, 1), ticket), None);
+    assert!(!appends(&end(&mut leader, 1, number, Ending::Aborted)));
+}

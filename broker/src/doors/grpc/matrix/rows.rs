@@ -281,6 +281,27 @@ fn admin_rows() -> Vec<(&'static str, Row)> {
             ),
         ),
         (
+            "AdminService/AlterGroupConfigs",
+            row(
+                IsRefused,
+                &[(AlterConfigs, ResourceKind::Group, "g")],
+                &v1::AlterGroupConfigsRequest {
+                    group: "g".to_owned(),
+                    ..Default::default()
+                },
+            ),
+        ),
+        (
+            "AdminService/DescribeGroupConfigs",
+            row(
+                IsRefused,
+                &[(DescribeConfigs, ResourceKind::Group, "g")],
+                &v1::DescribeGroupConfigsRequest {
+                    group: "g".to_owned(),
+                },
+            ),
+        ),
+        (
             "AdminService/DescribeClusterConfigs",
             row(
                 IsRefused,

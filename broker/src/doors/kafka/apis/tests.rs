@@ -17,7 +17,7 @@ const OF_KAFKA: &[(i16, &str, i16, i16)] = &[
     (15, "DescribeGroups", 0, 6),
     (16, "ListGroups", 0, 5),
     (17, "SaslHandshake", 0, 1),
-    (18, "ApiVersions", 0, 4),
+    (18, "ApiVersions", 0, 5),
     (19, "CreateTopics", 2, 7),
     (20, "DeleteTopics", 1, 6),
     (21, "DeleteRecords", 0, 2),
@@ -26,7 +26,8 @@ const OF_KAFKA: &[(i16, &str, i16, i16)] = &[
     (24, "AddPartitionsToTxn", 0, 5),
     (25, "AddOffsetsToTxn", 0, 4),
     (26, "EndTxn", 0, 5),
-    (28, "TxnOffsetCommit", 0, 5),
+    (27, "WriteTxnMarkers", 1, 2),
+    (28, "TxnOffsetCommit", 0, 6),
     (29, "DescribeAcls", 1, 3),
     (30, "CreateAcls", 1, 3),
     (31, "DeleteAcls", 1, 3),
@@ -36,7 +37,7 @@ const OF_KAFKA: &[(i16, &str, i16, i16)] = &[
     (35, "DescribeLogDirs", 1, 5),
     (36, "SaslAuthenticate", 0, 2),
     (37, "CreatePartitions", 0, 3),
-    (42, "DeleteGroups", 0, 2),
+    (42, "DeleteGroups", 0, 3),
     (43, "ElectLeaders", 0, 2),
     (44, "IncrementalAlterConfigs", 0, 1),
     (45, "AlterPartitionReassignments", 0, 1),
@@ -47,6 +48,7 @@ const OF_KAFKA: &[(i16, &str, i16, i16)] = &[
     (50, "DescribeUserScramCredentials", 0, 0),
     (51, "AlterUserScramCredentials", 0, 0),
     (55, "DescribeQuorum", 0, 2),
+    (57, "UpdateFeatures", 0, 2),
     (60, "DescribeCluster", 0, 2),
     (61, "DescribeProducers", 0, 0),
     (64, "UnregisterBroker", 0, 0),
@@ -54,7 +56,10 @@ const OF_KAFKA: &[(i16, &str, i16, i16)] = &[
     (66, "ListTransactions", 0, 2),
     (68, "ConsumerGroupHeartbeat", 0, 1),
     (69, "ConsumerGroupDescribe", 0, 1),
+    (74, "ListConfigResources", 0, 1),
     (75, "DescribeTopicPartitions", 0, 0),
+    (80, "AddRaftVoter", 0, 1),
+    (81, "RemoveRaftVoter", 0, 0),
 ];
 
 #[test]
@@ -115,7 +120,7 @@ async fn a_response_tells_how_long_its_client_must_pause() {
         login: Arc::default(),
         toll: Arc::default(),
     };
-    let told = || match call.answer(&versions(errors::NONE)) {
+    let told = || match call.answer(&versions(errors::NONE, 3)) {
         Answer::Send { pieces, .. } => {
             let frame = Bytes::from(pieces.concat());
             let message = ApiVersionsResponse::decode(Reader::new(frame.slice(8..)), 3);

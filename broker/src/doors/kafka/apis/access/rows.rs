@@ -16,7 +16,7 @@ use ottla_kafka::messages::produce::{ProducePartition, ProduceTopic};
 use ottla_kafka::messages::quotas::AlteredQuota;
 use ottla_kafka::messages::scram::ScramDeletion;
 use ottla_kafka::messages::topics::{CreatableTopic, DeletableTopic, GrownTopic};
-use ottla_kafka::messages::transactions::{AddedTopic, TxnOffset, TxnOffsetsOfTopic};
+use ottla_kafka::messages::transactions::{AddedTopic, TxnMarker, TxnOffset, TxnOffsetsOfTopic};
 use ottla_kafka::{Text, Writer};
 
 use super::*;
@@ -99,6 +99,7 @@ pub fn rows() -> std::collections::BTreeMap<i16, Row> {
                 group_id: g(),
                 topics: vec![CommitTopic {
                     name: t(),
+                    topic_id: id,
                     partitions: vec![CommitPartition::default()],
                 }],
                 ..OffsetCommitRequest::default()
@@ -250,6 +251,7 @@ pub fn rows() -> std::collections::BTreeMap<i16, Row> {
                 group_id: g(),
                 topics: vec![TxnOffsetsOfTopic {
                     name: t(),
+                    topic_id: id,
                     partitions: vec![TxnOffset::default()],
                 }],
                 ..TxnOffsetCommitRequest::default()
@@ -481,6 +483,39 @@ pub fn rows() -> std::collections::BTreeMap<i16, Row> {
             SeesNothing,
             topic(Describe),
             encoded(&DescribeTopicPartitionsRequest::default()),
+        ),
+        (
+            IsRefused,
+            cluster(Alter),
+            encoded(&WriteTxnMarkersRequest {
+                markers: vec![TxnMarker {
+                    topics: vec![AddedTopic {
+                        name: t(),
+                        partitions: vec![0],
+                    }],
+                    ..TxnMarker::default()
+                }],
+            }),
+        ),
+        (
+            IsRefused,
+            cluster(Alter),
+            encoded(&UpdateFeaturesRequest::default()),
+        ),
+        (
+            IsRefused,
+            cluster(DescribeConfigs),
+            encoded(&ListConfigResourcesRequest::default()),
+        ),
+        (
+            IsRefused,
+            cluster(Alter),
+            encoded(&AddRaftVoterRequest::default()),
+        ),
+        (
+            IsRefused,
+            cluster(Alter),
+            encoded(&RemoveRaftVoterRequest::default()),
         ),
     ];
     let row = |(stranger, rights, (key, request))| {
