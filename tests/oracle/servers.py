@@ -1,0 +1,214 @@
+"""Starts Kafka and Ottla, connects to them, and waits until they have applied a change."""
+
+import contextlib
+import hashlib
+import itertools
+import os
+import socket
+import ssl
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path += [str(ROOT / "tests"), str(ROOT / "bench" / "compare")]
+
+import peers
+from codec import Protocol
+from harness import fail, running_cluster
+
+KAFKA = "4.4.0"
+JARS = [(group, name, KAFKA if group == "org.apache.kafka" else it) for group, name, it in peers.JARS]
+TIMEOUT = 120
+USER, PASSWORD = "alice", "secret-of-alice"
+CLOSED = {"ErrorCode": "connection closed"}
+MARKERS = itertools.count(10**9)
+# Anonymous clients are super users, so one Kafka stands for both an open and a closed cluster.
+PROPERTIES = """
+process.roles=broker,controller
+node.id=1
+log.dirs={directory}/data
+listeners=PLAINTEXT://127.0.0.1:{0},SASL_PLAINTEXT://127.0.0.1:{1},CONTROLLER://127.0.0.1:{2}
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT
+controller.listener.names=CONTROLLER
+controller.quorum.voters=1@127.0.0.1:{2}
+controller.quorum.append.linger.ms=0
+broker.session.timeout.ms=600000
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:ANONYMOUS
+sasl.enabled.mechanisms=PLAIN
+listener.name.sasl_plaintext.plain.sasl.jaas.config=\
+org.apache.kafka.common.security.plain.PlainLoginModule required user_{user}="{password}";
+offsets.topic.num.partitions=1
+offsets.topic.replication.factor=1
+transaction.state.log.num.partitions=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+group.initial.rebalance.delay.ms=0
+group.coordinator.append.linger.ms=0
+group.consumer.assignment.interval.ms=0
+group.consumer.assignor.offload.enable=false
+offsets.retention.check.interval.ms=86400000
+log.initial.task.delay.ms=86400000
+"""
+
+
+def until(what, condition):
+    deadline = time.monotonic() + TIMEOUT
+    while not condition():
+        if time.monotonic() > deadline:
+            fail(f"timeout while waiting for {what}")
+        time.sleep(0.002)
+
+
+def find(value, suffix):
+    """The values of all fields whose names end so, at any depth."""
+    if isinstance(value, dict):
+        return [found for name, it in value.items()
+                for found in ([it] if name.endswith(suffix) else find(it, suffix))]
+    return [found for it in value for found in find(it, suffix)] if isinstance(value, list) else []
+
+
+def succeeded(answer):
+    return set(find(answer, "ErrorCode")) <= {"NONE"}
+
+
+class Connection:
+    """Connects on first use, and again after the server has closed it."""
+
+    def __init__(self, protocol, port, tls=None, login=False):
+        self.protocol, self.port, self.tls, self.login, self.socket = protocol, port, tls, login, None
+
+    def send(self, api, version, fields):
+        if not self.socket:
+            plain = socket.create_connection(("127.0.0.1", self.port), TIMEOUT)
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self.socket = self.tls.wrap_socket(plain, server_hostname="127.0.0.1") if self.tls else plain
+            if self.login:
+                self.call("SaslHandshake", 1, Mechanism="PLAIN")
+                if not succeeded(self.call("SaslAuthenticate", 2, AuthBytes=f"\0{USER}\0{PASSWORD}")):
+                    fail(f"{USER} cannot log in at port {self.port}")
+        data = self.protocol.request(api, version, fields)
+        self.socket.sendall(struct.pack(">i", len(data)) + data)
+
+    def receive(self, api, version):
+        with contextlib.suppress(ConnectionError, ssl.SSLEOFError), self.socket.makefile("rb") as stream:
+            if size := stream.read(4):
+                return self.protocol.response(api, version, stream.read(int.from_bytes(size)))
+        self.close()
+        return CLOSED
+
+    def call(self, api, version, **fields):
+        self.send(api, version, fields)
+        return self.receive(api, version)
+
+    def close(self):
+        if self.socket:
+            self.socket.close()
+        self.socket = None
+
+
+class Server:
+    """`admin` and `user` are the port and TLS context for a super user and for SASL."""
+
+    def __init__(self, protocol, admin, user):
+        self.protocol, self.admin, self.user = protocol, admin, user
+        self.call = self.connect("admin").call
+        self.versions = {protocol.apis[it["ApiKey"]]: range(it["MinVersion"], it["MaxVersion"] + 1)
+                         for it in self.call("ApiVersions", 0)["ApiKeys"]}
+        keys = [str(n) for n in range(500)]
+        for kind in (0, 1):
+            self.wait("FindCoordinator", 3, Key="any", KeyType=kind)
+        self.wait("OffsetFetch", 8, Groups=[{"GroupId": key, "Topics": None} for key in keys])
+        self.wait("DescribeTransactions", 0, TransactionalIds=keys,
+                  done=lambda it: set(find(it, "ErrorCode")) == {"TRANSACTIONAL_ID_NOT_FOUND"})
+        self.wait("InitProducerId", 0, TransactionalId=None)
+
+    def connect(self, who):
+        """A connection of `admin`, of `user`, or of a `guest` who has yet to log in."""
+        return Connection(self.protocol, *(self.admin if who == "admin" else self.user), login=who == "user")
+
+    def wait(self, api, version, done=succeeded, **fields):
+        until(f"{api} {fields} at port {self.admin[0]}", lambda: done(self.call(api, version, **fields)))
+
+    def await_metadata(self):
+        """Writes two markers to the metadata log. Once the first is visible, so is every earlier change;
+        once the second is, the broker has also passed those to its partitions and coordinators."""
+        for marker in itertools.islice(MARKERS, 2):
+            self.call("AlterClientQuotas", 0, Entries=[{
+                "Entity": [{"EntityType": "client-id", "EntityName": "marker"}],
+                "Ops": [{"Key": "producer_byte_rate", "Value": marker}]}])
+            self.wait("DescribeClientQuotas", 0, lambda it, marker=marker: find(it, "Value") == [marker],
+                      Components=[{"EntityType": "client-id", "Match": "marker"}])
+
+    def await_topics(self, names):
+        """Waits for the leaders of those topics that exist; returns their ids."""
+        topics = self.call("Metadata", 12, Topics=[{"Name": it} for it in names],
+                           AllowAutoTopicCreation=False)["Topics"]
+        topics = {it["Name"]: it for it in topics if it["Partitions"]}
+        self.wait("ListOffsets", 1, ReplicaId=-1, Topics=[
+            {"Name": name, "Partitions": [{"PartitionIndex": n, "Timestamp": -1}
+                                          for n in range(len(it["Partitions"]))]}
+            for name, it in topics.items()])
+        return {name: it["TopicId"] for name, it in topics.items()}
+
+    def await_markers(self, transactional_id):
+        self.wait("DescribeTransactions", 0, lambda it: "Prepare" not in find(it, "TransactionState")[0],
+                  TransactionalIds=[transactional_id])
+
+
+def free_ports(count):
+    """Consecutive free ports, below the range that outgoing connections take theirs from."""
+    for base in range(10000 + os.getpid() % 1000 * 20, 32000, count):
+        with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
+            for port in range(base, base + count):
+                stack.enter_context(socket.socket()).bind(("127.0.0.1", port))
+            return range(base, base + count)
+    fail("no free ports")
+
+
+def credential(name):
+    salted = hashlib.pbkdf2_hmac("sha256", PASSWORD.encode(), b"salt" * 4, 4096)
+    return {"Name": name, "Mechanism": 1, "Iterations": 4096, "Salt": b"salt" * 4, "SaltedPassword": salted}
+
+
+@contextlib.contextmanager
+def kafka():
+    folder = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / f"kafka-{KAFKA}"
+    libs = peers.maven(folder, KAFKA, JARS)
+    java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dlog4j2.level=INFO",
+            "-cp", f"{libs}/*"]
+    with tempfile.TemporaryDirectory(prefix="ottla-oracle-kafka-") as directory:
+        ports, config, log = free_ports(3), Path(directory, "server.properties"), Path(directory, "log")
+        config.write_text(PROPERTIES.format(*ports, directory=directory, user=USER, password=PASSWORD))
+        peers.run(*java, "kafka.tools.StorageTool", "format", "-t", "b3R0bGEtb3JhY2xlLTAwMQ", "-c", config)
+        with log.open("w") as output:
+            process = subprocess.Popen([*java, "kafka.Kafka", config], stdout=output, stderr=output)
+        try:
+            protocol = Protocol(libs / f"kafka-clients-{KAFKA}.jar")
+            until("Kafka", lambda: process.poll() is not None or "Kafka Server started" in log.read_text())
+            if process.poll() is not None:
+                fail(f"Kafka did not start:\n{log.read_text()[-3000:]}")
+            yield Server(protocol, (ports[0], None), (ports[1], None))
+        finally:
+            process.kill()
+            process.wait()
+
+
+@contextlib.contextmanager
+def ottla(program, protocol, secure):
+    port, admin, user = free_ports(2)[0], None, None
+    shape = ["--nodes", "1", "--base-port", str(port), *["--secure"] * secure]
+    with running_cluster(program, "ottla-oracle-", *shape) as cluster:
+        if secure:
+            certs = Path(cluster.client_config).parent
+            admin, user = (ssl.create_default_context(cafile=certs / "ca.crt") for _ in range(2))
+            admin.load_cert_chain(certs / "client.crt", certs / "client.key")
+        server = Server(protocol, (port, admin), (port, user))
+        if secure:
+            server.call("AlterUserScramCredentials", 0, Upsertions=[credential(USER)])
+            server.await_metadata()
+        yield server
