@@ -189,6 +189,7 @@ TUTORIAL = [
     (CHANGE, "kafka-topics", "--delete --topic test-topic", ""),
     (CHANGE, "kafka-topics", "--delete --topic test_2", ""),
     (LOOK, "kafka-topics", "--list", ""),
+    (CHANGE, "kafka-configs", "--alter --broker-defaults --delete-config log.retention.ms", ""),
 ]
 
 # The differences that are allowed: text of a tool's output that is left out on both sides, and why.

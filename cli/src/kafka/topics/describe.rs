@@ -5,8 +5,9 @@ use std::fmt::Write as _;
 
 use futures::{StreamExt as _, stream};
 use ottla_client::Client;
-use ottla_client::v1::{DescribeTopicResponse, PartitionView};
+use ottla_client::v1::{DescribeTopicResponse, DescribedConfig, PartitionView};
 use ottla_model::TopicId;
+use ottla_model::config::Scope;
 
 use crate::exit::CommandResult;
 use crate::kafka::flags::Given;
@@ -70,12 +71,25 @@ pub async fn describe(client: &Client, names: &[&str], shown: &Shown) -> Command
     let brokers = cluster.brokers.values().filter(|broker| !broker.fenced);
     let live = brokers.map(|broker| broker.node_id.0).collect();
     let admin = client.admin();
+    // Without the permission for them, inherited values are left out.
+    let of_cluster = admin.cluster_configs().await.unwrap_or_default();
     let replies = stream::iter(names).map(|name| admin.describe_topic(name));
     let mut replies = replies.buffered(CONCURRENT);
     while let Some(reply) = replies.next().await {
-        print_text(&text(&reply?, *shown, &live))?;
+        let mut reply = reply?;
+        for config in &mut reply.configs {
+            config.is_set |= is_inherited(&config.name, &of_cluster);
+        }
+        print_text(&text(&reply, *shown, &live))?;
     }
     Ok(())
+}
+
+/// Whether the cluster sets a default for a topic's setting. Kafka lists it like the topic's own.
+fn is_inherited(name: &str, of_cluster: &[DescribedConfig]) -> bool {
+    let is_set = |name| of_cluster.iter().any(|it| it.is_set && it.name == name);
+    let key = Scope::Topic.key(name);
+    key.is_ok_and(|key| key.inherited_from().any(is_set))
 }
 
 fn text(reply: &DescribeTopicResponse, shown: Shown, live: &BTreeSet<i32>) -> String {
@@ -123,7 +137,7 @@ fn listed(ids: &[i32]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ottla_client::v1::{DescribedConfig, TopicView};
+    use ottla_client::v1::TopicView;
 
     use super::*;
 
