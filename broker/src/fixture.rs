@@ -68,6 +68,10 @@ pub(crate) fn config(dir: &Path, identity: BrokerIdentity, controller: SocketAdd
         },
         dialer: Dialer::default(),
         login: LoginPolicy::default(),
+        listeners: Default::default(),
+        static_configs: Default::default(),
+        described_listeners: Vec::new(),
+        log_filter: None,
     }
 }
 
@@ -182,6 +186,8 @@ fn first_change() -> ImageChange {
             incarnation: IncarnationId::from_bytes([1; 16]),
             directory: DirectoryId::from_random(1),
             client_endpoint: here.clone(),
+            listeners: Default::default(),
+            static_configs: Default::default(),
             internal_endpoint: here,
             rack: None,
             version: "0".to_owned(),

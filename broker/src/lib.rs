@@ -16,9 +16,10 @@ mod partitions;
 mod service;
 mod upkeep;
 
-pub use base::config::{BrokerConfig, ScrubPace};
+pub use base::config::{BrokerConfig, ClientListener, LogFilter, ScrubPace};
 pub use base::identity;
 pub use base::{Fatal, LoginPolicy};
 pub use base::{TraceContext, traces};
 pub use doors::grpc::ProbeIdentity;
+pub use doors::kafka::kafka_apis;
 pub use node::{BrokerNode, Visit};

@@ -53,6 +53,22 @@ pub fn set_filter(text: &str) -> Result<(), String> {
     handle.reload(filter).map_err(|error| error.to_string())
 }
 
+/// The filter of this process, for the broker's loggers.
+#[derive(Debug)]
+pub struct ProcessFilter;
+
+impl ottla_broker::LogFilter for ProcessFilter {
+    fn get(&self) -> String {
+        filter()
+    }
+
+    fn set(&self, filter: &str) -> Result<(), String> {
+        set_filter(filter)?;
+        tracing::warn!(filter, "what is logged was changed");
+        Ok(())
+    }
+}
+
 /// Whether the nodes of this process are stopping.
 static STOPPING: AtomicBool = AtomicBool::new(false);
 

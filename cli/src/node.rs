@@ -3,6 +3,7 @@
 
 mod directory;
 mod files;
+mod listeners;
 mod refusal;
 mod security;
 mod site;
@@ -11,21 +12,24 @@ mod tokens;
 mod traces;
 
 use std::future::Future;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker::identity::BrokerIdentity;
 use ottla_broker::traces::Traces;
-use ottla_broker::{BrokerConfig, BrokerNode, ScrubPace};
+use ottla_broker::{BrokerConfig, BrokerNode, ClientListener, ScrubPace};
 use ottla_controller::{ControllerNode, ControllerNodeConfig, Voter};
 use ottla_http::Site;
 use ottla_metadata::Endpoint;
+use ottla_model::admin::CreateTopic;
+use ottla_model::error::ApiError;
 use ottla_model::{IncarnationId, limits};
 use ottla_shell::listener::{self, PortLimits, PortPurpose};
 use ottla_shell::metrics::Metrics;
 use ottla_shell::told;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tonic::service::RoutesBuilder;
 use uuid::Uuid;
 
@@ -33,6 +37,7 @@ use crate::config::NodeConfig;
 use crate::drill;
 pub use directory::{DirectoryLock, holder, is_disk_full, is_held, make_private, note_holder};
 use files::OpenFiles;
+pub use listeners::described as described_listeners;
 use refusal::{Refusal, patiently};
 pub use security::Security;
 use threads::IoThread;
@@ -101,13 +106,8 @@ impl Node {
         let listen = config.listen;
         let internal = || bind(listen.internal, "listen.internal", internal_purpose());
         let internal = patiently(internal).await.map_err(NodeError)?;
-        let client = || bind(listen.client, "listen.client", client_purpose());
-        let client = match config.roles.broker {
-            true => Some(patiently(client).await.map_err(NodeError)?),
-            false => None,
-        };
+        let clients = bind_clients(&config, &security).await?;
         let internal = security.of_nodes(internal);
-        let client = client.map(|port| security.of_clients(port));
         let failed = watch::channel(None).0;
         let stop = watch::channel(false).0;
         let internal_thread = IoThread::start("internal").map_err(NodeError)?;
@@ -146,11 +146,7 @@ impl Node {
         let site = Arc::new(site::of_node(Arc::clone(&state), &config));
         let internal = node.with_http(internal, site);
         node.serve_internal(internal);
-        if let Some(client) = client {
-            let site = Arc::new(site::of_clients(state, &config));
-            let client = node.with_http(client, Arc::clone(&site));
-            node.serve_clients(client, site, &config)?;
-        }
+        node.serve_clients(clients, &state, &config)?;
         security.warn();
         Ok(node)
     }
@@ -179,6 +175,11 @@ impl Node {
         let random = || Uuid::new_v4().as_u128();
         let identity = BrokerIdentity::open(&dir, config.id, random())
             .map_err(|error| NodeError(told(&error)))?;
+        let further = config.listeners.iter().zip(&security.listeners).skip(1);
+        let further = further.map(|(it, own)| {
+            let (endpoint, login) = (endpoint(&it.advertise), own.login.clone());
+            (it.name.clone(), ClientListener { endpoint, login })
+        });
         let broker = BrokerConfig {
             node_id: config.id,
             data_dir: dir,
@@ -219,7 +220,11 @@ impl Node {
             traces,
             dialer: security.dialer.clone(),
             access: security.policy.clone(),
-            login: security.login.clone(),
+            login: security.listeners[0].login.clone(),
+            listeners: further.collect(),
+            static_configs: config.cluster.clone(),
+            described_listeners: listeners::described(config),
+            log_filter: Some(Arc::new(crate::logging::ProcessFilter)),
         };
         let runtime = self.threads[0].handle();
         let fatal = Arc::new(self.fatal());
@@ -316,11 +321,10 @@ impl Node {
 
     fn serve_clients(
         &mut self,
-        port: Port,
-        site: Arc<Site>,
+        ports: Vec<Port>,
+        state: &Arc<dyn ottla_http::Node>,
         config: &NodeConfig,
     ) -> Result<(), NodeError> {
-        let threads = config.broker.threads;
         let limits = PortLimits {
             connections: self.files.clients,
             streams_per_connection: config.limits.streams_per_connection,
@@ -328,36 +332,50 @@ impl Node {
         let Some(broker) = self.broker.clone() else {
             return Ok(());
         };
-        let http_runtime = self.threads[0].handle().clone();
-        let routes = ottla_http::with_http2(broker.client_routes(), site, http_runtime);
-        let mut servers = Vec::new();
         let mut runtimes = Vec::new();
-        for index in 0..threads.max(1) {
+        for index in 0..config.broker.threads.max(1) {
             let thread = IoThread::start(&format!("client-{index}")).map_err(NodeError)?;
-            let runtime = thread.handle().clone();
-            servers.push(listener::serve_grpc(
-                &runtime,
-                routes.clone(),
+            runtimes.push(thread.handle().clone());
+            self.threads.push(thread);
+        }
+        let (routes, kafka) = (broker.client_routes(), broker.kafka());
+        for (port, listener) in ports.into_iter().zip(&config.listeners) {
+            let site = Arc::new(site::of_clients(Arc::clone(state), config, listener));
+            let mut port = self.with_http(port, Arc::clone(&site));
+            port.purpose.kafka = Some(kafka.clone());
+            let http_runtime = self.threads[0].handle().clone();
+            let routes = ottla_http::with_http2(routes.clone(), site, http_runtime);
+            let serve =
+                |it| listener::serve_grpc(it, routes.clone(), limits, self.stop.subscribe());
+            runtimes[0].spawn(listener::accept(
+                port.listener,
+                runtimes.iter().map(serve).collect(),
+                runtimes.clone(),
+                port.purpose,
                 limits,
                 self.stop.subscribe(),
             ));
-            runtimes.push(runtime);
-            self.threads.push(thread);
         }
-        let accepting = runtimes[0].clone();
-        let purpose = PortPurpose {
-            kafka: Some(broker.kafka()),
-            ..port.purpose
-        };
-        accepting.spawn(listener::accept(
-            port.listener,
-            servers,
-            runtimes,
-            purpose,
-            limits,
-            self.stop.subscribe(),
-        ));
         Ok(())
+    }
+
+    /// Whether the node has joined its cluster, and serves.
+    pub fn is_ready(&self) -> bool {
+        let mut controller = self.controller.iter();
+        controller.all(|it| it.status().borrow().active_id.is_some())
+            && self.broker.as_ref().is_none_or(|it| it.ready().is_ok())
+    }
+
+    /// Creates a topic unless it exists. Only a broker does.
+    pub async fn create_topic(
+        &self,
+        topic: CreateTopic,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        match &self.broker {
+            Some(broker) => broker.create_topic(topic, deadline).await,
+            None => Ok(()),
+        }
     }
 
     /// Waits for a failure that stops the node, and returns its reason.
@@ -424,15 +442,42 @@ fn endpoint(endpoint: &crate::config::Endpoint) -> Endpoint {
     }
 }
 
+/// The address to connect to from this machine. A port on every address is reached on loopback.
+pub fn local_address(mut listen: SocketAddr) -> SocketAddr {
+    match listen.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => listen.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(ip) if ip.is_unspecified() => listen.set_ip(Ipv6Addr::LOCALHOST.into()),
+        _ => {}
+    }
+    listen
+}
+
+/// Binds the listeners of a broker. They share one limit of connections.
+async fn bind_clients(config: &NodeConfig, security: &Security) -> Result<Vec<Port>, NodeError> {
+    let (shared, mut ports) = (client_purpose(), Vec::new());
+    let all = config.listeners.iter().zip(&security.listeners);
+    for (listener, protection) in all.filter(|_| config.roles.broker) {
+        let purpose = PortPurpose {
+            listener: (!ports.is_empty()).then(|| listener.name.as_str().into()),
+            tls: protection.tls.clone(),
+            needs_tls: protection.needs_tls,
+            ..shared.clone()
+        };
+        let key = match ports.is_empty() && listener.security.is_none() {
+            true => "listen.client".to_owned(),
+            false => format!("the listener {}", listener.name),
+        };
+        let port = patiently(|| bind(listener.listen, &key, purpose.clone())).await;
+        ports.push(port.map_err(NodeError)?);
+    }
+    Ok(ports)
+}
+
 fn client_purpose() -> PortPurpose {
     PortPurpose {
         name: "client",
         hint: "It speaks gRPC (package ottla.v1), Apache Kafka's protocol and HTTP/1.".to_owned(),
-        kafka: None,
-        http: None,
-        tls: None,
-        needs_tls: false,
-        needs_node: false,
+        ..PortPurpose::default()
     }
 }
 
@@ -441,11 +486,7 @@ fn internal_purpose() -> PortPurpose {
         name: "internal",
         hint: "It is for the nodes of the cluster; clients use the client port (9092 by default)."
             .to_owned(),
-        kafka: None,
-        http: None,
-        tls: None,
-        needs_tls: false,
-        needs_node: false,
+        ..PortPurpose::default()
     }
 }
 

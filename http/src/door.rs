@@ -14,10 +14,10 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use ottla_client::ClientConfig;
-use ottla_shell::listener::{Place, ServeHttp};
+use ottla_shell::listener::ServeHttp;
 use ottla_shell::metrics::{Metrics, product};
 use ottla_shell::transport::Unserved;
-use ottla_shell::{Connection, HeldStream};
+use ottla_shell::{Connection, HeldStream, Place};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::JoinSet;
@@ -71,7 +71,7 @@ pub trait Node: Send + Sync {
         changes: bool,
     ) -> BoxFuture<'a, Result<(), Denied>>;
     /// Whether the console's calls with the credentials of `user` name the visitor's address.
-    fn forwards_address(&self, user: Option<&str>) -> Result<bool, Denied>;
+    fn forwards_address(&self, visitor: &Visitor, user: Option<&str>) -> Result<bool, Denied>;
     /// Opens a session for a visitor that shows a password.
     fn open_session<'a>(&'a self, visitor: &'a Visitor) -> BoxFuture<'a, Result<Session, Denied>>;
 }
@@ -257,7 +257,7 @@ async fn serve(site: Arc<Site>, stream: Unserved, place: Place) {
             return;
         }
     };
-    let stream = HeldStream::new(stream, place);
+    let stream = HeldStream::accepted(stream, place);
     let visiting = stream.connection().clone();
     let service = service_fn(|request: hyper::Request<Incoming>| {
         respond(Arc::clone(&site), visiting.clone(), request.map(Body::new))

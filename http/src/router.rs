@@ -254,7 +254,10 @@ async fn show_or_change(
         return drills::answer(site.drills.as_ref(), rest, request).await;
     }
     let user = user.filter(|_| visitor.credentials().is_some());
-    let address = match (site.node.forwards_address(user), visitor.connection.peer()) {
+    let address = match (
+        site.node.forwards_address(visitor, user),
+        visitor.connection.peer(),
+    ) {
         (Ok(forwards), Some(address)) => forwards.then_some(address),
         (Ok(_), None) => return Err(Failure::unavailable("the connection is closed")),
         (Err(denied), _) => return ask_to_log_in(request, &denied),

@@ -86,6 +86,7 @@ fn record_for(image: &MetadataImage, step: Step, number: usize) -> MetadataRecor
         7 | 8 => changed(image, a, b, c).into(),
         9 => ConfigChanged {
             resource: match a % 4 {
+                0 if b > 128 => ConfigResource::Static,
                 0 => ConfigResource::Cluster,
                 1 if b > 128 => ConfigResource::Group(format!("g{}", b % 3)),
                 _ => ConfigResource::Topic(some_topic(image, a)),
@@ -122,6 +123,12 @@ fn registration(broker: NodeId, b: u8, c: u8) -> BrokerRegistered {
         incarnation: IncarnationId::from_bytes([b % 4; 16]),
         directory: DirectoryId::from_bytes([broker.0 as u8; 16]),
         client_endpoint: Endpoint::new(format!("h{broker}"), u16::from(c)),
+        listeners: (0..c % 3)
+            .map(|it| (format!("L{it}"), Endpoint::new("l", 1)))
+            .collect(),
+        static_configs: (0..c % 2)
+            .map(|_| ("num.partitions".to_owned(), c.to_string()))
+            .collect(),
         internal_endpoint: Endpoint::new(format!("h{broker}"), 9093),
         rack: (!c.is_multiple_of(2)).then(|| format!("rack{}", c % 3)),
         version: "0.1.0".to_owned(),

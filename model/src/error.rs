@@ -129,6 +129,7 @@ error_codes! {
     UnknownProducerId = 59, "UNKNOWN_PRODUCER_ID", Definite, false;
     NonEmptyGroup = 68, "NON_EMPTY_GROUP", Definite, false;
     GroupIdNotFound = 69, "GROUP_ID_NOT_FOUND", Definite, false;
+    TopicDeletionDisabled = 73, "TOPIC_DELETION_DISABLED", Definite, false;
     FencedLeaderEpoch = 74, "FENCED_LEADER_EPOCH", Definite, true;
     UnknownLeaderEpoch = 75, "UNKNOWN_LEADER_EPOCH", Definite, true;
     UnsupportedCompressionType = 76, "UNSUPPORTED_COMPRESSION_TYPE", Definite, false;

@@ -5,6 +5,8 @@
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// The longest host name, rack or version of a node, in bytes.
 pub const NODE_TEXT_BYTES_MAX: usize = 255;
+/// The most listeners of a broker.
+pub const LISTENERS_MAX: usize = 32;
 /// The most partitions of one topic.
 pub const PARTITIONS_PER_TOPIC_MAX: usize = 100_000;
 /// The most replicas of one partition.
@@ -55,8 +57,10 @@ pub const DECOMPRESSED_BYTES_MAX: usize = 128 * 1024 * 1024;
 pub const PARTITIONS_PER_MESSAGE_MAX: usize = 10_000;
 /// The most records that the response to a produce request names as the reason of refusals.
 pub const REFUSED_RECORDS_MAX: usize = 10_000;
-/// The most bytes one fetch response carries.
+/// The most bytes one fetch response carries, unless `fetch.max.bytes` allows more.
 pub const FETCH_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The most that it can allow.
+pub const LARGE_FETCH_BYTES_MAX: usize = FETCH_BYTES_PER_HOST / 2;
 /// The most produce requests in flight on one stream.
 pub const PRODUCE_IN_FLIGHT_MAX: usize = 1_024;
 /// The default limit of connections on one client port. It is half of a usual limit of open files,

@@ -57,6 +57,7 @@ pub fn grpc_code(code: ErrorCode) -> Code {
         | E::UnknownMemberId => Code::NotFound,
         E::TopicAlreadyExists | E::DuplicateBrokerRegistration => Code::AlreadyExists,
         E::PolicyViolation
+        | E::TopicDeletionDisabled
         | E::TopicAuthorizationFailed
         | E::GroupAuthorizationFailed
         | E::ClusterAuthorizationFailed

@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::metrics::Introduced;
+use crate::places::ListenerName;
 use crate::usage::Usage;
 
 /// One connection. Calls find it in the extensions of their request.
@@ -33,20 +34,25 @@ struct Shared {
     introduced: OnceLock<Introduced>,
     /// Who the peer's certificate stands for; `None` if the connection is not encrypted.
     identity: Option<Identity>,
+    listener: ListenerName,
 }
 
 impl Connection {
     pub fn new(peer: Option<IpAddr>) -> Connection {
-        Connection::from_peer(peer.map(|address| SocketAddr::new(address, 0)), None)
+        Connection::from_peer(peer.map(|address| SocketAddr::new(address, 0)), None, None)
     }
 
     /// A connection that is encrypted, with what the peer's certificate says.
     pub fn encrypted(peer: Option<IpAddr>, identity: Identity) -> Connection {
         let peer = peer.map(|address| SocketAddr::new(address, 0));
-        Connection::from_peer(peer, Some(identity))
+        Connection::from_peer(peer, Some(identity), None)
     }
 
-    pub(crate) fn from_peer(peer: Option<SocketAddr>, identity: Option<Identity>) -> Connection {
+    pub(crate) fn from_peer(
+        peer: Option<SocketAddr>,
+        identity: Option<Identity>,
+        listener: ListenerName,
+    ) -> Connection {
         Connection(Arc::new(Shared {
             usage: Arc::new(Usage::begin(peer)),
             unread_bytes: Arc::new(Semaphore::new(FETCH_BYTES_PER_CONNECTION_AT_FIRST)),
@@ -56,6 +62,7 @@ impl Connection {
             task: AtomicWaker::new(),
             introduced: OnceLock::new(),
             identity,
+            listener,
         }))
     }
 
@@ -72,6 +79,11 @@ impl Connection {
     /// Who the client's certificate stands for.
     pub fn identity(&self) -> Option<&Identity> {
         self.0.identity.as_ref()
+    }
+
+    /// The listener that accepted the connection; `None` for the client port and the internal one.
+    pub fn listener(&self) -> Option<&str> {
+        self.0.listener.as_deref()
     }
 
     /// What the client does.

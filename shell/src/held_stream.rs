@@ -10,6 +10,7 @@ use tonic::transport::server::Connected;
 
 use crate::authority::AuthorityFilter;
 use crate::connection::Connection;
+use crate::places::{ListenerName, Place};
 use crate::transport::Transport;
 
 /// A connection, and the value that is dropped with it.
@@ -22,22 +23,34 @@ pub struct HeldStream<H> {
     _held: H,
 }
 
-impl<H> HeldStream<H> {
-    /// A connection of HTTP/2.
-    pub fn http2(stream: Transport, held: H) -> HeldStream<H> {
-        HeldStream {
-            authorities: Some(AuthorityFilter::new()),
-            ..HeldStream::new(stream, held)
-        }
+impl HeldStream<Place> {
+    /// A connection that a port has accepted.
+    pub fn accepted(stream: Transport, place: Place) -> HeldStream<Place> {
+        let listener = place.listener.clone();
+        HeldStream::of_listener(stream, place, listener)
     }
 
+    /// Such a connection of HTTP/2.
+    pub fn http2(stream: Transport, place: Place) -> HeldStream<Place> {
+        HeldStream {
+            authorities: Some(AuthorityFilter::new()),
+            ..HeldStream::accepted(stream, place)
+        }
+    }
+}
+
+impl<H> HeldStream<H> {
     pub fn new(stream: Transport, held: H) -> HeldStream<H> {
+        HeldStream::of_listener(stream, held, None)
+    }
+
+    fn of_listener(stream: Transport, held: H, listener: ListenerName) -> HeldStream<H> {
         // A peer without an address has already disconnected.
         let peer = stream.peer();
         let identity = stream.identity();
         HeldStream {
             stream,
-            connection: Connection::from_peer(peer, identity),
+            connection: Connection::from_peer(peer, identity, listener),
             authorities: None,
             _held: held,
         }

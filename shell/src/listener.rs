@@ -5,7 +5,6 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use ottla_model::limits::{H2_CONNECTION_WINDOW, H2_FRAME_SIZE, H2_STREAM_WINDOW};
@@ -20,14 +19,14 @@ use tonic::transport::Server;
 
 use crate::door::{Door, OPENING_BYTES_MAX, door};
 use crate::held_stream::HeldStream;
+use crate::places::{Exceeded, ListenerName, Place, Places};
 use crate::transport::{Transport, Unserved};
 
 /// How long a new connection may take to send enough to identify its protocol; for gRPC, that
 /// includes its settings.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
-/// A Kafka connection without a request for this long is closed (Kafka's
-/// `connections.max.idle.ms`).
-pub const KAFKA_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long a Kafka client may wait before its first request.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 /// Idle connections get a keepalive ping this often, and are closed if there is no answer in time,
 /// so that peers that disappeared do not take up places.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -40,10 +39,13 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const PEEK_PAUSE: Duration = Duration::from_millis(5);
 
 /// The purpose of a port, for the text of refusals.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct PortPurpose {
     /// "client" or "internal".
     pub name: &'static str,
+    pub listener: ListenerName,
+    /// Shared by the ports that have one limit of connections.
+    pub places: Places,
     /// What a client should do instead.
     pub hint: String,
     /// Serves Kafka clients; without it they are refused.
@@ -65,25 +67,6 @@ pub struct PortLimits {
     pub streams_per_connection: u32,
 }
 
-/// One place among the open connections. Dropping it releases the place.
-pub struct Place(Arc<AtomicUsize>);
-
-impl Place {
-    fn take(open: &Arc<AtomicUsize>, most: usize) -> Option<Place> {
-        if open.fetch_add(1, Ordering::Relaxed) >= most {
-            open.fetch_sub(1, Ordering::Relaxed);
-            return None;
-        }
-        Some(Place(Arc::clone(open)))
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
 /// An accepted connection, counted as long as it lives.
 pub type Accepted = HeldStream<Place>;
 
@@ -94,6 +77,8 @@ pub struct ServeKafka {
     pub serve: Arc<dyn Fn(Accepted) + Send + Sync>,
     /// How long a new connection from an address waits until it is served, whatever its protocol.
     pub pause: Arc<dyn Fn(IpAddr) -> Duration + Send + Sync>,
+    /// How many connections an address may have, whatever their protocols.
+    pub connections_max: Arc<dyn Fn(IpAddr) -> usize + Send + Sync>,
 }
 
 /// Serves a connection of HTTP/1, on any runtime.
@@ -158,7 +143,6 @@ pub async fn accept(
             return;
         }
     };
-    let open = Arc::new(AtomicUsize::new(0));
     let mut turn = 0;
     loop {
         let accepted = tokio::select! {
@@ -174,8 +158,7 @@ pub async fn accept(
                 continue;
             }
         };
-        let Some(place) = Place::take(&open, limits.connections) else {
-            tracing::warn!(%peer, open = limits.connections, "refused a connection: too many are open");
+        let Some(place) = admit(&purpose, peer, limits.connections) else {
             continue;
         };
         turn = (turn + 1) % servers.len().max(1);
@@ -201,6 +184,22 @@ pub async fn accept(
     }
 }
 
+fn admit(purpose: &PortPurpose, peer: SocketAddr, most: usize) -> Option<Place> {
+    let (address, kafka) = (peer.ip().to_canonical(), purpose.kafka.as_ref());
+    let of_address = kafka.map_or(usize::MAX, |kafka| (kafka.connections_max)(address));
+    let listener = purpose.listener.clone();
+    match purpose.places.take(listener, address, most, of_address) {
+        Ok(place) => return Some(place),
+        Err(Exceeded::All) => {
+            tracing::warn!(%peer, open = most, "refused a connection: too many are open");
+        }
+        Err(Exceeded::OfAddress) => {
+            tracing::warn!(%peer, open = of_address, "refused a connection: its address has reached max.connections.per.ip");
+        }
+    }
+    None
+}
+
 async fn greet(
     stream: TcpStream,
     place: Place,
@@ -214,7 +213,7 @@ async fn greet(
     }
     if purpose.kafka.is_some() {
         // A Kafka client may connect long before its first request. A failure recurs below.
-        let _ = tokio::time::timeout(KAFKA_IDLE_TIMEOUT, stream.peek(&mut [0])).await;
+        let _ = tokio::time::timeout(FIRST_REQUEST_TIMEOUT, stream.peek(&mut [0])).await;
     }
     let Ok(Some(door)) = tokio::time::timeout(OPENING_TIMEOUT, opening(&stream)).await else {
         tracing::debug!(%peer, port = purpose.name, "a connection timed out before its protocol was known");
@@ -234,7 +233,7 @@ async fn greet(
             let _ = server.send(Ok(HeldStream::http2(stream, place))).await;
         }
         (Door::Kafka, Some(kafka), _) if is_open => {
-            (kafka.serve)(HeldStream::new(Transport::Plain(stream), place));
+            (kafka.serve)(HeldStream::accepted(Transport::Plain(stream), place));
         }
         (Door::Http1, _, Some(serve)) if is_open => {
             if let Ok(stream) = stream.into_std() {
@@ -279,7 +278,7 @@ async fn greet_encrypted(
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, message));
     }
     match (&purpose.kafka, stream.is_http2()) {
-        (Some(kafka), false) => (kafka.serve)(HeldStream::new(stream, place)),
+        (Some(kafka), false) => (kafka.serve)(HeldStream::accepted(stream, place)),
         _ => {
             // The server may be stopping.
             let _ = server.send(Ok(HeldStream::http2(stream, place))).await;
@@ -370,19 +369,4 @@ async fn kafka_refusal(stream: &TcpStream) -> Vec<u8> {
     answer.extend_from_slice(&35i16.to_be_bytes());
     answer.extend_from_slice(&0u32.to_be_bytes());
     answer
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_place_is_taken_as_long_as_its_connection_lives() {
-        let open = Arc::new(AtomicUsize::new(0));
-        let first = Place::take(&open, 2);
-        let second = Place::take(&open, 2);
-        assert!(first.is_some() && second.is_some() && Place::take(&open, 2).is_none());
-        drop(first);
-        assert!(Place::take(&open, 2).is_some());
-    }
 }

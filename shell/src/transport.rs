@@ -30,7 +30,7 @@ impl Transport {
         let stream = timeout(HANDSHAKE_TIMEOUT, accepting).await??;
         let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let identity = certificates.first().map(|it| tls.identify(it));
-        if identity == Some(Identity::default()) {
+        if identity == Some(Identity::default()) && tls.identifies_users() {
             let peer = stream.get_ref().0.peer_addr().ok();
             tracing::info!(?peer, "the subject of a client certificate maps to no user");
         }

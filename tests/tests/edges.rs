@@ -9,14 +9,18 @@ use cargo_metadata::{DependencyKind, MetadataCommand};
 const MAY_USE: &[(&str, &[&str])] = &[
     ("ottla-access", &[]),
     ("ottla-model", &["ottla-access"]),
+    ("ottla-platform", &[]),
     ("ottla-tls", &[]),
     ("ottla-auth", &["ottla-access"]),
     ("base2histogram", &[]),
     ("ottla-metadata", &["ottla-access", "ottla-model"]),
     ("ottla-kafka", &[]),
-    ("ottla-log", &["ottla-model"]),
+    ("ottla-log", &["ottla-model", "ottla-platform"]),
     ("ottla-proto", &["ottla-access", "ottla-model"]),
-    ("ottla-shell", &["ottla-model", "ottla-tls"]),
+    (
+        "ottla-shell",
+        &["ottla-model", "ottla-platform", "ottla-tls"],
+    ),
     (
         "ottla-controller-core",
         &["ottla-access", "ottla-metadata", "ottla-model"],
@@ -30,6 +34,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "ottla-log",
             "ottla-metadata",
             "ottla-model",
+            "ottla-platform",
             "ottla-proto",
             "ottla-shell",
         ],

@@ -144,6 +144,25 @@ fn cores_know_neither_clock_nor_thread_nor_file() {
     }
 }
 
+#[test]
+fn only_the_platform_crate_names_a_platform() {
+    for (path, text) in sources() {
+        let file = name(&path);
+        if is_test(&path) || file.starts_with("platform/") || file.contains("/examples/") {
+            continue;
+        }
+        for (number, line) in production(&text) {
+            let word = ["target_os", "\"/proc"]
+                .into_iter()
+                .find(|it| line.contains(it));
+            assert!(
+                word.is_none(),
+                "{file}:{number} has {word:?}; use ottla-platform"
+            );
+        }
+    }
+}
+
 /// The rooms of the broker, the lowest first.
 const ROOMS: [&str; 8] = [
     "base",

@@ -1,7 +1,7 @@
 //! Reads certificates and keys in PEM form. Every error names the file and what to do.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
@@ -74,8 +74,33 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
+static IN_MEMORY: Mutex<Vec<(PathBuf, Vec<u8>)>> = Mutex::new(Vec::new());
+
+/// A path for [`Files`] that stands for this text as long as the process runs. For keys that must
+/// not be written to a disk decrypted. `name` is for messages.
+pub fn in_memory(name: &str, pem: &str) -> PathBuf {
+    let mut all = IN_MEMORY.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((path, _)) = all.iter().find(|(_, known)| known == pem.as_bytes()) {
+        return path.clone();
+    }
+    // Absolute, so that no directory is put before it.
+    let path = PathBuf::from(format!("/(memory {})/{name}", all.len()));
+    all.push((path.clone(), pem.into()));
+    path
+}
+
+/// The content of a file, or of a path from [`in_memory`].
+pub fn read_pem(file: &Path) -> Result<Vec<u8>, TlsError> {
+    read(Some(&file.to_owned())).map(Option::unwrap_or_default)
+}
+
 fn read(file: Option<&PathBuf>) -> Result<Option<Vec<u8>>, TlsError> {
     let Some(file) = file else { return Ok(None) };
+    let all = IN_MEMORY.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, pem)) = all.iter().find(|(path, _)| path == file) {
+        return Ok(Some(pem.clone()));
+    }
+    drop(all);
     let failed = |source| TlsError::Read {
         file: file.clone(),
         source,
@@ -88,8 +113,7 @@ fn read(file: Option<&PathBuf>) -> Result<Option<Vec<u8>>, TlsError> {
 
 /// The certificates in a file.
 pub(crate) fn certificates_in(file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let pem = read(Some(&file.to_owned()))?;
-    certificates(file, &pem.unwrap_or_default())
+    certificates(file, &read_pem(file)?)
 }
 
 fn certificates(file: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {

@@ -17,7 +17,7 @@ mod validity;
 mod tests;
 
 pub use client::ClientTls;
-pub use files::{Files, TlsError, provider as crypto};
+pub use files::{Files, TlsError, in_memory, provider as crypto, read_pem};
 pub use hello::{HELLO_BYTES_MAX, Hello, hello};
 pub use identity::{Identity, NodeRef};
 pub use mapping::PrincipalMapping;

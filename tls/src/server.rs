@@ -29,6 +29,10 @@ pub struct ServerOptions {
     pub principal_mapping: Option<PrincipalMapping>,
     /// Whether a client that offers both versions of HTTP gets HTTP/2, which gRPC needs.
     pub prefers_http2: bool,
+    /// Whether a certificate stands for no user, because clients log in by SASL.
+    pub ignores_subjects: bool,
+    /// Whether a certificate stands for no node, because the CA is not the cluster's.
+    pub ignores_nodes: bool,
 }
 
 /// The TLS of a port. New connections use the latest certificates.
@@ -59,7 +63,15 @@ impl ServerTls {
 
     /// Who the verified certificate of a client stands for.
     pub fn identify(&self, certificate: &CertificateDer<'_>) -> Identity {
-        Identity::mapped(certificate, self.options.principal_mapping.as_ref())
+        let mut identity = Identity::mapped(certificate, self.options.principal_mapping.as_ref());
+        identity.user.take_if(|_| self.options.ignores_subjects);
+        identity.node.take_if(|_| self.options.ignores_nodes);
+        identity
+    }
+
+    /// Whether certificates stand for users.
+    pub fn identifies_users(&self) -> bool {
+        !self.options.ignores_subjects
     }
 
     /// The settings for a new connection.

@@ -2,17 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::pki_types::UnixTime;
 use webpki::{EndEntityCert, Error, KeyUsage};
 use x509_parser::parse_x509_certificate;
 
-use crate::files::{Files, TlsError, provider};
+use crate::files::{Files, TlsError, certificates_in, provider};
 
 /// When the first certificate in a file expires, in seconds since 1970. `None` if that cannot be
 /// read.
 pub fn expires_at(file: &Path) -> Option<i64> {
-    let certificate = CertificateDer::from_pem_file(file).ok()?;
+    let certificate = certificates_in(file).ok()?.into_iter().next()?;
     let (_, certificate) = parse_x509_certificate(&certificate).ok()?;
     Some(certificate.validity().not_after.timestamp())
 }

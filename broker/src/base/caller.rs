@@ -63,6 +63,11 @@ impl Caller {
         connection.is_some_and(Connection::is_encrypted)
     }
 
+    /// The listener whose addresses the client is told; `None` for the client port.
+    pub fn listener_name(&self) -> Option<&str> {
+        self.connection.as_ref()?.listener()
+    }
+
     /// Whether another broker forwards the call.
     pub fn is_forwarded(&self) -> bool {
         self.listener == Listener::Internal

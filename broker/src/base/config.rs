@@ -1,16 +1,18 @@
 //! The configuration of a broker.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_access::Policy;
 use ottla_metadata::Endpoint;
 use ottla_model::{IncarnationId, NodeId};
-use ottla_shell::Dialer;
+use ottla_shell::{Connection, Dialer};
 
-use crate::base::LoginPolicy;
 use crate::base::identity::BrokerIdentity;
 use crate::base::traces::Traces;
+use crate::base::{Caller, LoginPolicy};
 
 /// A broker's settings, already checked.
 #[derive(Debug, Clone)]
@@ -59,8 +61,41 @@ pub struct BrokerConfig {
     pub dialer: Dialer,
     /// What decides about access where no rule does.
     pub access: Policy,
-    /// How clients authenticate.
+    /// How clients authenticate at the client port.
     pub login: LoginPolicy,
+    /// The further listeners for clients, by name.
+    pub listeners: BTreeMap<String, ClientListener>,
+    /// The settings of the cluster that the node's configuration has.
+    pub static_configs: BTreeMap<String, String>,
+    /// Kafka's settings that describe the listeners, for DescribeConfigs.
+    pub described_listeners: Vec<(&'static str, String)>,
+    pub log_filter: Option<Arc<dyn LogFilter>>,
+}
+
+/// A listener for clients.
+#[derive(Debug, Clone)]
+pub struct ClientListener {
+    pub endpoint: Endpoint,
+    pub login: LoginPolicy,
+}
+
+/// What the process logs, in the form `level,module=level`.
+pub trait LogFilter: std::fmt::Debug + Send + Sync {
+    fn get(&self) -> String;
+    fn set(&self, filter: &str) -> Result<(), String>;
+}
+
+impl BrokerConfig {
+    /// How the client of a connection authenticates.
+    pub fn login_at(&self, connection: Option<&Connection>) -> &LoginPolicy {
+        let name = connection.and_then(Connection::listener);
+        let listener = name.and_then(|name| self.listeners.get(name));
+        listener.map_or(&self.login, |it| &it.login)
+    }
+
+    pub(crate) fn login_of(&self, caller: &Caller) -> &LoginPolicy {
+        self.login_at(caller.connection.as_ref())
+    }
 }
 
 /// The rate and the interval of the scrubber.

@@ -1,19 +1,29 @@
 //! Which clients have to authenticate, and how they may.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use ottla_access::{Credential, Mechanism};
 use ottla_auth::{SaslMechanism, TokenRules};
 
-/// How clients authenticate.
+/// How the clients of a listener authenticate.
 #[derive(Debug, Clone, Default)]
 pub struct LoginPolicy {
     /// Whether a client that has not authenticated is refused.
     pub is_required: bool,
     /// The largest Kafka request before a login, where one is required.
     pub request_bytes_max: usize,
-    /// Whether something before this broker encrypts the connections of clients.
+    /// Whether credentials in gRPC and HTTP count. Otherwise they may come from a proxy.
+    pub checks_credentials: bool,
+    /// Whether passwords may come without TLS: behind a proxy, or with `SASL_PLAINTEXT`.
     pub is_behind_tls: bool,
+    /// Whether the console's calls come with the certificate of a node.
+    pub identifies_nodes: bool,
+    /// The enabled SASL mechanisms; `None` for all.
+    pub mechanisms: Option<Vec<SaslMechanism>>,
+    /// Users from the broker's configuration. They go before those in the metadata.
+    pub users: Arc<BTreeMap<String, Vec<(Mechanism, Credential)>>>,
     /// Which tokens are accepted; `None` for none.
     pub tokens: Option<Arc<ArcSwap<TokenRules>>>,
     /// Notified when a token is signed with an unknown key: the issuer may have new ones.
@@ -33,6 +43,15 @@ impl LoginPolicy {
             SaslMechanism::Scram(_) => true,
             SaslMechanism::OauthBearer => self.tokens.is_some() && self.is_private(is_encrypted),
         };
-        SaslMechanism::ALL.into_iter().filter(is_offered).collect()
+        let all = SaslMechanism::ALL.into_iter();
+        all.filter(|it| self.is_enabled(*it))
+            .filter(is_offered)
+            .collect()
+    }
+
+    pub fn is_enabled(&self, mechanism: SaslMechanism) -> bool {
+        self.mechanisms
+            .as_ref()
+            .is_none_or(|it| it.contains(&mechanism))
     }
 }

@@ -17,8 +17,8 @@ use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 use ottla_model::limits::{
     ANSWER_BYTES_IN_FLIGHT, ANSWER_BYTES_PER_HOST, BATCH_BYTES_DEFAULT, FETCH_BYTES_IN_FLIGHT,
-    FETCH_BYTES_MAX, FETCH_BYTES_PER_HOST, FETCH_BYTES_PER_STREAM, INCOMING_BYTES_IN_FLIGHT,
-    INCOMING_BYTES_PER_HOST, VIEW_BYTES_IN_FLIGHT, VIEW_BYTES_PER_HOST,
+    FETCH_BYTES_MAX, FETCH_BYTES_PER_CONNECTION, FETCH_BYTES_PER_HOST, FETCH_BYTES_PER_STREAM,
+    INCOMING_BYTES_IN_FLIGHT, INCOMING_BYTES_PER_HOST, VIEW_BYTES_IN_FLIGHT, VIEW_BYTES_PER_HOST,
 };
 use ottla_shell::{Connection, Progress};
 use parking_lot::Mutex;
@@ -334,6 +334,9 @@ impl CallBudget {
     /// connection that has read little gets less. Waits without limit for the connection's own
     /// unread responses, and for a bounded time for the shared limits.
     pub async fn reserve(&self, max_bytes: usize) -> Result<Unread, ApiError> {
+        if let Some(large) = self.try_reserve_large(max_bytes) {
+            return Ok(large);
+        }
         let mut most = max_bytes.clamp(BATCH_BYTES_DEFAULT, FETCH_BYTES_MAX);
         if let Some(call) = &self.call {
             most = most.min(BATCH_BYTES_DEFAULT.max(call.connection.share() / 2));
@@ -351,6 +354,33 @@ impl CallBudget {
             }
         }
         self.reserve_shared(permits, most).await
+    }
+
+    /// Room for more than an ordinary response, if it is free now, and the connection has read much
+    /// and has nothing unread.
+    fn try_reserve_large(&self, bytes: usize) -> Option<Unread> {
+        let call = self.call.as_ref().filter(|_| bytes > FETCH_BYTES_MAX)?;
+        let take = |room: &Arc<Semaphore>, bytes: usize| {
+            Arc::clone(room)
+                .try_acquire_many_owned(u32::try_from(bytes).ok()?)
+                .ok()
+        };
+        let mut permits = vec![take(
+            call.connection.unread_bytes(),
+            FETCH_BYTES_PER_CONNECTION,
+        )?];
+        for part in call.part.as_deref().into_iter().chain([&self.room.all]) {
+            // Half of what is free stays for others.
+            let is_free = part.room.available_permits() >= 2 * bytes;
+            permits.push(is_free.then(|| take(&part.room, bytes))??);
+        }
+        Some(Unread {
+            permits,
+            bytes,
+            call: self.call.clone(),
+            is_answer: false,
+            trace: None,
+        })
     }
 
     /// Reserves room for a response with a batch that is larger than the limits of a stream and a

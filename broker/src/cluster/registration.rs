@@ -324,6 +324,10 @@ impl Registration {
             directory_id: Bytes::copy_from_slice(config.identity.directory_id.as_bytes()),
             client_endpoint: Some(endpoint(&config.client_endpoint)),
             internal_endpoint: Some(endpoint(&config.internal_endpoint)),
+            listeners: (config.listeners.iter())
+                .map(|(name, it)| (name.clone(), endpoint(&it.endpoint)))
+                .collect(),
+            static_configs: config.static_configs.clone().into_iter().collect(),
             rack: config.rack.clone().unwrap_or_default(),
             version: config.version.clone(),
             previous_broker_epoch: self.previous_epoch.map(|epoch| epoch.0),

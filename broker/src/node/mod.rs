@@ -8,12 +8,13 @@ use std::sync::{Arc, OnceLock};
 
 use ottla_auth::Secret;
 use ottla_log::LogStore;
+use ottla_model::admin::{AdminRequest, CreateTopic};
 use ottla_model::error::ApiError;
 use ottla_model::limits::{
     ADMIN_MESSAGE_BYTES_MAX, CLIENT_MESSAGE_BYTES_MAX, CLUSTER_MESSAGE_BYTES_MAX,
     FETCH_MESSAGE_BYTES_MAX, INTERNAL_MESSAGE_BYTES_MAX, SMALL_MESSAGE_BYTES_MAX,
 };
-use ottla_model::{BrokerEpoch, ClusterId};
+use ottla_model::{BrokerEpoch, ClusterId, ErrorCode};
 use ottla_proto::messages::{PRODUCE_PATH, ReadByItself};
 use ottla_proto::v1::access_service_server::AccessServiceServer;
 use ottla_proto::v1::admin_service_server::AdminServiceServer;
@@ -30,6 +31,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tonic::service::{Routes, RoutesBuilder};
 
 use crate::base::config::BrokerConfig;
@@ -40,6 +42,7 @@ use crate::doors::grpc::{
     OperationsRpc, Paced, ProbeIdentity, ReplicaRpc, TransactionRpc, Watches,
 };
 use crate::doors::kafka;
+use crate::service::topics::change;
 use crate::service::{Broker, BrokerCell};
 use crate::upkeep::producer_state;
 use recovery::{Starter, or_panic};
@@ -77,10 +80,9 @@ pub struct BrokerNode {
     cell: BrokerCell,
     identity: ProbeIdentity,
     health: Health,
-    health_routes: Mutex<Option<RoutesBuilder>>,
     store: Arc<OnceLock<Arc<LogStore>>>,
     tasks: Arc<Mutex<Vec<JoinHandle<()>>>>,
-    config: BrokerConfig,
+    config: Arc<BrokerConfig>,
     background: Arc<Stop>,
     recovered: watch::Receiver<bool>,
     metrics: Metrics,
@@ -98,8 +100,7 @@ impl BrokerNode {
         let cell = BrokerCell::default();
         let store = Arc::new(OnceLock::new());
         let tasks = Arc::new(Mutex::new(Vec::new()));
-        let mut routes = RoutesBuilder::default();
-        let health = Health::starting(&mut routes);
+        let health = Health::starting();
         let identity = ProbeIdentity {
             node_id: config.node_id,
             incarnation: Some(config.incarnation),
@@ -132,10 +133,9 @@ impl BrokerNode {
             cell,
             identity,
             health,
-            health_routes: Mutex::new(Some(routes)),
             store,
             tasks,
-            config,
+            config: Arc::new(config),
             background,
             recovered,
             metrics: metrics.clone(),
@@ -156,13 +156,14 @@ impl BrokerNode {
     /// A service whose calls are counted, whose callers are known, and held to their quotas.
     fn for_clients<S>(&self, service: S) -> Counted<Identified<Paced<S>>> {
         let paced = Paced::new(service, &self.cell);
-        let identified = Identified::new(paced, self.cell.clone(), self.needs_login());
+        let identified = Identified::new(paced, self.cell.clone(), Arc::clone(&self.config));
         Counted::new(identified, &self.metrics)
     }
 
     /// The services for clients.
     pub fn client_routes(&self) -> Routes {
-        let mut routes = self.health_routes.lock().take().unwrap_or_default();
+        let mut routes = RoutesBuilder::default();
+        self.health.add_to(&mut routes);
         let cell = &self.cell;
         let admin = AdminServiceServer::new(AdminRpc(cell.clone()))
             .max_decoding_message_size(ADMIN_MESSAGE_BYTES_MAX);
@@ -208,6 +209,7 @@ impl BrokerNode {
             cell: self.cell.clone(),
             identity: self.identity.clone(),
         };
+        self.health.add_to(routes);
         routes.add_service(self.log_service(Listener::Internal));
         routes.add_service(TransactionServiceServer::new(TransactionRpc {
             cell: self.cell.clone(),
@@ -241,14 +243,33 @@ impl BrokerNode {
         Ok(Visit { broker, caller })
     }
 
-    /// Whether clients have to authenticate.
-    pub fn needs_login(&self) -> bool {
-        self.config.login.is_required
+    /// Whether the client of a connection has to authenticate.
+    pub fn needs_login(&self, connection: &Connection) -> bool {
+        self.config.login_at(Some(connection)).is_required
+    }
+
+    /// Creates a topic that the node's configuration names, unless it exists.
+    pub async fn create_topic(
+        &self,
+        topic: CreateTopic,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        let (broker, caller) = (self.cell.get()?, Caller::this_broker("configuration"));
+        match change(broker, &caller, deadline, AdminRequest::CreateTopic(topic)).await {
+            Err(refused) if refused.error.code != ErrorCode::TopicAlreadyExists => {
+                Err(refused.error)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Whether the console's calls for this user name the visitor's address.
-    pub fn forwards_address(&self, user: Option<&str>) -> Result<bool, ApiError> {
-        self.cell.get()?.forwards_address(user)
+    pub fn forwards_address(
+        &self,
+        connection: &Connection,
+        user: Option<&str>,
+    ) -> Result<bool, ApiError> {
+        self.cell.get()?.forwards_address(connection, user)
     }
 
     /// Whether clients are served; otherwise why not.

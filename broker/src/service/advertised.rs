@@ -21,7 +21,10 @@ pub fn check(broker: &Broker, caller: &Caller) {
     let (Some(own), Some(client)) = (own, caller.address) else {
         return;
     };
-    let advertised = &own.client_endpoint;
+    // A further listener on loopback is how ports of containers are forwarded.
+    let (advertised, None) = (&own.client_endpoint, caller.listener_name()) else {
+        return;
+    };
     if !is_out_of_reach(&advertised.host, client) {
         return;
     }

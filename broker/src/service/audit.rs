@@ -139,7 +139,12 @@ impl Broker {
     fn audit_admission(&self, caller: &Caller) {
         let because = match &caller.principal {
             Some(principal) if principal.is_anonymous() => "it does not authenticate",
-            Some(_) if !self.config.login.is_private(caller.is_encrypted()) => {
+            Some(_)
+                if !self
+                    .config
+                    .login_of(caller)
+                    .is_private(caller.is_encrypted()) =>
+            {
                 "its connection is not encrypted"
             }
             _ => return,

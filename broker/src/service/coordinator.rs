@@ -10,7 +10,6 @@ use ottla_model::{ErrorCode, PartitionIndex, TopicIdPartition, TopicName};
 use tokio::time::Instant;
 
 use super::Broker;
-use super::lookup::Leader;
 use super::topics::change;
 use crate::base::Caller;
 
@@ -36,27 +35,32 @@ pub fn partition_in(image: &MetadataImage, topic: &str, name: &str) -> Option<To
     Some(TopicIdPartition::new(topic.id, partition))
 }
 
+/// A coordinator, and its address for the client that asked.
+#[derive(Debug)]
+pub struct Located {
+    pub id: ottla_model::NodeId,
+    pub endpoint: ottla_metadata::Endpoint,
+}
+
 /// The broker that coordinates a name. Creates the internal topic when it is first needed.
 pub async fn coordinator_of(
     broker: &Broker,
     caller: &Caller,
     topic: &str,
     name: &str,
-) -> Result<Leader, ApiError> {
+) -> Result<Located, ApiError> {
     let id = state_of(broker, caller, topic, name).await?;
     let image = broker.image.current();
     let unavailable = |message: &str| ApiError::new(ErrorCode::CoordinatorNotAvailable, message);
     let partition = image.partition(id);
-    let leader = partition.and_then(|partition| Some((partition.leader?, partition.leader_epoch)));
-    let (id, epoch) = leader.ok_or_else(|| unavailable("the coordinator is being elected"))?;
-    let endpoint = image
+    let leader = partition.and_then(|partition| partition.leader);
+    let id = leader.ok_or_else(|| unavailable("the coordinator is being elected"))?;
+    let registered = image
         .broker(id)
-        .map(|broker| broker.client_endpoint.clone());
-    Ok(Leader {
-        id,
-        epoch,
-        endpoint: endpoint.ok_or_else(|| unavailable("the coordinator is not registered"))?,
-    })
+        .ok_or_else(|| unavailable("the coordinator is not registered"))?;
+    let endpoint = registered.endpoint(caller.listener_name()).cloned();
+    let endpoint = endpoint.ok_or_else(|| unavailable("the coordinator lacks this listener"))?;
+    Ok(Located { id, endpoint })
 }
 
 /// The partition with the state of a name. Creates the topic when it is first needed.

@@ -104,7 +104,8 @@ pub async fn fetch(
     let mut began = Instant::now();
     let deadline = began + request.max_wait.min(WAIT_MAX);
     let allowed = broker.fetch_bytes_max(caller);
-    let max_bytes = request.max_bytes.min(allowed).clamp(1, FETCH_BYTES_MAX);
+    let allowed = allowed.min(broker.image.current().cluster_config().fetch_bytes_max);
+    let max_bytes = request.max_bytes.min(allowed).max(1);
     let min_bytes = request.min_bytes.clamp(1, max_bytes);
     let changed = Arc::new(Notify::new());
     let traces = broker.config.traces.as_ref();

@@ -17,9 +17,8 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::audit::audit;
-use super::coordinator::{coordinator_of, partition_in, state_of};
+use super::coordinator::{Located, coordinator_of, partition_in, state_of};
 use super::joining::{ASKED_MAX, InTransaction, confirm};
-use super::lookup::Leader;
 use super::{Broker, transactions};
 use crate::base::{Caller, Isolation};
 use crate::coordinators::{ImageTopics, Machine as _, Moment, Shard};
@@ -34,7 +33,7 @@ pub async fn coordinator(
     broker: &Broker,
     caller: &Caller,
     group: &str,
-) -> Result<Leader, ApiError> {
+) -> Result<Located, ApiError> {
     broker.permit(caller, Operation::Describe, Resource::group(group))?;
     coordinator_of(broker, caller, Groups::TOPIC, group).await
 }

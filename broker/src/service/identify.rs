@@ -92,9 +92,13 @@ impl Default for KnownPasswords {
 }
 
 impl KnownPasswords {
-    fn print(&self, user: &str, password: &Secret) -> [u8; 32] {
-        // A name has no NUL.
-        fingerprint(&self.key, &format!("{user}\0{}", password.expose()))
+    fn print(&self, caller: &Caller, user: &str, password: &Secret) -> [u8; 32] {
+        // Listeners may have different users. A name has no NUL.
+        let listener = caller.listener_name().unwrap_or_default();
+        fingerprint(
+            &self.key,
+            &format!("{listener}\0{user}\0{}", password.expose()),
+        )
     }
 
     fn find(&self, access: &Arc<Access>, print: &[u8; 32]) -> Option<Identity> {
@@ -121,40 +125,44 @@ impl KnownPasswords {
 }
 
 impl Broker {
-    /// Whether it counts what clients send to prove who they are. An open node ignores it: it may
-    /// come from a proxy before the node.
-    pub fn heeds_credentials(&self) -> bool {
-        self.config.access.is_closed
-    }
-
     /// Who a client is that sent this proof.
     pub async fn identify(
         self: &Arc<Self>,
         caller: &Caller,
         proof: Proof,
     ) -> Result<Identity, ApiError> {
-        if !self.config.login.is_private(caller.is_encrypted()) {
+        let policy = self.config.login_of(caller);
+        if !policy.is_private(caller.is_encrypted()) {
             let message = "passwords and tokens are accepted only over TLS";
+            return Err(ApiError::new(ErrorCode::SaslAuthenticationFailed, message));
+        }
+        let is_token = matches!(proof, Proof::Token(_));
+        let fits = |it: SaslMechanism| (it == SaslMechanism::OauthBearer) == is_token;
+        if !policy.mechanisms(true).into_iter().any(fits) && policy.mechanisms.is_some() {
+            let message = "this listener has no SASL mechanism for such credentials";
             return Err(ApiError::new(ErrorCode::SaslAuthenticationFailed, message));
         }
         let access = Arc::clone(&self.image.current().access);
         let identified = match proof {
             Proof::Password { user, password } => {
-                let print = self.known_passwords.print(&user, &password);
+                let print = self.known_passwords.print(caller, &user, &password);
                 if let Some(identity) = self.known_passwords.find(&access, &print) {
                     return Ok(identity);
                 }
-                let here = Arc::clone(self);
-                let checked = read_blocking(move || check_password(&here, &user, &password));
+                let (here, caller) = (Arc::clone(self), caller.clone());
+                let checked =
+                    read_blocking(move || check_password(&here, &caller, &user, &password));
                 let checked = checked.await?;
                 if let Ok(identity) = &checked {
                     self.known_passwords.add(access, print, identity.clone());
                 }
                 checked
             }
-            Proof::Token(token) => self.with_realm(|realm| check_token(token.expose(), realm)),
+            Proof::Token(token) => {
+                self.with_realm(caller, |realm| check_token(token.expose(), realm))
+            }
             Proof::Session(session) => {
-                self.with_realm(|realm| check_session(session.expose(), realm))
+                self.with_realm(caller, |realm| check_session(session.expose(), realm))
             }
         };
         identified.map_err(|failure| refuse(self, caller, &failure))
@@ -165,7 +173,7 @@ impl Broker {
         let until_ms = self.clock.wall().0 + SESSION_MS;
         let user = caller.principal.as_ref().filter(|it| !it.is_anonymous());
         let open = |realm: &Realm<'_>| open_session(user?.name(), until_ms, realm);
-        let session = self.with_realm(open).ok_or_else(|| {
+        let session = self.with_realm(caller, open).ok_or_else(|| {
             let message = "only a user who has authenticated with a password can open a session";
             ApiError::new(ErrorCode::InvalidRequest, message)
         })?;
@@ -173,13 +181,26 @@ impl Broker {
     }
 
     /// Calls `check` with what clients are checked against now.
-    pub fn with_realm<T>(&self, check: impl FnOnce(&Realm<'_>) -> T) -> T {
-        let access = Arc::clone(&self.image.current().access);
-        let tokens = self.config.login.tokens.as_ref().map(|it| it.load());
+    pub fn with_realm<T>(&self, caller: &Caller, check: impl FnOnce(&Realm<'_>) -> T) -> T {
+        let (image, policy) = (self.image.current(), self.config.login_of(caller));
+        let access = &image.access;
+        let tokens = policy.tokens.as_ref().map(|it| it.load());
+        // The metadata has a secret from its first user on. Sessions need one before.
+        let cluster = image
+            .cluster_id
+            .filter(|_| access.secret.is_empty() && !policy.users.is_empty());
         check(&Realm {
-            credentials: &|user, mechanism| access.credential(user, mechanism).cloned(),
+            credentials: &|user, mechanism| match policy.users.get(user) {
+                Some(own) => own
+                    .iter()
+                    .find(|it| it.0 == mechanism)
+                    .map(|it| it.1.clone()),
+                None => access.credential(user, mechanism).cloned(),
+            },
             decoys: Decoys {
-                secret: &access.secret,
+                secret: cluster
+                    .as_ref()
+                    .map_or(&access.secret[..], |it| it.as_bytes()),
                 iterations: ITERATIONS_DEFAULT,
             },
             tokens: tokens.as_ref().map(|it| &***it),
@@ -188,10 +209,15 @@ impl Broker {
     }
 }
 
-fn check_password(broker: &Broker, user: &str, password: &Secret) -> Result<Identity, Failure> {
+fn check_password(
+    broker: &Broker,
+    caller: &Caller,
+    user: &str,
+    password: &Secret,
+) -> Result<Identity, Failure> {
     let message = format!("\0{user}\0{}", password.expose());
     let mut server = Server::begin(SaslMechanism::Plain, rand::random());
-    match broker.with_realm(|realm| server.step(message.as_bytes(), realm)) {
+    match broker.with_realm(caller, |realm| server.step(message.as_bytes(), realm)) {
         Step::Done(identity, _) => Ok(identity),
         Step::Failed(failure) => Err(failure),
         Step::Continue(_) => Err(ottla_auth::Reason::Over.into()),

@@ -69,10 +69,10 @@ impl Login {
             let message = "the client did not choose a mechanism before";
             return Err(ApiError::new(ErrorCode::IllegalSaslState, message));
         };
-        let here = Arc::clone(broker);
+        let (here, client) = (Arc::clone(broker), caller.clone());
         // To check a password takes milliseconds.
         let stepped = read_blocking(move || {
-            let step = here.with_realm(|realm| server.step(&message, realm));
+            let step = here.with_realm(&client, |realm| server.step(&message, realm));
             (server, step)
         });
         let (server, step) = stepped.await?;

@@ -1,8 +1,9 @@
 //! Finds the partitions that requests name, and says where their leaders are.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_metadata::{Endpoint, MetadataImage, TopicImage};
+use ottla_metadata::{BrokerRegistration, Endpoint, MetadataImage, TopicImage};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicIdPartition};
 
@@ -29,7 +30,24 @@ pub struct PartitionRef<'a> {
 pub struct Leader {
     pub id: NodeId,
     pub epoch: LeaderEpoch,
-    pub endpoint: Endpoint,
+    client_endpoint: Endpoint,
+    listeners: Arc<BTreeMap<String, Endpoint>>,
+}
+
+impl Leader {
+    pub fn new(broker: &BrokerRegistration, epoch: LeaderEpoch) -> Leader {
+        Leader {
+            id: broker.broker,
+            epoch,
+            client_endpoint: broker.client_endpoint.clone(),
+            listeners: Arc::clone(&broker.listeners),
+        }
+    }
+
+    /// Its address for the clients of a listener, if it has that listener.
+    pub fn endpoint(&self, listener: Option<&str>) -> Option<&Endpoint> {
+        listener.map_or(Some(&self.client_endpoint), |name| self.listeners.get(name))
+    }
 }
 
 /// The error of a request for one partition.
@@ -37,7 +55,7 @@ pub struct Leader {
 pub struct PartitionError {
     pub error: ApiError,
     /// The current leader, if the error is about leadership and there is one.
-    pub leader: Option<Leader>,
+    pub leader: Option<Box<Leader>>,
     /// The records for which a batch is refused, if the others are not at fault.
     pub records: Vec<RefusedRecord>,
 }
@@ -139,7 +157,7 @@ impl Broker {
                 | ErrorCode::UnknownLeaderEpoch
         );
         let leader = match is_about_leadership {
-            true => leader(&self.image.current(), id),
+            true => leader(&self.image.current(), id).map(Box::new),
             false => None,
         };
         PartitionError {
@@ -153,9 +171,5 @@ impl Broker {
 fn leader(image: &MetadataImage, id: TopicIdPartition) -> Option<Leader> {
     let partition = image.partition(id)?;
     let leader = image.broker(partition.leader?)?;
-    Some(Leader {
-        id: leader.broker,
-        epoch: partition.leader_epoch,
-        endpoint: leader.client_endpoint.clone(),
-    })
+    Some(Leader::new(leader, partition.leader_epoch))
 }

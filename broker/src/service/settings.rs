@@ -22,14 +22,14 @@ pub fn of_topic(image: &MetadataImage, topic: &TopicImage) -> Vec<Setting> {
 
 /// All settings that a topic with these own ones would have.
 pub fn of_new_topic(image: &MetadataImage, own: &Overrides<'_>, replicas: usize) -> Vec<Setting> {
-    TopicConfig::describe(own, &overrides(&image.configs), replicas)
+    TopicConfig::describe(own, &image.cluster_overrides(), replicas)
 }
 
 /// All settings of a group.
 pub fn of_group(broker: &Broker, caller: &Caller, group: &str) -> Result<Vec<Setting>, ApiError> {
     broker.permit(caller, Operation::DescribeConfigs, Resource::group(group))?;
     let image = broker.image.current();
-    Ok(Scope::Group.describe(&image.group_overrides(group), &overrides(&image.configs)))
+    Ok(Scope::Group.describe(&image.group_overrides(group), &image.cluster_overrides()))
 }
 
 /// All settings of the cluster.
@@ -37,7 +37,7 @@ pub fn of_cluster(broker: &Broker, caller: &Caller) -> Result<Vec<Setting>, ApiE
     permit_cluster(broker, caller)?;
     let image = broker.image.current();
     Ok(ClusterConfig::describe(
-        &overrides(&image.configs),
+        &image.cluster_overrides(),
         image.brokers.len(),
     ))
 }

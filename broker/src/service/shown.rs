@@ -12,6 +12,8 @@ use crate::base::Caller;
 pub struct Shown {
     /// All if empty.
     pub wanted: Vec<String>,
+    /// The listener whose addresses are shown.
+    pub listener: Option<String>,
     /// Who may not see every topic.
     viewer: Option<Caller>,
 }
@@ -19,7 +21,11 @@ pub struct Shown {
 impl Shown {
     pub fn new(broker: &Broker, caller: &Caller, wanted: Vec<String>) -> Shown {
         let viewer = (!broker.sees_all_topics(caller)).then(|| caller.clone());
-        Shown { wanted, viewer }
+        Shown {
+            wanted,
+            listener: caller.listener_name().map(str::to_owned),
+            viewer,
+        }
     }
 
     /// Whether everybody who asks for the same topics sees the same.

@@ -14,8 +14,7 @@ use ottla_model::{ErrorCode, TopicIdPartition};
 use tokio::time::{sleep, timeout};
 
 use super::Broker;
-use super::coordinator::{coordinator_of, partition_in, state_of};
-use super::lookup::Leader;
+use super::coordinator::{Located, coordinator_of, partition_in, state_of};
 use super::router::Place;
 use crate::base::Caller;
 use crate::coordinators::{Coordinator, Machine as _, Moment, Shard};
@@ -30,7 +29,7 @@ const COMPLETION_PAUSE_MAX: Duration = Duration::from_millis(10);
 const PRODUCER_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The broker that coordinates a transactional id.
-pub async fn coordinator(broker: &Broker, caller: &Caller, id: &str) -> Result<Leader, ApiError> {
+pub async fn coordinator(broker: &Broker, caller: &Caller, id: &str) -> Result<Located, ApiError> {
     broker.permit(caller, Operation::Describe, resource(id))?;
     coordinator_of(broker, caller, Coordinator::TOPIC, id).await
 }

@@ -28,7 +28,8 @@ impl Broker {
             client_id: Arc::from("http"),
             listener: Listener::Client,
         };
-        if let Some(text) = authorization.filter(|_| self.heeds_credentials()) {
+        let policy = self.config.login_of(&caller);
+        if let Some(text) = authorization.filter(|_| policy.checks_credentials) {
             let identity = self.identify(&caller, Proof::parse(text)?).await?;
             caller.principal = Some(identity.principal);
         }
@@ -36,7 +37,7 @@ impl Broker {
             .principal
             .as_ref()
             .is_some_and(Principal::is_anonymous);
-        if is_anonymous && self.config.login.is_required {
+        if is_anonymous && policy.is_required {
             let message = "log in first";
             return Err(ApiError::new(ErrorCode::SaslAuthenticationFailed, message));
         }
@@ -55,11 +56,22 @@ impl Broker {
     /// Whether the console's calls name the address of a visitor, which takes the node's
     /// certificate. If they cannot, a visitor with host ACLs is refused. `user` is whom the calls
     /// have credentials of.
-    pub fn forwards_address(&self, user: Option<&str>) -> Result<bool, ApiError> {
+    pub fn forwards_address(
+        &self,
+        connection: &Connection,
+        user: Option<&str>,
+    ) -> Result<bool, ApiError> {
         let (image, policy) = (self.image.current(), &self.config.access);
         let obstacle = match user {
             _ if !policy.is_closed => return Ok(false),
-            _ if self.config.login.is_behind_tls => "while security.client_tls is \"refused\"",
+            _ if !self.config.login_at(Some(connection)).identifies_nodes => {
+                match connection.listener() {
+                    None if self.config.login.mechanisms.is_none() => {
+                        "while security.client_tls is \"refused\""
+                    }
+                    _ => "on a listener that does not verify the certificates of nodes",
+                }
+            }
             // Version 0.2 would grant such a call the permissions of the node's certificate.
             None if image.level() < LEVEL_0_3 => "before `ottla cluster upgrade`",
             _ => return Ok(true),

@@ -2,9 +2,10 @@
 //! it serves.
 
 mod health;
+mod kafka;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -12,11 +13,14 @@ use serde_json::{Value, json};
 use tracing::info;
 
 use crate::args::OutputArgs;
-use crate::config::{LogSettings, NodeConfig, Overrides, SecuritySettings, TraceSettings};
+use crate::config::{LogSettings, NodeConfig, Outcome, Overrides, SecuritySettings, TraceSettings};
 use crate::exit::{CommandError, CommandResult, Exit};
-use crate::node::{Departure, Node, Security, collector_tls};
+use crate::node::{Departure, Node, Security, collector_tls, described_listeners};
 use crate::output::{self, OutputFormat};
 use crate::{logging, parent, signals};
+
+/// Where the image looks for a file.
+const IMAGE_FILE: &str = "/etc/ottla/ottla.toml";
 
 /// Options of `ottla server`.
 #[derive(Debug, Args)]
@@ -25,7 +29,7 @@ pub struct ServerArgs {
     #[command(subcommand)]
     command: Option<ServerCommand>,
     #[command(flatten)]
-    node: Option<NodeArgs>,
+    node: NodeArgs,
     /// End together with this process, which must be the parent
     #[arg(long, value_name = "PID", hide = true)]
     die_with_parent: Option<i32>,
@@ -53,12 +57,19 @@ struct CheckArgs {
 
 #[derive(Debug, Args)]
 struct NodeArgs {
-    /// The node's configuration file
+    /// The node's configuration file: TOML, or Kafka's if its name ends in .properties. Without
+    /// one, the variables of Kafka's images (KAFKA_*) configure the node
     #[arg(short, long, env = "OTTLA_CONFIG", value_name = "FILE")]
-    config: PathBuf,
+    config: Option<PathBuf>,
     /// The node's data directory; overrides the file
     #[arg(long, env = "OTTLA_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
+    /// A setting of Kafka's; overrides server.properties and variables
+    #[arg(long = "override", value_name = "NAME=VALUE")]
+    overrides: Vec<String>,
+    /// In an image, the file need not exist, and a node without any configuration runs alone
+    #[arg(long, env = "OTTLA_IN_IMAGE", hide = true)]
+    in_image: bool,
 }
 
 impl NodeArgs {
@@ -66,8 +77,27 @@ impl NodeArgs {
         let overrides = Overrides {
             data_dir: self.data_dir.clone(),
         };
-        NodeConfig::load(&self.config, overrides)
-            .map_err(|error| CommandError::new(Exit::Usage, error))
+        let usage = |error| CommandError::new(Exit::Usage, error);
+        let is_missing = |it: &Path| self.in_image && it == Path::new(IMAGE_FILE) && !it.exists();
+        let file = self.config.as_deref().filter(|it| !is_missing(it));
+        if let Some(toml) = file.filter(|it| it.extension().is_none_or(|it| it != "properties")) {
+            if !self.overrides.is_empty() {
+                return Err(CommandError::usage(
+                    "--override is for Kafka's configuration, whose file ends in .properties",
+                ));
+            }
+            return NodeConfig::load(toml, overrides).map_err(usage);
+        }
+        let sources = kafka::sources(file, self.in_image, &self.overrides);
+        let config = NodeConfig::from_kafka(&sources, overrides).map_err(usage)?;
+        let mut outcomes = config.kafka.iter().flat_map(|it| it.report.values());
+        match self.in_image || file.is_some() || outcomes.any(|it| matches!(it, Outcome::Taken(_)))
+        {
+            true => Ok(config),
+            false => Err(CommandError::usage(
+                "--config <FILE> is missing, and no KAFKA_* variable configures the node",
+            )),
+        }
     }
 }
 
@@ -80,18 +110,16 @@ pub async fn run(args: ServerArgs) -> CommandResult {
         Some(ServerCommand::Health(args)) => return health::run(args).await,
         None => {}
     }
-    let Some(node) = args.node else {
-        return Err(CommandError::usage("--config FILE is missing"));
-    };
     if let Some(pid) = args.die_with_parent {
         parent::die_with(pid)?;
     }
-    serve(node.load()?).await
+    serve(args.node.load()?).await
 }
 
 async fn serve(config: NodeConfig) -> CommandResult {
     let mut stop = signals::stop_or_quit()?;
-    let id = config.id;
+    let (id, from_kafka) = (config.id, config.kafka.clone());
+    from_kafka.iter().for_each(kafka::log);
     let node = tokio::select! {
         started = Node::start(config) => started?,
         signal = stop.wait() => {
@@ -102,7 +130,14 @@ async fn serve(config: NodeConfig) -> CommandResult {
     info!(%id, "node started; it serves once it has joined the cluster");
     let failed = node.wait_failed();
     let mut departure = Departure::FromTheCluster;
+    let announce = async {
+        if let Some(from_kafka) = &from_kafka {
+            kafka::announce(&node, id.0, from_kafka).await;
+        }
+        std::future::pending().await
+    };
     tokio::select! {
+        () = announce => {}
         reason = failed => {
             // A node that fails does not move its leaders. The others take over as soon as its
             // connections close.
@@ -133,6 +168,18 @@ fn settings(config: &NodeConfig) -> Vec<(&'static str, Value)> {
     settings.push(("limits.sasl_max_receive_bytes", sasl_bytes.into()));
     settings.extend(trace_settings(&config.traces));
     settings.extend(config.security.iter().flat_map(security_settings));
+    if config.roles.broker && (config.listeners.len() > 1 || config.kafka.is_some()) {
+        settings.extend(
+            described_listeners(config)
+                .into_iter()
+                .map(|(key, it)| (key, it.into())),
+        );
+    }
+    let of_cluster = config
+        .cluster
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"));
+    settings.extend((!config.cluster.is_empty()).then(|| ("cluster", of_cluster.collect())));
     settings.retain(|(key, _)| config.roles.broker || !is_for_brokers_only(key));
     settings
 }
@@ -293,6 +340,9 @@ fn millis(duration: std::time::Duration) -> Value {
 struct Checked {
     ok: bool,
     settings: BTreeMap<&'static str, Value>,
+    /// What became of each setting of Kafka's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kafka: Option<BTreeMap<String, Outcome>>,
 }
 
 /// A setting's value as text: a list separated by commas, a missing value as a dash.
@@ -322,14 +372,19 @@ fn check_config(config: &NodeConfig, format: OutputFormat) -> CommandResult {
     let checked = Checked {
         ok: true,
         settings: settings.iter().cloned().collect(),
+        kafka: config.kafka.as_ref().map(|it| it.report.clone()),
     };
     output::print(format, &checked, |_| {
         let mut text = String::from("ok\n");
         for (key, value) in &settings {
             text.push_str(&format!("{key:<38}{}\n", value_text(value)));
         }
+        text.extend(config.kafka.as_ref().map(kafka::report));
         text
     })?;
+    for warning in config.kafka.iter().flat_map(|it| &it.warnings) {
+        output::note(format_args!("warning: {warning}"));
+    }
     if config.controllers.len().is_multiple_of(2) {
         output::note(format_args!(
             "note: {} controllers tolerate no more failures than {}; use 3 or 5",
@@ -342,8 +397,6 @@ fn check_config(config: &NodeConfig, format: OutputFormat) -> CommandResult {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use clap::Parser;
 
     use super::*;

@@ -1,6 +1,7 @@
 //! Checks a node's configuration: each value, and values that depend on each other. Pure: the
 //! file's values in, the checked configuration or the first problem out.
 
+mod listeners;
 mod security;
 
 use std::collections::BTreeMap;
@@ -8,6 +9,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use ottla_model::config::Scope;
 use ottla_model::{NodeId, limits};
 use ottla_tls::Files;
 use tonic::metadata::AsciiMetadataValue;
@@ -53,14 +55,23 @@ pub(super) fn check(file: &ConfigFile) -> Result<NodeConfig, Problem> {
     if file.console.drills.as_deref() == Some(Path::new("")) {
         return problem("console.drills", "must not be empty; leave it out instead");
     }
-    let listen = listen(file, roles)?;
+    let security = file.security.as_ref().map(security::check).transpose()?;
+    let listeners = listeners::check(file, roles, security.as_ref())?;
+    let listen = listen(file, roles, listeners[0].listen)?;
+    let internal = file.advertise.internal.as_ref();
+    let advertise = Advertise {
+        client: listeners[0].advertise.clone(),
+        internal: advertised("advertise.internal", internal, listen.internal, true)?,
+    };
     Ok(NodeConfig {
         id,
         roles,
         data_dir,
         rack,
-        advertise: advertise(file, roles, listen)?,
+        advertise,
         listen,
+        listeners,
+        cluster: cluster_settings(file, roles)?,
         controllers: voters(file, id, roles)?,
         controller: controller(file)?,
         broker: broker(file)?,
@@ -68,7 +79,8 @@ pub(super) fn check(file: &ConfigFile) -> Result<NodeConfig, Problem> {
         limits: client_limits(file)?,
         console: file.console.clone(),
         traces: traces(file)?,
-        security: file.security.as_ref().map(security::check).transpose()?,
+        security,
+        kafka: None,
     })
 }
 
@@ -90,18 +102,19 @@ fn roles(names: &[RoleName]) -> Result<Roles, Problem> {
     Ok(roles)
 }
 
-fn listen(file: &ConfigFile, roles: Roles) -> Result<Listen, Problem> {
-    let parse = |key: &str, text: &str| match text.parse::<SocketAddr>() {
+fn listen_address(key: &str, text: &str) -> Result<SocketAddr, Problem> {
+    match text.parse::<SocketAddr>() {
         Ok(address) if address.port() != 0 => Ok(address),
         _ => problem(
             key,
             format!("'{text}' is not an IP:port to listen on, such as 0.0.0.0:9092"),
         ),
-    };
-    let listen = Listen {
-        client: parse("listen.client", &file.listen.client)?,
-        internal: parse("listen.internal", &file.listen.internal)?,
-    };
+    }
+}
+
+fn listen(file: &ConfigFile, roles: Roles, client: SocketAddr) -> Result<Listen, Problem> {
+    let internal = listen_address("listen.internal", &file.listen.internal)?;
+    let listen = Listen { client, internal };
     if roles.broker && listen.client == listen.internal {
         return problem(
             "listen.internal",
@@ -114,44 +127,63 @@ fn listen(file: &ConfigFile, roles: Roles) -> Result<Listen, Problem> {
     Ok(listen)
 }
 
-fn advertise(file: &ConfigFile, roles: Roles, listen: Listen) -> Result<Advertise, Problem> {
-    let pick = |key: &str, given: Option<&String>, bound: SocketAddr, told: bool| {
-        let Some(text) = given else {
-            if told && bound.ip().is_unspecified() {
-                return problem(
-                    key,
-                    format!(
-                        "is missing; the node listens on every address ({bound}), so set the \
-                         host:port at which others reach it"
-                    ),
-                );
-            }
-            return Ok(Endpoint::from(bound));
-        };
-        let endpoint = endpoint(key, text)?;
-        if endpoint.is_unspecified() {
+fn advertised(
+    key: &str,
+    given: Option<&String>,
+    bound: SocketAddr,
+    told: bool,
+) -> Result<Endpoint, Problem> {
+    let Some(text) = given else {
+        if told && bound.ip().is_unspecified() {
             return problem(
                 key,
-                format!("nobody can connect to {endpoint}; name this host"),
+                format!(
+                    "is missing; the node listens on every address ({bound}), so set the \
+                         host:port at which others reach it"
+                ),
             );
         }
-        Ok(endpoint)
+        return Ok(Endpoint::from(bound));
     };
-    let given = &file.advertise;
-    Ok(Advertise {
-        client: pick(
-            "advertise.client",
-            given.client.as_ref(),
-            listen.client,
-            roles.broker,
-        )?,
-        internal: pick(
-            "advertise.internal",
-            given.internal.as_ref(),
-            listen.internal,
-            true,
-        )?,
-    })
+    let endpoint = endpoint(key, text)?;
+    if endpoint.is_unspecified() {
+        return problem(
+            key,
+            format!("nobody can connect to {endpoint}; name this host"),
+        );
+    }
+    Ok(endpoint)
+}
+
+/// `[cluster]`. TOML reads a name with dots as nested tables, unless it is quoted.
+fn cluster_settings(file: &ConfigFile, roles: Roles) -> Result<BTreeMap<String, String>, Problem> {
+    if !roles.broker && !file.cluster.is_empty() {
+        return problem("cluster", "counts only in the files of brokers");
+    }
+    let mut settings = BTreeMap::new();
+    let mut left: Vec<_> = file
+        .cluster
+        .iter()
+        .map(|(name, it)| (name.clone(), it))
+        .collect();
+    while let Some((name, value)) = left.pop() {
+        if let Some(table) = value.as_table() {
+            left.extend(
+                table
+                    .iter()
+                    .map(|(part, it)| (format!("{name}.{part}"), it)),
+            );
+            continue;
+        }
+        let value = value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned);
+        let checked = Scope::Cluster.check(&name, &value);
+        let checked =
+            checked.or_else(|error| problem(format!("cluster.{name}"), error.to_string()))?;
+        settings.insert(name, checked.to_owned());
+    }
+    Ok(settings)
 }
 
 fn endpoint(key: &str, text: &str) -> Result<Endpoint, Problem> {

@@ -40,6 +40,9 @@ pub enum ConfigError {
         key: String,
         message: String,
     },
+    /// A setting of Kafka's, under the name by which it was given.
+    #[error("{name}: {message}")]
+    Kafka { name: String, message: String },
     /// A required key is missing.
     #[error("{}: {key}: {message}", path.display())]
     Missing {

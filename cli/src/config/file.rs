@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use ottla_model::limits;
 use serde::{Deserialize, Serialize};
 
+use super::listener::ListenerEntry;
+
 /// The whole file. Unknown keys are refused, because a misspelt key would silently keep its
 /// default.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -15,6 +17,11 @@ pub struct ConfigFile {
     pub listen: ListenSection,
     #[serde(default)]
     pub advertise: AdvertiseSection,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub listeners: Vec<ListenerEntry>,
+    /// Settings of the cluster, which count where none is set.
+    #[serde(default, skip_serializing_if = "toml::Table::is_empty")]
+    pub cluster: toml::Table,
     /// Every controller of the cluster, the same list on every node, brokers included.
     #[serde(default)]
     pub controllers: Vec<ControllerEntry>,
@@ -417,6 +424,8 @@ impl ConfigFile {
             node,
             listen: ListenSection::default(),
             advertise: AdvertiseSection::default(),
+            listeners: Vec::new(),
+            cluster: toml::Table::new(),
             controllers: Vec::new(),
             controller: ControllerSection::default(),
             broker: BrokerSection::default(),

@@ -1,6 +1,6 @@
 //! The configuration of a node, and that of clients: reads one TOML file, refuses unknown keys, and
-//! checks all values into a [`NodeConfig`] or [`ClientSettings`]. Opens no sockets and changes no
-//! files.
+//! checks all values into a [`NodeConfig`] or [`ClientSettings`]. A node may have Kafka's
+//! configuration instead. Changes no files.
 
 mod check;
 mod client_file;
@@ -8,6 +8,8 @@ mod data_dir;
 mod endpoint;
 mod error;
 mod file;
+mod kafka;
+mod listener;
 pub mod node_config;
 
 #[cfg(test)]
@@ -23,6 +25,8 @@ pub use file::{
     ClientTlsMode, ConfigFile, ControllerEntry, NodeSection, RoleName, SecurityMode,
     SecuritySection, TokensSection,
 };
+pub use kafka::{FromKafka, Outcome, Sources};
+pub use listener::{ClientAuth, Listener, ListenerSecurity, Protocol};
 pub use node_config::{LogSettings, NodeConfig, SecuritySettings, TraceSettings};
 
 /// Values from the command line or the environment, which override the file's.
@@ -56,6 +60,17 @@ impl NodeConfig {
         }
         if let (Some(security), Some(home)) = (&mut config.security, path.parent()) {
             security.for_each_file(|file| *file = home.join(&*file));
+        }
+        let own = config
+            .listeners
+            .iter_mut()
+            .filter_map(|it| it.security.as_mut()?.tls.as_mut());
+        for (tls, home) in own.filter_map(|it| Some((it, path.parent()?))) {
+            let files = [&mut tls.certificate, &mut tls.key, &mut tls.authorities];
+            files
+                .into_iter()
+                .flatten()
+                .for_each(|file| *file = home.join(&*file));
         }
         Ok(config)
     }

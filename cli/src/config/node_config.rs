@@ -1,5 +1,6 @@
 //! The checked configuration of a node, in the types that the node uses.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -13,8 +14,10 @@ use tonic::metadata::{AsciiMetadataKey, AsciiMetadataValue};
 
 use super::endpoint::Endpoint;
 use super::file::{ClientTlsMode, ConsoleSection, SecurityMode, TokensSection};
+use super::kafka::FromKafka;
+use super::listener::Listener;
 
-/// A checked configuration. Made only by [`NodeConfig::parse`] and [`NodeConfig::load`].
+/// A checked configuration. Made only by the functions of [`NodeConfig`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct NodeConfig {
     pub id: NodeId,
@@ -23,6 +26,10 @@ pub struct NodeConfig {
     pub rack: Option<String>,
     pub listen: Listen,
     pub advertise: Advertise,
+    /// The listeners for clients. The first is the client port.
+    pub listeners: Vec<Listener>,
+    /// Settings of the cluster, which count where none is set.
+    pub cluster: BTreeMap<String, String>,
     /// Every voter of the quorum, in ascending order of id.
     pub controllers: Vec<Voter>,
     pub controller: ControllerSettings,
@@ -33,6 +40,8 @@ pub struct NodeConfig {
     pub traces: TraceSettings,
     /// `None` if everybody may do everything.
     pub security: Option<SecuritySettings>,
+    /// `None` unless the configuration is Kafka's.
+    pub kafka: Option<FromKafka>,
 }
 
 /// The roles of a node; at least one is true.

@@ -183,3 +183,42 @@ fn a_collector_that_cannot_be_used_is_refused_with_the_remedy() {
     assert_eq!(config.traces.sample_ratio, 0.01);
     assert_eq!(parse(MINIMAL).unwrap().traces.endpoint, None);
 }
+
+#[test]
+fn listeners_and_settings_of_the_cluster_are_checked() {
+    let with = |lines: &str| {
+        format!("{MINIMAL}[[listeners]]\nname = \"out\"\nlisten = \"127.0.0.1:9094\"\n{lines}")
+    };
+    let config = parse(&with(
+        "[cluster]\nnum.partitions = 3\n\"log.retention.hours\" = \"1\"",
+    ))
+    .unwrap();
+    let names: Vec<_> = config.listeners.iter().map(|it| &it.name).collect();
+    assert_eq!(names, ["CLIENT", "OUT"]);
+    assert_eq!(Vec::from_iter(config.cluster.values()), ["1", "3"]);
+    for (lines, hint) in [
+        ("protocol = \"SSL\"", "listeners[0].certificate: is missing"),
+        ("client_auth = \"required\"", "needs the protocol SSL"),
+        (
+            "protocol = \"SSL\"\ncertificate = \"c\"\nkey = \"k\"\nclient_auth = \"required\"",
+            "ca: is missing",
+        ),
+        (
+            "protocol = \"SASL_PLAINTEXT\"\nsasl_mechanisms = [\"GSSAPI\"]",
+            "GSSAPI is not supported",
+        ),
+        ("client_port = true", "advertise.client: leave it out"),
+        (
+            "[[listeners]]\nname = \"OUT\"\nlisten = \"127.0.0.1:9095\"",
+            "another listener is named OUT",
+        ),
+        (
+            "[[listeners]]\nname = \"b\"\nlisten = \"127.0.0.1:9094\"",
+            "another port listens",
+        ),
+        ("[cluster]\nnum.partitions = 0", "cluster.num.partitions"),
+    ] {
+        let refused = refusal(&with(lines));
+        assert!(refused.contains(hint), "{refused}");
+    }
+}

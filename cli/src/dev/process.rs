@@ -82,14 +82,7 @@ pub fn send(pid: u32, signal: Signal) -> anyhow::Result<()> {
 
 /// Whether the process has ended. A zombie has ended too.
 pub fn is_gone(pid: u32) -> bool {
-    let Ok(stat) = fs::read_to_string(format!("/proc/{pid}/stat")) else {
-        return true;
-    };
-    // The state follows the name, which is in parentheses and may contain any character.
-    let state = stat
-        .rsplit_once(") ")
-        .and_then(|(_, rest)| rest.chars().next());
-    matches!(state, None | Some('Z' | 'X'))
+    ottla_platform::platform().has_exited(pid)
 }
 
 /// Waits until the process has ended. Returns false if the time is up first.

@@ -7,13 +7,12 @@
 //! cut off, or accepted later.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::io;
 use std::net::Ipv4Addr;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use ottla_platform::platform;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -88,7 +87,9 @@ impl Relays {
 
     /// Cuts a node off from the others: both the connections to it and those of its process.
     pub fn cut(&self, node: i32, process: u32) -> anyhow::Result<()> {
-        let ports = ports_of(process).context("cannot find the connections of the node")?;
+        let ports = platform()
+            .tcp_ports(process)
+            .context("cannot find the connections of the node")?;
         self.cut.send_replace(Some(Cut {
             node,
             process,
@@ -118,7 +119,8 @@ async fn relay(listener: TcpListener, to: i32, port: u16, cut: watch::Sender<Opt
         // The node that is cut off may have opened this connection since.
         cut.send_if_modified(|cut| {
             if let Some(cut) = cut {
-                cut.ports.extend(ports_of(cut.process).unwrap_or_default());
+                cut.ports
+                    .extend(platform().tcp_ports(cut.process).unwrap_or_default());
             }
             false
         });
@@ -175,48 +177,11 @@ async fn connected(cut: &mut watch::Receiver<Option<Cut>>, link: Link) {
     let _ = cut.wait_for(is_open).await;
 }
 
-/// The local ports of a process's TCP connections.
-fn ports_of(process: u32) -> io::Result<BTreeSet<u16>> {
-    let home = Path::new("/proc").join(process.to_string());
-    let mut sockets = BTreeSet::new();
-    for entry in fs::read_dir(home.join("fd"))? {
-        // A file that was closed meanwhile is no connection.
-        let Ok(target) = fs::read_link(entry?.path()) else {
-            continue;
-        };
-        let inode = target.to_str().and_then(|name| {
-            let name = name.strip_prefix("socket:[")?;
-            name.strip_suffix(']')?.parse::<u64>().ok()
-        });
-        sockets.extend(inode);
-    }
-    let table = fs::read_to_string(home.join("net/tcp"))?;
-    let ports = table.lines().skip(1).filter_map(port_and_inode);
-    let own = ports.filter(|(_, inode)| sockets.contains(inode));
-    Ok(own.map(|(port, _)| port).collect())
-}
-
-/// A line of the kernel's table of connections.
-fn port_and_inode(line: &str) -> Option<(u16, u64)> {
-    let mut columns = line.split_whitespace();
-    let (_, port) = columns.nth(1)?.split_once(':')?;
-    let inode = columns.nth(7)?.parse().ok()?;
-    Some((u16::from_str_radix(port, 16).ok()?, inode))
-}
-
 #[cfg(test)]
 mod tests {
     use tokio::time::timeout;
 
     use super::*;
-
-    #[test]
-    fn a_line_of_the_kernels_table_has_the_port_and_the_inode() {
-        let line = "   0: 0100007F:2385 0100007F:A1B2 01 00000000:00000000 00:00000000 00000000  \
-                    1000        0 4711 1 0000000000000000 100 0 0 10 0";
-        assert_eq!(port_and_inode(line), Some((9093, 4711)));
-        assert_eq!(port_and_inode("sl local_address"), None);
-    }
 
     #[tokio::test]
     async fn a_node_that_is_cut_off_neither_hears_nor_is_heard_until_it_is_mended() {

@@ -5,6 +5,7 @@
 //! that scripts may look for have Kafka's wording.
 
 mod acls;
+mod cluster;
 mod configs;
 mod connection;
 mod console_consumer;
@@ -17,9 +18,10 @@ mod install;
 mod leader_election;
 mod metadata_quorum;
 mod names;
-mod properties;
+pub mod properties;
 mod reassign_partitions;
-mod security;
+pub mod security;
+mod storage;
 mod topics;
 
 use clap::{Args, Subcommand};
@@ -64,6 +66,15 @@ pub enum Tool {
     /// Kafka's tool for elections
     #[command(name = "kafka-leader-election")]
     LeaderElection(Line),
+    /// Kafka's tool for the cluster's id and brokers
+    #[command(name = "kafka-cluster")]
+    Cluster(Line),
+    /// Kafka's tool that lists the versions of APIs
+    #[command(name = "kafka-broker-api-versions")]
+    BrokerApiVersions(Line),
+    /// Kafka's tool that formats directories
+    #[command(name = "kafka-storage")]
+    Storage(Line),
 }
 
 /// The command line of a tool, which reads it itself.
@@ -87,6 +98,9 @@ pub async fn run(tool: Tool) -> CommandResult {
         Tool::ConsumerGroups(line) => consumer_groups::run(&line.arguments).await,
         Tool::MetadataQuorum(line) => metadata_quorum::run(&line.arguments).await,
         Tool::ReassignPartitions(line) => reassign_partitions::run(&line.arguments).await,
+        Tool::Cluster(line) => cluster::run(&line.arguments).await,
+        Tool::BrokerApiVersions(line) => cluster::api_versions(&line.arguments).await,
+        Tool::Storage(line) => storage::run(&line.arguments),
         Tool::LeaderElection(line) => leader_election::run(&line.arguments).await,
     };
     outcome.map_err(|error| {

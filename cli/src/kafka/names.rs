@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 /// The tools that this program replaces.
-pub const TOOLS: [&str; 10] = [
+pub const TOOLS: [&str; 14] = [
     "kafka-topics",
     "kafka-console-producer",
     "kafka-console-consumer",
@@ -15,7 +15,14 @@ pub const TOOLS: [&str; 10] = [
     "kafka-metadata-quorum",
     "kafka-reassign-partitions",
     "kafka-leader-election",
+    "kafka-cluster",
+    "kafka-broker-api-versions",
+    "kafka-storage",
+    SERVER_START,
 ];
+
+/// It stands for `ottla server --config`.
+const SERVER_START: &str = "kafka-server-start";
 
 /// The ending of Kafka's own scripts.
 pub const SCRIPT: &str = ".sh";
@@ -29,7 +36,9 @@ pub fn as_command(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString
         .and_then(|path| Path::new(path).file_name());
     let name = called.and_then(|name| name.to_str()).unwrap_or_default();
     let name = name.strip_suffix(SCRIPT).unwrap_or(name);
-    if let Some(tool) = TOOLS.into_iter().find(|tool| *tool == name) {
+    if name == SERVER_START {
+        arguments.splice(1..1, ["server".into(), "--config".into()]);
+    } else if let Some(tool) = TOOLS.into_iter().find(|tool| *tool == name) {
         arguments.insert(1, tool.into());
     }
     arguments
@@ -49,6 +58,10 @@ mod tests {
     fn the_name_of_a_tool_is_a_command() {
         let expected = ["/usr/bin/kafka-topics.sh", "kafka-topics", "--list"];
         assert_eq!(called("/usr/bin/kafka-topics.sh --list"), expected);
+        assert_eq!(
+            called("kafka-server-start.sh f")[1..],
+            ["server", "--config", "f"]
+        );
         assert_eq!(called("kafka-configs")[1], "kafka-configs");
         assert_eq!(called("ottla topic list"), ["ottla", "topic", "list"]);
     }
@@ -56,7 +69,7 @@ mod tests {
     #[test]
     fn every_tool_is_a_command_of_ottla() {
         let ottla = crate::args::Cli::command();
-        for tool in TOOLS {
+        for tool in TOOLS.into_iter().filter(|it| *it != SERVER_START) {
             let command = ottla.find_subcommand(tool).expect(tool);
             assert!(command.is_hide_set() && command.is_disable_help_flag_set());
         }

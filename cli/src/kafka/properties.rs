@@ -8,6 +8,7 @@ use std::io::Read as _;
 
 use anyhow::Context as _;
 
+pub use self::providers::resolve as resolve_providers;
 use super::flags::Given;
 use crate::exit::{CommandError, CommandResult};
 use crate::output;

@@ -1,17 +1,14 @@
 //! The settings of Kafka's clients for encryption and identity.
 
-mod jaas;
+pub mod jaas;
 mod jks;
 mod keystore;
 mod pkcs8;
 
-use std::io::Write as _;
-use std::os::fd::IntoRawFd as _;
 use std::path::PathBuf;
 
-use anyhow::Context as _;
 use ottla_client::{Credentials, Security, TlsFiles};
-use rustix::fs::{MemfdFlags, memfd_create};
+use ottla_tls::in_memory;
 
 use super::properties::{Properties, read_bounded};
 use crate::exit::{CommandError, CommandResult};
@@ -40,6 +37,11 @@ pub fn take(properties: &mut Properties) -> CommandResult<Security> {
         tls: is_encrypted.then(|| stores.files()).transpose()?,
         credentials: has_user.then(|| login.credentials()).transpose()?,
     })
+}
+
+/// Takes the keystore and the truststore, in PEM form.
+pub fn stores(properties: &mut Properties) -> CommandResult<TlsFiles> {
+    Stores::take(properties).files()
 }
 
 /// The file of a keystore or a truststore.
@@ -73,7 +75,10 @@ impl Store {
         let file = read_bounded(&self.path)?;
         match keystore::as_pem(&file) {
             Some(_) => Ok(PathBuf::from(&self.path)),
-            None => in_memory(&keystore::trusted(&file, self.password.as_deref())?),
+            None => Ok(in_memory(
+                self.name,
+                &keystore::trusted(&file, self.password.as_deref())?,
+            )),
         }
     }
 
@@ -83,7 +88,7 @@ impl Store {
         let file = read_bounded(path)?;
         if let Some(text) = keystore::as_pem(&file) {
             return Ok(Some(match keystore::pem_identity(&text, key_password)? {
-                Some(converted) => in_memory(&converted)?,
+                Some(converted) => in_memory(self.name, &converted),
                 None => path.into(),
             }));
         }
@@ -95,7 +100,7 @@ impl Store {
                 output::note(format_args!("WARN: {path} has several keys; using {alias}"))
             }
         }
-        first.as_deref().map(in_memory).transpose()
+        Ok(first.map(|it| in_memory(self.name, &it)))
     }
 }
 
@@ -131,10 +136,10 @@ impl Stores {
             );
         }
         let authorities = match (&self.authorities, &self.trusted) {
-            (Some(text), _) => Some(in_memory(&inline_pem(
-                "ssl.truststore.certificates",
-                text,
-            )?)?),
+            (Some(text), _) => Some(in_memory(
+                "truststore",
+                &inline_pem("ssl.truststore.certificates", text)?,
+            )),
             (None, Some(store)) => Some(store.trusted().map_err(|it| store.error(&it))?),
             (None, None) => None,
         };
@@ -173,7 +178,7 @@ impl Stores {
                 "ssl.keystore.key and ssl.keystore.certificate.chain: {error:#}"
             ))
         })?;
-        Ok(Some(in_memory(&converted.unwrap_or(text))?))
+        Ok(Some(in_memory("keystore", &converted.unwrap_or(text))))
     }
 }
 
@@ -184,15 +189,6 @@ fn inline_pem(name: &str, text: &str) -> CommandResult<String> {
             "{name} is not in PEM form, which begins with -----BEGIN"
         ))
     })
-}
-
-/// A file with certificates or a key. It is in memory, and lasts as long as the process.
-fn in_memory(text: &str) -> anyhow::Result<PathBuf> {
-    let failed = || "cannot keep certificates in memory";
-    let file = memfd_create("pem", MemfdFlags::CLOEXEC).with_context(failed)?;
-    let mut file = std::fs::File::from(file);
-    file.write_all(text.as_bytes()).with_context(failed)?;
-    Ok(format!("/proc/self/fd/{}", file.into_raw_fd()).into())
 }
 
 /// The sections of a text in PEM form, each part on a line of its own. In a file of properties they

@@ -3,7 +3,6 @@
 //! fail.
 
 use ottla_model::limits::INTERNAL_CONNECTIONS_MAX;
-use rustix::process::{Resource, getrlimit, setrlimit};
 
 /// Segments that can stay open before clients get more connections.
 const SEGMENTS_BEFORE_CLIENTS: usize = 1_024;
@@ -47,15 +46,7 @@ impl OpenFiles {
 /// # Errors
 /// If the limit is too low for a node.
 pub fn divide_open_files(clients: usize) -> Result<OpenFiles, String> {
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
-    if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        tracing::debug!(%error, "the limit of open files stays as it is");
-    }
-    let limit = getrlimit(Resource::Nofile).current;
-    let limit = limit.map_or(usize::MAX, |limit| {
-        usize::try_from(limit).unwrap_or(usize::MAX)
-    });
+    let limit = usize::try_from(ottla_platform::raise_open_files_limit()).unwrap_or(usize::MAX);
     if limit < FILES_MIN {
         return Err(format!(
             "this process may open only {limit} files, and a node needs at least {FILES_MIN}: \

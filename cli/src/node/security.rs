@@ -15,6 +15,7 @@ use ottla_tls::{ClientCertificates, Files, NodeRef, NodeTls, ServerOptions, Serv
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
+use super::listeners::Protection;
 use super::{Port, tokens};
 use crate::config::{ClientTlsMode, NodeConfig, SecurityMode, SecuritySettings, TokensSection};
 
@@ -31,7 +32,10 @@ pub struct Security {
     closed: Option<Closed>,
     pub dialer: Dialer,
     pub policy: Policy,
+    /// What `[security]` asks of clients.
     pub login: LoginPolicy,
+    /// In the order of the configuration's listeners.
+    pub listeners: Vec<Protection>,
 }
 
 struct Closed {
@@ -57,6 +61,27 @@ impl Security {
 
     /// Reads the files that the configuration names.
     pub fn load(config: &NodeConfig) -> Result<Security, String> {
+        let mut security = Security::of_section(config)?;
+        security.login.request_bytes_max = config.limits.sasl_max_receive_bytes;
+        if let Some(kafka) = &config.kafka {
+            security.policy.clone_from(&kafka.policy);
+        }
+        let mode = config.security.as_ref().map(|it| it.client_tls);
+        let tls = security.closed.as_ref().map(|it| Arc::clone(&it.clients));
+        let usual = Protection {
+            tls: tls.filter(|_| mode != Some(ClientTlsMode::Refused)),
+            needs_tls: mode == Some(ClientTlsMode::Required),
+            login: security.login.clone(),
+        };
+        let listeners = config
+            .listeners
+            .iter()
+            .map(|it| Protection::of(config, it, &usual));
+        security.listeners = listeners.collect::<Result<_, _>>()?;
+        Ok(security)
+    }
+
+    fn of_section(config: &NodeConfig) -> Result<Security, String> {
         let Some(settings) = config.security.clone() else {
             return Ok(Security::open());
         };
@@ -68,6 +93,7 @@ impl Security {
             let options = ServerOptions {
                 principal_mapping: settings.principal_mapping.clone(),
                 prefers_http2,
+                ..ServerOptions::default()
             };
             ServerTls::load_with(files.clone(), ClientCertificates::Accepted, options)
         };
@@ -83,11 +109,13 @@ impl Security {
             policy: settings.policy.clone(),
             login: LoginPolicy {
                 is_required: !settings.anonymous_clients,
-                request_bytes_max: config.limits.sasl_max_receive_bytes,
+                checks_credentials: true,
+                identifies_nodes: settings.client_tls != ClientTlsMode::Refused,
                 is_behind_tls: settings.client_tls == ClientTlsMode::Refused,
                 tokens: tokens.map(|rules| Arc::new(ArcSwap::from_pointee(rules))),
-                unknown_key: Arc::default(),
+                ..LoginPolicy::default()
             },
+            listeners: Vec::new(),
             closed: Some(Closed {
                 clients: Arc::new(clients),
                 nodes: Arc::new(nodes),
@@ -122,6 +150,10 @@ impl Security {
             tracing::warn!("{error}");
         }
         match &self.closed {
+            None if self.listeners.iter().any(|it| it.login.is_required) => tracing::warn!(
+                "this node has no [security] section: everybody who reaches its internal port may \
+                 do everything"
+            ),
             None => tracing::warn!(
                 "this node has no [security] section: everybody who reaches its ports may do \
                  everything"
@@ -139,17 +171,6 @@ impl Security {
         self.login.is_required
     }
 
-    /// The port for clients, as the configuration protects it.
-    pub(super) fn of_clients(&self, mut port: Port) -> Port {
-        if let Some(closed) = &self.closed {
-            let mode = closed.settings.client_tls;
-            let tls = (mode != ClientTlsMode::Refused).then(|| Arc::clone(&closed.clients));
-            port.purpose.tls = tls;
-            port.purpose.needs_tls = mode == ClientTlsMode::Required;
-        }
-        port
-    }
-
     /// The port for nodes: only they may use it.
     pub(super) fn of_nodes(&self, mut port: Port) -> Port {
         if let Some(closed) = &self.closed {
@@ -163,7 +184,7 @@ impl Security {
 
     /// Uses new files soon after they are written. Ends with the runtime.
     pub async fn follow_files(self: Arc<Self>) {
-        if self.closed.is_none() {
+        if self.closed.is_none() && self.listeners.iter().all(|it| it.tls.is_none()) {
             return;
         }
         let mut last = String::new();
@@ -227,10 +248,14 @@ impl Security {
 
     /// Compares all files with what is in use.
     fn reload(&self) -> Result<bool, String> {
+        let mut is_new = false;
+        for tls in self.listeners.iter().filter_map(|it| it.tls.as_ref()) {
+            is_new |= tls.reload().map_err(|error| error.to_string())?;
+        }
         let Some(closed) = &self.closed else {
-            return Ok(false);
+            return Ok(is_new);
         };
-        let is_new = closed.reload()?;
+        is_new |= closed.reload()?;
         let (Some(tokens), Some(section)) = (&self.login.tokens, &closed.settings.tokens) else {
             return Ok(is_new);
         };

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use ottla_access::Principal;
 use ottla_broker::{BrokerNode, Visit};
-use ottla_client::ClientConfig;
 use ottla_controller::ControllerStatus;
 use ottla_http::{Denied, Session, Site, Visitor};
 use ottla_model::ErrorCode;
@@ -16,7 +15,7 @@ use tokio::sync::watch;
 
 use super::Node;
 use super::security::{Security, console_ca};
-use crate::config::{ClientTlsMode, NodeConfig};
+use crate::config::{Listener, NodeConfig};
 use crate::{drill, logging};
 
 /// The state of the node's parts.
@@ -76,9 +75,7 @@ impl ottla_http::Node for NodeState {
     }
 
     fn set_log_filter(&self, filter: &str) -> Result<(), String> {
-        logging::set_filter(filter)?;
-        tracing::warn!(filter, "what is logged was changed");
-        Ok(())
+        ottla_broker::LogFilter::set(&logging::ProcessFilter, filter)
     }
 
     fn metrics(&self) -> &Metrics {
@@ -91,7 +88,11 @@ impl ottla_http::Node for NodeState {
     ) -> BoxFuture<'a, Result<Option<String>, Denied>> {
         Box::pin(async {
             let visit = self.visit(visitor).await?;
-            if self.super_users.is_some() && visitor.authorization.is_none() {
+            let needs_login = match &self.broker {
+                Some(broker) => broker.needs_login(&visitor.connection),
+                None => self.super_users.is_some(),
+            };
+            if needs_login && visitor.authorization.is_none() {
                 // The console's calls have the credentials of the visitor, but not its key.
                 let message =
                     "the console needs a login with a password; a certificate is not enough";
@@ -118,9 +119,11 @@ impl ottla_http::Node for NodeState {
         })
     }
 
-    fn forwards_address(&self, user: Option<&str>) -> Result<bool, Denied> {
+    fn forwards_address(&self, visitor: &Visitor, user: Option<&str>) -> Result<bool, Denied> {
         match self.broker.as_ref().filter(|_| self.is_secured) {
-            Some(broker) => broker.forwards_address(user).map_err(|it| denied(&it)),
+            Some(broker) => broker
+                .forwards_address(&visitor.connection, user)
+                .map_err(|it| denied(&it)),
             None => Ok(false),
         }
     }
@@ -167,7 +170,7 @@ impl NodeState {
             Ok(visit) => Ok(Some(visit)),
             Err(error) if error.code == ErrorCode::NodeStarting => {
                 // Until the broker knows its users, only certificates count.
-                match broker.needs_login() && !has_certificate {
+                match broker.needs_login(&visitor.connection) && !has_certificate {
                     true => Err(denied(&error)),
                     false => Ok(None),
                 }
@@ -188,34 +191,24 @@ fn denied(error: &ApiError) -> Denied {
 
 /// What every port serves.
 pub fn of_node(state: Arc<dyn ottla_http::Node>, config: &NodeConfig) -> Site {
-    let advertised = [&config.advertise.client, &config.advertise.internal];
+    let advertised = config.listeners.iter().map(|it| &it.advertise);
+    let advertised = advertised.chain([&config.advertise.internal]);
     let mut names = config.console.hosts.clone();
     names.extend(advertised.map(|it| it.host().to_owned()));
     Site::new(state, names)
 }
 
-/// What the client port serves.
-pub fn of_clients(state: Arc<dyn ottla_http::Node>, config: &NodeConfig) -> Site {
+/// What a listener for clients serves.
+pub fn of_clients(
+    state: Arc<dyn ottla_http::Node>,
+    config: &NodeConfig,
+    listener: &Listener,
+) -> Site {
     let site = of_node(state, config);
     if !config.console.enabled {
         return site.read_only();
     }
-    // The port may listen on one address only.
-    let address = config.listen.client;
-    let host = match address.ip() {
-        ip if !ip.is_unspecified() => ip,
-        ip if ip.is_ipv4() => std::net::Ipv4Addr::LOCALHOST.into(),
-        _ => std::net::Ipv6Addr::LOCALHOST.into(),
-    };
-    let broker = std::net::SocketAddr::new(host, address.port());
-    let mut client = ClientConfig::new([broker.to_string()]);
-    if let Some(security) = &config.security
-        && security.client_tls != ClientTlsMode::Refused
-    {
-        // The certificate has the name that clients use.
-        client.bootstrap = vec![config.advertise.client.to_string()];
-        client.security.tls = Some(security.nodes.clone());
-    }
+    let client = super::listeners::console_client(config, listener);
     let site = site.with_console(client, config.security.as_ref().and_then(console_ca));
     match &config.console.drills {
         Some(cluster) => site.with_drills(drill::of_cluster(cluster)),

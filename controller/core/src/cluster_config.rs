@@ -1,8 +1,8 @@
 //! Changes the settings of the cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_metadata::{ConfigResource, MetadataImage, overrides};
+use ottla_metadata::{ConfigChanged, ConfigResource, LEVEL_0_3, MetadataImage, overrides};
 use ottla_model::admin::AlterCluster;
 use ottla_model::config::{ClusterConfig, GroupConfig, Overrides, Scope, TopicConfig};
 use ottla_model::error::ApiError;
@@ -10,6 +10,7 @@ use ottla_model::{ErrorCode, NodeId};
 
 use crate::draft::Draft;
 use crate::internal_topic;
+use crate::release::check_level;
 use crate::request::Reply;
 use crate::settings::Changes;
 use crate::topic_config::Reconfiguration;
@@ -24,24 +25,91 @@ pub(crate) fn alter_cluster(
     let image = draft.image();
     let changes = Changes::check(image, Scope::Cluster, &request.set, &request.unset)?;
     let before = overrides(&image.configs);
-    let after = changes.applied_to(before.clone());
-    check_groups(image, &after).map_err(|it| ApiError::new(ErrorCode::InvalidConfig, it))?;
-    let records = changes.records(&ConfigResource::Cluster, &before);
-    let topics = image.topics.iter();
-    let topics = topics.map(|it| (it, TopicConfig::inherit(&overrides(&it.configs), &after)));
-    let reconfiguration = Reconfiguration::of(records.clone(), topics)?;
+    let after = image.over_static(changes.applied_to(before.clone()));
+    let change = plan(
+        image,
+        changes.records(&ConfigResource::Cluster, &before),
+        &after,
+    )?;
     if !request.validate_only {
-        reconfiguration.write(draft, gone)?;
-        for record in records {
-            internal_topic::apply_cluster_setting(
-                draft,
-                gone,
-                &record.name,
-                record.value.as_deref(),
-            )?;
-        }
+        write(draft, gone, change)?;
     }
     Ok(Reply::Done)
+}
+
+/// Takes over the settings in the configuration of a broker that registers. A setting counts as
+/// long as a registered broker has it. Where brokers differ, the one whose configuration changed
+/// last wins.
+pub(crate) fn register_static(
+    draft: &mut Draft,
+    gone: &BTreeSet<NodeId>,
+    broker: NodeId,
+    own: &BTreeMap<String, String>,
+) -> Result<(), ApiError> {
+    let image = draft.image();
+    if image
+        .broker(broker)
+        .is_some_and(|it| *it.static_configs == *own)
+    {
+        return Ok(());
+    }
+    if !own.is_empty() {
+        check_level(
+            image,
+            LEVEL_0_3,
+            "settings of the cluster in a broker's configuration",
+        )?;
+    }
+    let mut others: Vec<_> = image
+        .brokers
+        .values()
+        .filter(|it| it.broker != broker)
+        .collect();
+    others.sort_by_key(|it| it.epoch);
+    let all = others.iter().flat_map(|it| &*it.static_configs).chain(own);
+    let all: BTreeMap<_, _> = all
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect();
+    let unset = image
+        .static_configs
+        .keys()
+        .filter(|it| !all.contains_key(*it));
+    let unset: Vec<_> = unset.cloned().collect();
+    let changes = Changes::check(image, Scope::Cluster, &Vec::from_iter(all), &unset)?;
+    let before = overrides(&image.static_configs);
+    let mut after = changes.applied_to(before.clone());
+    after.extend(overrides(&image.configs));
+    let change = plan(
+        image,
+        changes.records(&ConfigResource::Static, &before),
+        &after,
+    )?;
+    write(draft, gone, change)
+}
+
+/// Checks records that make `after` the cluster's settings.
+fn plan(
+    image: &MetadataImage,
+    records: Vec<ConfigChanged>,
+    after: &Overrides<'_>,
+) -> Result<Reconfiguration, ApiError> {
+    check_groups(image, after).map_err(|it| ApiError::new(ErrorCode::InvalidConfig, it))?;
+    let topics = image.topics.iter();
+    let topics = topics.map(|it| (it, TopicConfig::inherit(&overrides(&it.configs), after)));
+    Reconfiguration::of(records, topics)
+}
+
+fn write(
+    draft: &mut Draft,
+    gone: &BTreeSet<NodeId>,
+    change: Reconfiguration,
+) -> Result<(), ApiError> {
+    let before = internal_topic::transactions_min_isr(draft.image());
+    change.write(draft, gone)?;
+    match internal_topic::transactions_min_isr(draft.image()) {
+        after if after == before => Ok(()),
+        after => internal_topic::set_transactions_min_isr(draft, gone, after.as_deref()),
+    }
 }
 
 /// Refuses settings under which no member could join a group, or stay in it.

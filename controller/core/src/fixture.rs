@@ -225,6 +225,8 @@ pub(crate) fn registration(broker: i32, incarnation: u8) -> RegisterBroker {
         incarnation: IncarnationId::from_bytes([incarnation; 16]),
         directory: DirectoryId::from_bytes([broker as u8; 16]),
         client_endpoint: Endpoint::new(format!("broker{broker}"), 9092),
+        listeners: Default::default(),
+        static_configs: Default::default(),
         internal_endpoint: Endpoint::new(format!("broker{broker}"), 9093),
         rack: None,
         version: "0.3.0".to_owned(),

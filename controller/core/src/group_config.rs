@@ -1,6 +1,6 @@
 //! Changes the settings of consumer groups. As in Kafka, they are independent of the group's life.
 
-use ottla_metadata::{ConfigResource, overrides};
+use ottla_metadata::ConfigResource;
 use ottla_model::ErrorCode;
 use ottla_model::admin::AlterGroup;
 use ottla_model::config::{GroupConfig, Scope};
@@ -24,7 +24,7 @@ pub(crate) fn alter_group(draft: &mut Draft, request: AlterGroup) -> Result<Repl
     }
     let before = image.group_overrides(&group);
     let after = changes.applied_to(before.clone());
-    let config = GroupConfig::resolve(&after, &overrides(&image.configs));
+    let config = GroupConfig::resolve(&after, &image.cluster_overrides());
     config
         .check()
         .map_err(|message| ApiError::new(ErrorCode::InvalidConfig, message))?;

@@ -73,7 +73,7 @@ pub(crate) fn create(draft: &mut Draft, random: u128, name: &TopicName) -> Resul
         partitions: i32::try_from(partitions).unwrap_or(i32::MAX),
         replication_factor: i16::try_from(factor).unwrap_or(i16::MAX),
     };
-    let min_isr = image.configs.get(TRANSACTION_MIN_ISR).cloned();
+    let min_isr = transactions_min_isr(image);
     let min_isr = min_isr.as_deref().filter(|_| wanted.name == TRANSACTIONS);
     let configs = wanted.configs.iter().copied();
     let configs = configs.chain(min_isr.map(|value| (MIN_ISR, value)));
@@ -94,15 +94,13 @@ pub(crate) fn replication_factor(image: &MetadataImage, name: &TopicName) -> Opt
     Some(target.min(brokers.count()).max(1))
 }
 
-/// Passes a changed setting of the cluster on to the internal topic that it concerns, if any.
-pub(crate) fn apply_cluster_setting(
+/// Passes the cluster's setting on to the topic of transactions, if that exists.
+pub(crate) fn set_transactions_min_isr(
     draft: &mut Draft,
     gone: &BTreeSet<NodeId>,
-    name: &str,
     value: Option<&str>,
 ) -> Result<(), ApiError> {
-    let (TRANSACTION_MIN_ISR, Some(topic)) = (name, draft.image().topic_by_name(TRANSACTIONS))
-    else {
+    let Some(topic) = draft.image().topic_by_name(TRANSACTIONS) else {
         return Ok(());
     };
     let request = AlterTopic {
@@ -112,6 +110,13 @@ pub(crate) fn apply_cluster_setting(
         validate_only: false,
     };
     alter_topic(draft, gone, &request).map(drop)
+}
+
+pub(crate) fn transactions_min_isr(image: &MetadataImage) -> Option<String> {
+    image
+        .cluster_overrides()
+        .get(TRANSACTION_MIN_ISR)
+        .map(ToString::to_string)
 }
 
 /// Refuses own settings under which retention would delete the records of an internal topic, now or

@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use ottla_metadata::{
     BrokerRegistered, BrokerRegistration, Cause, ClusterCreated, ControllerActivated,
-    ControllerRegistered, ControllerRegistration, Endpoint, MetadataImage, Predecessor,
+    ControllerRegistered, ControllerRegistration, Endpoint, LEVEL_0_3, MetadataImage, Predecessor,
 };
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, ClusterId, ErrorCode, Instant, NodeId};
 
+use crate::cluster_config::register_static;
 use crate::damage::forget_all_replicas;
 use crate::draft::Draft;
 use crate::fencing::fence;
-use crate::release::{at_newest, check_broker};
+use crate::release::{at_newest, check_broker, check_level};
 use crate::request::{RegisterBroker, RegisterController, Reply};
 use crate::session::{Liveness, Sessions};
 
@@ -101,6 +102,10 @@ pub(crate) fn register_broker(
     check_cluster(draft.image(), &request)?;
     check_broker(draft.image(), &request.version)?;
     check_directory(draft.image(), &request)?;
+    if !request.listeners.is_empty() {
+        check_level(draft.image(), LEVEL_0_3, "[[listeners]]")?;
+    }
+    register_static(draft, gone, request.broker, &request.static_configs)?;
     let same_address_as = check_client_address(draft.image(), sessions, now, &request)?;
     let admitted = |epoch, outdated| Admitted {
         epoch,
@@ -273,6 +278,8 @@ fn amend(
     }
     let unchanged = existing.client_endpoint == request.client_endpoint
         && existing.internal_endpoint == request.internal_endpoint
+        && *existing.listeners == request.listeners
+        && *existing.static_configs == request.static_configs
         && existing.rack == request.rack
         && existing.version == request.version;
     if !unchanged {
@@ -289,6 +296,8 @@ fn record_of(request: RegisterBroker) -> BrokerRegistered {
         client_endpoint: request.client_endpoint,
         internal_endpoint: request.internal_endpoint,
         rack: request.rack,
+        listeners: request.listeners,
+        static_configs: request.static_configs,
         version: request.version,
     }
 }

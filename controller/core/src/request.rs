@@ -1,5 +1,7 @@
 //! Requests to the active controller, and its replies.
 
+use std::collections::BTreeMap;
+
 use ottla_access::AccessChange;
 use ottla_metadata::{Cause, Endpoint, Predecessor, QuorumChanged};
 use ottla_model::admin::{
@@ -101,6 +103,10 @@ pub struct RegisterBroker {
     pub internal_endpoint: Endpoint,
     pub rack: Option<String>,
     pub version: String,
+    /// The advertised addresses of its named listeners.
+    pub listeners: BTreeMap<String, Endpoint>,
+    /// The settings of the cluster that its configuration has.
+    pub static_configs: BTreeMap<String, String>,
     /// The epoch under which the broker last stopped cleanly. Informational: a broker syncs records
     /// before it acknowledges them, so a crash loses no committed records as long as the directory
     /// is the same.

@@ -142,6 +142,10 @@ pub(crate) fn delete_topic(draft: &mut Draft, request: DeleteTopic) -> Result<Re
             return Ok(Reply::TopicDeleted { topic });
         }
     }
+    if !draft.image().cluster_config().deletes_topics {
+        let message = "topics cannot be deleted: the cluster has delete.topic.enable=false";
+        return Err(ApiError::new(ErrorCode::TopicDeletionDisabled, message));
+    }
     let topic = find_topic(draft.image(), &request.name)?.id;
     if let Some(asked) = request.topic.filter(|asked| *asked != topic) {
         let name = request.name;

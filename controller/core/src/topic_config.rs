@@ -30,7 +30,7 @@ pub(crate) fn alter_topic(
     let before = overrides(&topic.configs);
     let after = changes.applied_to(before.clone());
     internal_topic::check_config(topic, &after)?;
-    let config = TopicConfig::inherit(&after, &overrides(&image.configs));
+    let config = TopicConfig::inherit(&after, &image.cluster_overrides());
     let records = changes.records(&ConfigResource::Topic(topic.id), &before);
     let reconfiguration = Reconfiguration::of(records, [(topic, config)])?;
     if !request.validate_only {

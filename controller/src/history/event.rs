@@ -139,7 +139,9 @@ fn object_of(change: &Change<'_>) -> v1::HistoryObject {
         R::PartitionChanged(record) => topic(record.topic, Some(record.partition)),
         R::ConfigChanged(record) => match record.resource {
             ConfigResource::Topic(id) => topic(id, None),
-            ConfigResource::Cluster | ConfigResource::Group(_) => object::cluster(),
+            ConfigResource::Cluster | ConfigResource::Static | ConfigResource::Group(_) => {
+                object::cluster()
+            }
         },
     }
 }
@@ -212,6 +214,10 @@ fn config_setting(before: &MetadataImage, record: &ConfigChanged) -> v1::Setting
     let mut name = record.name.clone();
     let configs = match &record.resource {
         ConfigResource::Cluster => Some(&before.configs),
+        ConfigResource::Static => {
+            name = format!("{name} in the configuration of brokers");
+            Some(&before.static_configs)
+        }
         ConfigResource::Topic(id) => before.topic(*id).map(|topic| &topic.configs),
         ConfigResource::Group(group) => {
             name = format!("{name} of group {group}");

@@ -107,6 +107,8 @@ pub fn registered(broker: i32, process: u8) -> MetadataRecord {
         incarnation: IncarnationId::from_bytes([process; 16]),
         directory: DirectoryId::from_bytes([1; 16]),
         client_endpoint: Endpoint::new("b", 9092),
+        listeners: Default::default(),
+        static_configs: Default::default(),
         internal_endpoint: Endpoint::new("b", 9093),
         rack: None,
         version: "1".to_owned(),

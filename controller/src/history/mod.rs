@@ -35,7 +35,6 @@ use store::Store;
 const QUEUE_MAX: usize = 1_024;
 
 /// The priority of the thread, as `nice` has it.
-#[cfg(target_os = "linux")]
 const NICENESS: i32 = 10;
 
 /// The history. Clones are the same history.
@@ -172,8 +171,7 @@ impl Writer {
     fn run(mut self, receiver: &Receiver<Work>) {
         // After the loss of a broker with many partitions, there is more urgent work. On Linux this
         // is about the calling thread only.
-        #[cfg(target_os = "linux")]
-        if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
+        if let Err(error) = ottla_platform::platform().set_thread_niceness(NICENESS) {
             tracing::debug!(%error, "the history is written with the usual priority");
         }
         self.open();

@@ -1,13 +1,15 @@
 //! Converts between wire messages and the core's requests and replies. Checks the format only; the
 //! core checks the content.
 
+use std::collections::{BTreeMap, HashMap};
+
 use ottla_controller_core::{
     AlterPartition, AlterPartitions, RegisterBroker, Reply, ReportDamage, Request,
 };
 use ottla_metadata::{Endpoint, MetadataImage};
 use ottla_model::admin::ElectLeaders;
 use ottla_model::error::ApiError;
-use ottla_model::limits::NODE_TEXT_BYTES_MAX;
+use ottla_model::limits::{LISTENERS_MAX, NODE_TEXT_BYTES_MAX};
 use ottla_model::{
     BrokerEpoch, ClusterId, DirectoryId, ErrorCode, IncarnationId, LeaderEpoch, NodeId,
     PartitionEpoch, PartitionIndex, TopicIdPartition,
@@ -38,6 +40,17 @@ pub fn endpoint(wire: Option<v1::Endpoint>, field: &str) -> Converted<Endpoint> 
         }),
         _ => Err(invalid(field, format!("{field} needs a host and a port"))),
     }
+}
+
+fn named_endpoints(wire: HashMap<String, v1::Endpoint>) -> Converted<BTreeMap<String, Endpoint>> {
+    if wire.len() > LISTENERS_MAX {
+        return Err(invalid(
+            "listeners",
+            format!("a broker has at most {LISTENERS_MAX} listeners"),
+        ));
+    }
+    let named = |(name, it)| Ok((short(name, "listeners")?, endpoint(Some(it), "listeners")?));
+    wire.into_iter().map(named).collect()
 }
 
 /// Limits the length of a text that is stored in the metadata and sent to clients.
@@ -73,6 +86,8 @@ pub fn registration(
         version,
         previous_broker_epoch,
         last_broker_epoch,
+        listeners,
+        static_configs,
     } = wire;
     let not_founded = || {
         let message = "the cluster is not founded yet; try again later";
@@ -101,6 +116,8 @@ pub fn registration(
         internal_endpoint: endpoint(internal_endpoint, "internal_endpoint")?,
         rack: Some(short(rack, "rack")?).filter(|rack| !rack.is_empty()),
         version: short(version, "version")?,
+        listeners: named_endpoints(listeners)?,
+        static_configs: static_configs.into_iter().collect(),
         previous_broker_epoch: previous_broker_epoch.map(BrokerEpoch),
         last_broker_epoch: last_broker_epoch.map(BrokerEpoch),
     })
@@ -288,6 +305,8 @@ mod tests {
             incarnation_id: vec![1; 16].into(),
             directory_id: vec![2; 16].into(),
             client_endpoint: endpoint(),
+            listeners: Default::default(),
+            static_configs: Default::default(),
             internal_endpoint: endpoint(),
             ..v1::BrokerRegistration::default()
         }

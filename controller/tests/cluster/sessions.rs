@@ -40,6 +40,8 @@ impl FakeBroker {
             incarnation_id: vec![id as u8; 16].into(),
             directory_id: vec![id as u8 + 100; 16].into(),
             client_endpoint: endpoint(free_port()),
+            listeners: Default::default(),
+            static_configs: Default::default(),
             internal_endpoint: endpoint(internal),
             rack: String::new(),
             version: "0.3.0".to_owned(),

@@ -2,15 +2,13 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
-#[cfg(target_os = "linux")]
-use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use ottla_model::TimestampMs;
-use rustix::fs::{FallocateFlags, OFlags};
+use ottla_platform::platform;
 
 use super::aligned::{BLOCK_BYTES, check_aligned, check_all_aligned};
 use super::{DirEntry, Disk, DiskFile, FileSystem, OpenMode};
@@ -85,77 +83,34 @@ impl Disk for RealDisk {
 
     fn file_system(&self, file: &Path, dirs: &[&Path]) -> io::Result<Arc<dyn FileSystem>> {
         let file = File::open(file)?;
-        if !tells_of_losses(&file)? || !holds(&file, dirs)? {
+        if !platform().can_sync_file_system(&file)? || !holds(&file, dirs)? {
             return Err(io::ErrorKind::Unsupported.into());
         }
         Ok(Arc::new(RealFileSystem { file }))
     }
 }
 
-/// Whether `syncfs` waits for all writes and reports every loss since the file was opened. Linux
-/// does since 5.8; stacked file systems may not.
-#[cfg(target_os = "linux")]
-fn tells_of_losses(file: &File) -> io::Result<bool> {
-    const EXT4: u64 = 0xef53;
-    const XFS: u64 = 0x5846_5342;
-    let kind = rustix::fs::fstatfs(file)?.f_type as u64;
-    let release = rustix::system::uname();
-    let release = release.release().to_string_lossy();
-    Ok(matches!(kind, EXT4 | XFS) && is_at_least(&release, (5, 8)))
-}
-
 /// Whether the file and the directories are on the same file system.
-#[cfg(target_os = "linux")]
 fn holds(file: &File, dirs: &[&Path]) -> io::Result<bool> {
-    use std::os::linux::fs::MetadataExt as _;
-    let device = file.metadata()?.st_dev();
+    let device = file.metadata()?.dev();
     for dir in dirs {
-        if fs::metadata(dir)?.st_dev() != device {
+        if fs::metadata(dir)?.dev() != device {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-#[cfg(not(target_os = "linux"))]
-fn holds(_: &File, _: &[&Path]) -> io::Result<bool> {
-    Ok(false)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn tells_of_losses(_: &File) -> io::Result<bool> {
-    Ok(false)
-}
-
-/// Whether a kernel release, such as `6.1.0-13-amd64`, is at least this version.
-#[cfg(target_os = "linux")]
-fn is_at_least(release: &str, version: (u32, u32)) -> bool {
-    let mut numbers = release
-        .split(|c: char| !c.is_ascii_digit())
-        .map(|part| part.parse().unwrap_or(0));
-    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= version
-}
-
 #[derive(Debug)]
 struct RealFileSystem {
     /// Any file on the file system. It stays open because the kernel keeps per descriptor which
     /// errors it has reported.
-    #[cfg_attr(not(target_os = "linux"), allow(dead_code))]
     file: File,
 }
 
 impl FileSystem for RealFileSystem {
-    #[cfg(target_os = "linux")]
     fn sync(&self) -> io::Result<()> {
-        rustix::fs::syncfs(&self.file)?;
-        // XFS does not flush the disk's cache if it has no log entries to write. The sync of any
-        // file does.
-        self.file.sync_data()
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    fn sync(&self) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        platform().sync_file_system(&self.file)
     }
 }
 
@@ -171,12 +126,9 @@ struct RealFile {
 fn open_past_cache(path: &Path, writing: bool) -> io::Result<RealFile> {
     let mut options = OpenOptions::new();
     options.read(true).write(writing);
-    let direct = options.clone().custom_flags(libc::O_DIRECT).open(path);
-    let (file, direct) = match direct {
-        Ok(file) => (file, true),
-        // The file system does not support `O_DIRECT`, for example one in memory.
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => (options.open(path)?, false),
-        Err(error) => return Err(error),
+    let (file, direct) = match platform().open_direct(&options, path)? {
+        Some(file) => (file, true),
+        None => (options.open(path)?, false),
     };
     Ok(RealFile {
         file,
@@ -186,22 +138,6 @@ fn open_past_cache(path: &Path, writing: bool) -> io::Result<RealFile> {
 }
 
 impl RealFile {
-    #[cfg(target_os = "linux")]
-    #[allow(unsafe_code)]
-    fn sync_range(&self, offset: i64, bytes: i64, flags: libc::c_uint) -> io::Result<()> {
-        let descriptor = self.file.as_raw_fd();
-        // SAFETY: the call takes no memory, and the file keeps its descriptor open during the call.
-        if unsafe { libc::sync_file_range(descriptor, offset, bytes, flags) } == 0 {
-            return Ok(());
-        }
-        let error = io::Error::last_os_error();
-        match error.raw_os_error() {
-            // Not every file system supports this. The sync then does all the work.
-            Some(libc::ENOSYS | libc::EINVAL | libc::ESPIPE | libc::EOPNOTSUPP) => Ok(()),
-            _ => Err(error),
-        }
-    }
-
     fn write(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         let unit = if self.direct { BLOCK_BYTES } else { 1 };
         write_fully(parts, offset, unit, |rest, at| {
@@ -214,8 +150,7 @@ impl RealFile {
     fn write_past_cache(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         match self.write(parts, offset) {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-                let flags = rustix::fs::fcntl_getfl(&self.file)?;
-                rustix::fs::fcntl_setfl(&self.file, flags - OFlags::DIRECT)?;
+                platform().end_direct(&self.file)?;
                 self.write(parts, offset)
             }
             done => done,
@@ -272,42 +207,27 @@ impl DiskFile for RealFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        if len == 0 {
-            return Ok(());
+        // Where space cannot be reserved, setting the length is enough for correctness.
+        if len > 0 && !platform().allocate(&self.file, len)? && self.size()? < len {
+            self.file.set_len(len)?;
         }
-        match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, len) {
-            Ok(()) => Ok(()),
-            // Some file systems cannot reserve space. Setting the length is enough for correctness.
-            Err(rustix::io::Errno::OPNOTSUPP) => {
-                if self.size()? < len {
-                    self.file.set_len(len)?;
-                }
-                Ok(())
-            }
-            Err(error) => Err(error.into()),
-        }
+        Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
     }
 
-    #[cfg(target_os = "linux")]
     fn start_write_back(&self, offset: u64, bytes: u64) -> io::Result<()> {
-        let (Ok(offset), Ok(bytes)) = (i64::try_from(offset), i64::try_from(bytes)) else {
-            return Ok(());
-        };
-        self.sync_range(offset, bytes, libc::SYNC_FILE_RANGE_WRITE)
+        platform().start_write_back(&self.file, offset, bytes)
     }
 
-    #[cfg(target_os = "linux")]
     fn wait_for_write_back(&self) -> io::Result<()> {
-        self.sync_range(0, 0, libc::SYNC_FILE_RANGE_WAIT_BEFORE)
+        platform().wait_for_write_back(&self.file)
     }
 
     fn no_read_ahead(&self) {
-        // Only a hint: an error does not matter.
-        let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::Random);
+        platform().disable_read_ahead(&self.file);
     }
 }
 
@@ -448,20 +368,6 @@ mod tests {
         assert_eq!(stuck.kind(), io::ErrorKind::WriteZero);
     }
 
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn a_kernels_release_is_read_by_its_numbers() {
-        let old_enough = ["5.8.0", "5.10", "6.1.0-13-amd64", "6.18.5+", "10.0-rc1"];
-        assert!(
-            old_enough
-                .iter()
-                .all(|release| is_at_least(release, (5, 8)))
-        );
-        let too_old = ["5.7.19-generic", "4.18.0-553.el8", "5", "", "linux"];
-        assert!(!too_old.iter().any(|release| is_at_least(release, (5, 8))));
-    }
-
-    #[cfg(target_os = "linux")]
     #[test]
     fn only_one_file_system_is_synced_whole() {
         let dir = tempfile::tempdir().unwrap();
@@ -469,7 +375,7 @@ mod tests {
         File::create(&path).unwrap();
         let file = File::open(&path).unwrap();
         assert!(holds(&file, &[dir.path()]).unwrap());
-        let elsewhere = Path::new("/proc");
+        let elsewhere = Path::new("/dev");
         assert!(!holds(&file, &[dir.path(), elsewhere]).unwrap());
         let refused = RealDisk.file_system(&path, &[elsewhere]).map(drop);
         assert_eq!(refused.unwrap_err().kind(), io::ErrorKind::Unsupported);
@@ -485,7 +391,5 @@ mod tests {
         // No file system accepts this unaligned write past the cache.
         file.write_past_cache(&[IoSlice::new(&bytes)], 3).unwrap();
         assert_eq!(fs::read(&path).unwrap()[3..], bytes);
-        let flags = rustix::fs::fcntl_getfl(&file.file).unwrap();
-        assert!(!flags.contains(OFlags::DIRECT), "{flags:?}");
     }
 }

@@ -38,6 +38,8 @@ impl MetadataDelta {
             internal_endpoint: record.internal_endpoint.clone(),
             rack: record.rack.clone(),
             version: record.version.clone(),
+            listeners: record.listeners.clone().into(),
+            static_configs: record.static_configs.clone().into(),
             fenced: amended.is_none_or(|old| old.fenced),
             in_controlled_shutdown: amended.is_some_and(|old| old.in_controlled_shutdown),
             draining: known.is_some_and(|old| old.draining),

@@ -195,7 +195,7 @@ impl MetadataDelta {
         self.changed_brokers = changed.copied().collect();
         self.controllers_changed =
             base.controllers != image.controllers || base.quorum_changes != image.quorum_changes;
-        self.configs_changed = base.configs != image.configs;
+        self.configs_changed = base.cluster_overrides() != image.cluster_overrides();
         self.features_changed = base.features != image.features;
         self.access_changed = base.access != image.access;
     }

@@ -11,6 +11,8 @@ fn registered(incarnation: u8, version: &str) -> BrokerRegistered {
         incarnation: IncarnationId::from_bytes([incarnation; 16]),
         directory: DirectoryId::from_bytes([1; 16]),
         client_endpoint: Endpoint::new("h", 9092),
+        listeners: Default::default(),
+        static_configs: Default::default(),
         internal_endpoint: Endpoint::new("h", 9093),
         rack: None,
         version: version.to_owned(),

@@ -119,13 +119,21 @@ impl MetadataDelta {
             ConfigResource::Group(group) => self.image.put_group_config(group, name, value),
             ConfigResource::Cluster => {
                 self.image.put_cluster_config(name, value);
-                self.configs_changed = true;
-                for id in self.image.topics.ids() {
-                    self.resolve_topic(id);
-                }
+                self.resolve_all_topics();
+            }
+            ConfigResource::Static => {
+                self.image.put_static_config(name, value);
+                self.resolve_all_topics();
             }
         }
         Ok(())
+    }
+
+    fn resolve_all_topics(&mut self) {
+        self.configs_changed = true;
+        for id in self.image.topics.ids() {
+            self.resolve_topic(id);
+        }
     }
 
     /// Brings the effective settings of a topic up to date.

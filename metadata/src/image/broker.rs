@@ -1,5 +1,8 @@
 //! A node as the cluster knows it.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use ottla_model::{BrokerEpoch, DirectoryId, IncarnationId, NodeId};
 
 use crate::record::Endpoint;
@@ -16,6 +19,10 @@ pub struct BrokerRegistration {
     pub internal_endpoint: Endpoint,
     pub rack: Option<String>,
     pub version: String,
+    /// The advertised addresses of its named listeners.
+    pub listeners: Arc<BTreeMap<String, Endpoint>>,
+    /// The settings of the cluster that its configuration has.
+    pub static_configs: Arc<BTreeMap<String, String>>,
     /// A fenced broker leads nothing and is in no ISR with another member.
     pub fenced: bool,
     pub in_controlled_shutdown: bool,
@@ -27,6 +34,12 @@ pub struct BrokerRegistration {
 }
 
 impl BrokerRegistration {
+    /// Where the clients of a listener reach the broker, if it has that listener. No name stands
+    /// for the client port.
+    pub fn endpoint(&self, listener: Option<&str>) -> Option<&Endpoint> {
+        listener.map_or(Some(&self.client_endpoint), |name| self.listeners.get(name))
+    }
+
     /// Whether the broker may lead or join an ISR (KIP-841).
     pub fn is_eligible(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown

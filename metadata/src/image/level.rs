@@ -51,6 +51,7 @@ pub const LEVELS: &[Level] = &[
             "a new group coordinator continues rebalances and knows assignment epochs",
             "batches above 8 MiB, `compression.type`, and topics whose names begin with `__`",
             "settings of groups and coordinators, and the cluster's defaults for topics",
+            "several listeners, and settings of the cluster in the configurations of brokers",
         ],
     },
 ];

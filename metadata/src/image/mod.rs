@@ -43,7 +43,9 @@ pub struct MetadataImage {
     pub topics: Topics,
     /// The settings that are set for the whole cluster.
     pub configs: OrdMap<String, String>,
-    /// What results from them.
+    /// Those in the configurations of brokers. They count where nothing is set.
+    pub static_configs: OrdMap<String, String>,
+    /// What results from both.
     cluster_config: Arc<ClusterConfig>,
     /// The settings of the groups that have any.
     pub group_configs: OrdMap<String, OrdMap<String, String>>,
@@ -73,6 +75,7 @@ impl Default for MetadataImage {
             quorum_changes: OrdMap::new(),
             topics: Topics::default(),
             configs: OrdMap::new(),
+            static_configs: OrdMap::new(),
             cluster_config: Arc::default(),
             group_configs: OrdMap::new(),
             features: OrdMap::new(),
@@ -184,7 +187,20 @@ impl MetadataImage {
 
     /// The effective settings of a topic with these overrides, over the cluster's.
     pub fn resolve_config(&self, own: &OrdMap<String, String>) -> TopicConfig {
-        TopicConfig::inherit(&overrides(own), &overrides(&self.configs))
+        TopicConfig::inherit(&overrides(own), &self.cluster_overrides())
+    }
+
+    /// The settings of the cluster that are set, or else stand in the configurations of brokers.
+    pub fn cluster_overrides(&self) -> Overrides<'_> {
+        self.over_static(overrides(&self.configs))
+    }
+
+    /// What [`MetadataImage::cluster_overrides`] would be if these were set.
+    pub fn over_static<'a>(&'a self, set: Overrides<'a>) -> Overrides<'a> {
+        overrides(&self.static_configs)
+            .into_iter()
+            .chain(set)
+            .collect()
     }
 
     /// The effective settings of the cluster.
@@ -202,7 +218,7 @@ impl MetadataImage {
 
     /// The effective settings of a group.
     pub fn group_config(&self, group: &str) -> GroupConfig {
-        GroupConfig::resolve(&self.group_overrides(group), &overrides(&self.configs))
+        GroupConfig::resolve(&self.group_overrides(group), &self.cluster_overrides())
     }
 }
 
@@ -218,7 +234,13 @@ impl MetadataImage {
     /// Sets or removes a setting of the cluster. The caller resolves the topics' settings anew.
     pub(crate) fn put_cluster_config(&mut self, name: &str, value: Option<&str>) {
         put_config(&mut self.configs, name, value);
-        self.cluster_config = Arc::new(ClusterConfig::resolve(overrides(&self.configs)));
+        self.cluster_config = Arc::new(ClusterConfig::resolve(self.cluster_overrides()));
+    }
+
+    /// The same for a setting in the configurations of brokers.
+    pub(crate) fn put_static_config(&mut self, name: &str, value: Option<&str>) {
+        put_config(&mut self.static_configs, name, value);
+        self.cluster_config = Arc::new(ClusterConfig::resolve(self.cluster_overrides()));
     }
 
     /// Sets or removes a setting of a group.

@@ -1,5 +1,7 @@
 //! A broker process registered.
 
+use std::collections::BTreeMap;
+
 use ottla_model::{DirectoryId, IncarnationId, NodeId};
 
 use super::endpoint::EndpointWire;
@@ -21,6 +23,10 @@ pub struct BrokerRegistered {
     pub rack: Option<String>,
     /// The version of the software.
     pub version: String,
+    /// The advertised addresses of its named listeners. Since feature level 3.
+    pub listeners: BTreeMap<String, Endpoint>,
+    /// The settings of the cluster that its configuration has. Since feature level 3.
+    pub static_configs: BTreeMap<String, String>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -39,6 +45,10 @@ pub(crate) struct Wire {
     rack: Option<String>,
     #[prost(string, tag = "7")]
     version: String,
+    #[prost(btree_map = "string, message", tag = "8")]
+    listeners: BTreeMap<String, EndpointWire>,
+    #[prost(btree_map = "string, string", tag = "9")]
+    static_configs: BTreeMap<String, String>,
 }
 
 impl WireRecord for BrokerRegistered {
@@ -55,6 +65,10 @@ impl WireRecord for BrokerRegistered {
             internal_endpoint: EndpointWire::of(&self.internal_endpoint),
             rack: self.rack.clone(),
             version: self.version.clone(),
+            listeners: (self.listeners.iter())
+                .filter_map(|(name, it)| Some((name.clone(), EndpointWire::of(it)?)))
+                .collect(),
+            static_configs: self.static_configs.clone(),
         }
     }
 
@@ -81,6 +95,10 @@ impl WireRecord for BrokerRegistered {
             )?,
             rack: wire.rack,
             version: wire.version,
+            listeners: (wire.listeners.into_iter())
+                .map(|(name, it)| Ok((name, EndpointWire::open(Some(it), Self::ID, "listeners")?)))
+                .collect::<Result<_, RecordError>>()?,
+            static_configs: wire.static_configs,
         })
     }
 }

@@ -20,6 +20,8 @@ pub enum ConfigResource {
     Cluster,
     /// A consumer group, whether or not it exists. Since feature level 3.
     Group(String),
+    /// The cluster, by the configurations of its brokers. Since feature level 3.
+    Static,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -33,6 +35,8 @@ pub(crate) struct Wire {
     value: Option<String>,
     #[prost(string, optional, tag = "4")]
     group: Option<String>,
+    #[prost(bool, tag = "5")]
+    is_static: bool,
 }
 
 impl WireRecord for ConfigChanged {
@@ -44,11 +48,12 @@ impl WireRecord for ConfigChanged {
         let (topic, group) = match &self.resource {
             ConfigResource::Topic(topic) => (Some(topic.as_bytes().to_vec()), None),
             ConfigResource::Group(group) => (None, Some(group.clone())),
-            ConfigResource::Cluster => (None, None),
+            ConfigResource::Cluster | ConfigResource::Static => (None, None),
         };
         Wire {
             topic,
             group,
+            is_static: self.resource == ConfigResource::Static,
             name: self.name.clone(),
             value: self.value.clone(),
         }
@@ -59,6 +64,7 @@ impl WireRecord for ConfigChanged {
             Some(bytes) => {
                 ConfigResource::Topic(uuid(Self::ID, "topic", TopicId::from_slice, &bytes)?)
             }
+            None if wire.is_static => ConfigResource::Static,
             None => wire
                 .group
                 .map_or(ConfigResource::Cluster, ConfigResource::Group),

@@ -29,6 +29,8 @@ fn cluster_samples() -> Vec<MetadataRecord> {
             incarnation: IncarnationId::from_bytes([2; 16]),
             directory,
             client_endpoint: Endpoint::new("a", 9092),
+            listeners: Default::default(),
+            static_configs: Default::default(),
             internal_endpoint: Endpoint::new("::1", 9093),
             rack: Some("r".to_owned()),
             version: "0.1.0".to_owned(),

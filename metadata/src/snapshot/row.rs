@@ -24,7 +24,7 @@ use crate::record::{
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Row {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     kind: Option<Kind>,
 }
 
@@ -52,6 +52,8 @@ enum Kind {
     Quorum(<QuorumChanged as WireRecord>::Wire),
     #[prost(message, tag = "10")]
     Group(GroupRow),
+    #[prost(message, tag = "11")]
+    StaticConfig(PairRow),
 }
 
 /// The settings of a group.
@@ -178,6 +180,7 @@ pub(super) fn rows_of(image: &MetadataImage) -> Vec<Row> {
         Kind::Quorum(changed.to_wire())
     }));
     kinds.extend(pairs(&image.configs).map(Kind::Config));
+    kinds.extend(pairs(&image.static_configs).map(Kind::StaticConfig));
     kinds.extend(image.group_configs.iter().map(|(group, configs)| {
         Kind::Group(GroupRow {
             group: group.clone(),
@@ -234,6 +237,8 @@ fn broker_row(broker: &BrokerRegistration) -> BrokerRow {
         internal_endpoint: broker.internal_endpoint.clone(),
         rack: broker.rack.clone(),
         version: broker.version.clone(),
+        listeners: (*broker.listeners).clone(),
+        static_configs: (*broker.static_configs).clone(),
     };
     BrokerRow {
         registered: Some(registered.to_wire()),
@@ -295,6 +300,10 @@ impl Restore {
             Kind::Controller(wire) => self.controller(wire),
             Kind::Config(row) => {
                 self.image.put_cluster_config(&row.name, Some(&row.value));
+                Ok(())
+            }
+            Kind::StaticConfig(row) => {
+                self.image.put_static_config(&row.name, Some(&row.value));
                 Ok(())
             }
             Kind::Group(row) => {
@@ -362,6 +371,8 @@ impl Restore {
             internal_endpoint: registered.internal_endpoint,
             rack: registered.rack,
             version: registered.version,
+            listeners: registered.listeners.into(),
+            static_configs: registered.static_configs.into(),
             fenced: row.fenced,
             in_controlled_shutdown: row.in_controlled_shutdown,
             draining: row.draining,

@@ -28,6 +28,8 @@ fn image() -> MetadataImage {
             incarnation: IncarnationId::from_bytes([2; 16]),
             directory,
             client_endpoint: endpoint.clone(),
+            listeners: Default::default(),
+            static_configs: Default::default(),
             internal_endpoint: endpoint,
             rack: None,
             version: "1".to_owned(),

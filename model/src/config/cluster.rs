@@ -1,14 +1,16 @@
 //! The settings of the whole cluster. Its defaults for topics and groups are declared with those.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
-use super::key::{Kind, between, int_from, key, long_from};
+use super::key::{Kind, address_limit, between, entries, int_from, key, long_from};
 use super::registry::{flag, millis, number, optional, registry};
 use super::topic::majority;
 use super::{Overrides, Scope, Setting};
 use crate::limits::{
-    METADATA_RECORDS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, PRODUCE_MESSAGE_BYTES_MAX,
-    REPLICATION_FACTOR_MAX,
+    LARGE_FETCH_BYTES_MAX, METADATA_RECORDS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX,
+    PRODUCE_MESSAGE_BYTES_MAX, REPLICATION_FACTOR_MAX,
 };
 
 /// The limit of refills and reassignments.
@@ -49,6 +51,10 @@ registry! {
              the brokers. Drained brokers are emptied in any case.")
             .at_any_level();
 
+        idle_timeout: Duration = |value| optional(value).map_or(Duration::MAX, Duration::from_millis),
+        key("connections.max.idle.ms", "600000", Kind::Timeout,
+            "A Kafka connection is closed after this time without a request; -1 keeps it open.");
+
         /// `None`: [`ClusterConfig::replication_factor_for`] chooses.
         replication_factor: Option<usize> = optional,
         key("default.replication.factor", "", REPLICAS,
@@ -56,6 +62,15 @@ registry! {
              number of brokers if that is less.")
             .by_default("min(3, brokers)")
             .at_any_level();
+
+        deletes_topics: bool = flag,
+        key("delete.topic.enable", "true", Kind::Boolean, "Whether topics can be deleted.");
+
+        fetch_bytes_max: usize = |value| number::<usize>(value).min(LARGE_FETCH_BYTES_MAX),
+        key("fetch.max.bytes", "8388608", int_from(1024),
+            "The most bytes of batches in a fetch response; the first batch may exceed it. Above \
+             8 MiB it holds for Kafka clients that keep up, while memory is free. A value above \
+             64 MiB counts as that.");
 
         heartbeat_interval_max: Duration = millis,
         key("group.consumer.max.heartbeat.interval.ms", "15000", int_from(1),
@@ -100,6 +115,15 @@ registry! {
              by reassignments, and after a failure. Less than what producers write keeps such a \
              replica from ever being in sync.")
             .at_any_level();
+
+        connections_per_ip: usize = number,
+        key("max.connections.per.ip", "2147483647", int_from(0),
+            "The most connections of one address to one broker, over all its client listeners.");
+
+        connections_per_ip_overrides: BTreeMap<IpAddr, usize> =
+            |value| entries(value).filter_map(address_limit).collect(),
+        key("max.connections.per.ip.overrides", "", Kind::AddressLimits,
+            "Other limits for some addresses.");
 
         partitions: i32 = number,
         key("num.partitions", "1", between(1, PARTITIONS_PER_TOPIC_MAX as i64),
@@ -181,6 +205,12 @@ impl ClusterConfig {
         filled.collect()
     }
 
+    /// How many connections an address may have to a broker.
+    pub fn connections_max(&self, address: IpAddr) -> usize {
+        let own = self.connections_per_ip_overrides.get(&address);
+        own.copied().unwrap_or(self.connections_per_ip)
+    }
+
     /// The replication factor to which an internal topic grows; `None` for other topics.
     pub fn target_replication_factor(&self, topic: &str) -> Option<usize> {
         match topic {
@@ -200,6 +230,20 @@ impl ClusterConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_address_may_have_its_own_limit_of_connections() {
+        let overrides = "max.connections.per.ip.overrides";
+        let set = [
+            ("max.connections.per.ip", "5"),
+            (overrides, "10.0.0.1:7, [::1]:0"),
+        ];
+        let config = ClusterConfig::resolve(set);
+        let limits =
+            ["10.0.0.1", "::1", "10.0.0.2"].map(|it| config.connections_max(it.parse().unwrap()));
+        assert_eq!(limits, [7, 0, 5]);
+        assert!(Scope::Cluster.check(overrides, "host:7").is_err());
+    }
 
     #[test]
     fn the_replication_factor_follows_the_number_of_brokers_unless_it_is_set() {

@@ -1,6 +1,7 @@
 //! The declaration of one setting: its type, default and permitted values.
 
 use std::borrow::Cow;
+use std::net::IpAddr;
 
 /// A setting and its documentation.
 #[derive(Debug, Clone, Copy)]
@@ -52,6 +53,10 @@ pub(super) enum Kind {
     /// Any of these, separated by commas.
     ListOf(&'static [&'static str]),
     List,
+    /// Milliseconds: -1 for none, or at least a second.
+    Timeout,
+    /// `address:count`, separated by commas.
+    AddressLimits,
 }
 
 pub(super) const fn between(min: i64, max: i64) -> Kind {
@@ -90,6 +95,12 @@ pub(super) const fn key(
 pub(super) fn entries(value: &str) -> impl Iterator<Item = &str> {
     let entries = value.split(',').map(str::trim);
     entries.filter(|_| !value.is_empty())
+}
+
+pub(super) fn address_limit(entry: &str) -> Option<(IpAddr, usize)> {
+    let (address, count) = entry.rsplit_once(':')?;
+    let address: IpAddr = address.trim_matches(['[', ']']).parse().ok()?;
+    Some((address.to_canonical(), count.parse().ok()?))
 }
 
 impl ConfigKey {
@@ -152,6 +163,11 @@ impl ConfigKey {
         !(self.is_compatible)(value)
     }
 
+    /// For a setting without effect, the reason.
+    pub fn why_no_effect(&self) -> &'static str {
+        self.doc.trim_end_matches('.')
+    }
+
     pub fn documentation(&self) -> String {
         match (self.default_of, self.has_effect) {
             (None, true) => self.doc.to_owned(),
@@ -164,9 +180,9 @@ impl ConfigKey {
     pub fn config_type(&self) -> ConfigType {
         match self.kind {
             Kind::Integer { max, .. } if max <= i64::from(i32::MAX) => ConfigType::Int,
-            Kind::Integer { .. } => ConfigType::Long,
+            Kind::Integer { .. } | Kind::Timeout => ConfigType::Long,
             Kind::Boolean | Kind::Off => ConfigType::Boolean,
-            Kind::OneOf(_) => ConfigType::Text,
+            Kind::OneOf(_) | Kind::AddressLimits => ConfigType::Text,
             Kind::Ratio => ConfigType::Double,
             Kind::ListOf(_) | Kind::List => ConfigType::List,
         }
@@ -183,6 +199,8 @@ impl ConfigKey {
             Kind::Ratio => "a number from 0 to 1".to_owned(),
             Kind::ListOf(allowed) => format!("{} or {}", allowed.join(", "), allowed.join(",")),
             Kind::List => "a list".to_owned(),
+            Kind::Timeout => "-1, or a whole number from 1000".to_owned(),
+            Kind::AddressLimits => "a list of IP:count".to_owned(),
         }
     }
 
@@ -201,6 +219,8 @@ impl ConfigKey {
                 .is_ok_and(|it| (0.0..=1.0).contains(&it)),
             Kind::ListOf(allowed) => entries(value).all(|entry| allowed.contains(&entry)),
             Kind::List => true,
+            Kind::Timeout => value.parse().is_ok_and(|it: i64| it == -1 || it >= 1_000),
+            Kind::AddressLimits => entries(value).all(|it| address_limit(it).is_some()),
         };
         is_permitted.then_some(value)
     }
@@ -210,9 +230,11 @@ impl ConfigKey {
         let printed = match self.kind {
             Kind::ListOf(_) | Kind::List => Some(entries(value).collect::<Vec<_>>().join(",")),
             _ if value.is_empty() => return None,
-            Kind::Integer { .. } => value.parse().ok().map(|it: i64| it.to_string()),
+            Kind::Integer { .. } | Kind::Timeout => {
+                value.parse().ok().map(|it: i64| it.to_string())
+            }
             Kind::Ratio => value.parse().ok().map(|it: f64| format!("{it:?}")),
-            Kind::Boolean | Kind::Off | Kind::OneOf(_) => None,
+            Kind::Boolean | Kind::Off | Kind::OneOf(_) | Kind::AddressLimits => None,
         };
         Some(printed.map_or(value.into(), Cow::Owned))
     }

@@ -119,15 +119,7 @@ async fn a_client_that_names_several_addresses_is_served() {
     let address = listener.local_addr().expect("its address");
     let runtime = Handle::current();
     let server = serve_grpc(&runtime, Routes::default(), limits, stop.clone());
-    let purpose = PortPurpose {
-        name: "client",
-        hint: String::new(),
-        kafka: None,
-        http: None,
-        tls: None,
-        needs_tls: false,
-        needs_node: false,
-    };
+    let purpose = PortPurpose::default();
     let runtimes = vec![runtime.clone()];
     runtime.spawn(accept(
         listener,

@@ -182,3 +182,26 @@ async fn who_takes_no_answers_gets_no_room_for_more_and_goes_when_others_wait() 
     assert!(connection.is_closed());
     assert!(!elsewhere.is_closed());
 }
+
+#[tokio::test]
+async fn only_a_connection_that_has_read_much_gets_a_large_response() {
+    const LARGE: usize = 50 << 20;
+    let room = Arc::new(UnreadRoom::default());
+    let connections = [(); 2].map(|()| Connection::new(Some(IpAddr::from([10, 0, 0, 1]))));
+    let [first, second] = [0, 1].map(|it| CallBudget::of_stream(&room, Some(&connections[it])));
+    assert_eq!(
+        first.reserve(LARGE).await.unwrap().bytes(),
+        BATCH_BYTES_DEFAULT
+    );
+    connections
+        .iter()
+        .for_each(|it| it.took(FETCH_BYTES_PER_CONNECTION));
+    let large = first.reserve(LARGE).await.unwrap();
+    assert_eq!(large.bytes(), LARGE);
+    assert_eq!(
+        second.reserve(LARGE).await.unwrap().bytes(),
+        FETCH_BYTES_MAX
+    );
+    drop(large);
+    assert_eq!(room.used_bytes(), 0);
+}

@@ -201,7 +201,11 @@ impl AdminService for AdminRpc {
         let broker = self.broker()?;
         let caller = caller(&request, Listener::Client);
         let overseen = broker.oversee(&caller).map_err(|error| to_status(&error))?;
-        Ok(Response::new(describe_broker(broker, overseen.replicas())))
+        Ok(Response::new(describe_broker(
+            broker,
+            caller.listener_name(),
+            overseen.replicas(),
+        )))
     }
 
     async fn unregister_broker(
@@ -306,8 +310,14 @@ impl AdminService for AdminRpc {
         let caller = caller(&request, Listener::Client);
         let overseen = broker.oversee(&caller).map_err(|error| to_status(&error))?;
         let deadline = deadline(&request);
-        let described =
-            history::cluster_at(broker, &overseen, deadline, request.into_inner()).await;
+        let described = history::cluster_at(
+            broker,
+            &overseen,
+            caller.listener_name(),
+            deadline,
+            request.into_inner(),
+        )
+        .await;
         described
             .map(Response::new)
             .map_err(|error| to_status(&error))
@@ -390,7 +400,11 @@ fn describe_topic(
     })
 }
 
-fn describe_broker(broker: &Broker, replicas: Vec<ReplicaStatus>) -> v1::DescribeBrokerResponse {
+fn describe_broker(
+    broker: &Broker,
+    listener: Option<&str>,
+    replicas: Vec<ReplicaStatus>,
+) -> v1::DescribeBrokerResponse {
     let replicas = replicas.into_iter().map(|replica| v1::ReplicaView {
         partition: Some(v1::TopicPartition {
             topic: replica.topic,
@@ -409,7 +423,7 @@ fn describe_broker(broker: &Broker, replicas: Vec<ReplicaStatus>) -> v1::Describ
     v1::DescribeBrokerResponse {
         broker: brokers::itself(broker, &image)
             .as_ref()
-            .map(view::broker_view),
+            .map(|it| view::broker_view(it, listener)),
         roles: broker.config.roles.clone(),
         data_dir: broker.config.data_dir.display().to_string(),
         replicas: replicas.collect(),

@@ -53,7 +53,7 @@ impl ClusterService for ClusterRpc {
         let caller = caller(&request, Listener::Client);
         let request = request.into_inner();
         let image = broker.image.current();
-        let mut cluster = view::cluster(broker, &image);
+        let mut cluster = view::cluster(broker, &image, caller.listener_name());
         if !request.without_topics {
             let shown = Shown::new(broker, &caller, request.topics);
             let topics = shown.topics(broker, &image);

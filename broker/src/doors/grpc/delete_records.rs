@@ -35,7 +35,10 @@ pub async fn delete_records(
     let results = request.partitions.iter().zip(trimmed);
     let results = results.map(|(part, trimmed)| v1::DeleteRecordsResult {
         partition: part.partition.clone(),
-        error: trimmed.as_ref().err().map(named::error),
+        error: trimmed
+            .as_ref()
+            .err()
+            .map(|it| named::error(it, caller.listener_name())),
         low_watermark: trimmed.map_or(-1, |offset| offset.0),
     });
     Ok(v1::DeleteRecordsResponse {

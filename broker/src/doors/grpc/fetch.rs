@@ -105,7 +105,7 @@ pub async fn once(
     check(request).map_err(refused)?;
     let max_bytes = match request.max_bytes as usize {
         0 => FETCH_BYTES_MAX,
-        bytes => bytes,
+        bytes => bytes.min(FETCH_BYTES_MAX),
     };
     let parts = request.partitions.iter().filter_map(|part| {
         Some(FetchPart {
@@ -148,7 +148,7 @@ pub async fn once(
     }
     let results = named()
         .zip(fetched.parts)
-        .filter_map(|(partition, part)| result(partition, part));
+        .filter_map(|(partition, part)| result(caller, partition, part));
     let response = v1::FetchResponse {
         request_id: request.request_id,
         results: results.collect(),
@@ -181,14 +181,21 @@ fn check(request: &v1::FetchRequest) -> Result<(), ApiError> {
 }
 
 /// The result for a partition; `None` if it has neither records nor an error.
-fn result(partition: &Option<v1::TopicPartition>, part: FetchedPart) -> Option<v1::FetchResult> {
+fn result(
+    caller: &Caller,
+    partition: &Option<v1::TopicPartition>,
+    part: FetchedPart,
+) -> Option<v1::FetchResult> {
     if part.error.is_none() && part.batches.is_empty() {
         return None;
     }
     let readable = part.readable.unwrap_or(Offset::ZERO..Offset::ZERO);
     Some(v1::FetchResult {
         partition: partition.clone(),
-        error: part.error.as_ref().map(named::error),
+        error: part
+            .error
+            .as_ref()
+            .map(|it| named::error(it, caller.listener_name())),
         high_watermark: readable.end.0,
         log_start_offset: readable.start.0,
         batches: joined(part.batches),

@@ -8,7 +8,8 @@ use ottla_model::limits::SMALL_MESSAGE_BYTES_MAX;
 use tokio::sync::Mutex;
 use tonic::service::RoutesBuilder;
 use tonic_health::ServingStatus;
-use tonic_health::server::HealthReporter;
+use tonic_health::pb::health_server::HealthServer;
+use tonic_health::server::{HealthReporter, HealthService};
 
 use crate::cluster::registration::Registration;
 
@@ -29,17 +30,21 @@ pub struct Health {
 }
 
 impl Health {
-    /// Adds the service to `routes`. Nothing serves yet.
-    pub fn starting(routes: &mut RoutesBuilder) -> Health {
-        let (reporter, service) = tonic_health::server::health_reporter();
-        routes.add_service(service.max_decoding_message_size(SMALL_MESSAGE_BYTES_MAX));
+    /// Nothing serves yet.
+    pub fn starting() -> Health {
         let health = Health {
-            reporter,
+            reporter: HealthReporter::new(),
             stopping: Arc::default(),
         };
         // Nobody else has it yet, so nothing is waited for.
         futures::executor::block_on(tokio::task::unconstrained(health.tell(false)));
         health
+    }
+
+    /// Adds the service to the routes of a port.
+    pub fn add_to(&self, routes: &mut RoutesBuilder) {
+        let service = HealthServer::new(HealthService::from_health_reporter(self.reporter.clone()));
+        routes.add_service(service.max_decoding_message_size(SMALL_MESSAGE_BYTES_MAX));
     }
 
     async fn tell(&self, is_active: bool) {
@@ -96,7 +101,8 @@ mod tests {
     #[tokio::test]
     async fn every_service_serves_only_between_the_start_and_the_stop() {
         let mut routes = RoutesBuilder::default();
-        let health = Health::starting(&mut routes);
+        let health = Health::starting();
+        health.add_to(&mut routes);
         let mut client = HealthClient::new(routes.routes());
         let mut watch = client.watch(about("")).await.expect("a watch").into_inner();
         let mut steps = Vec::new();

@@ -17,6 +17,7 @@ const PARTITIONS_MAX: usize = 100_000;
 pub async fn cluster_at(
     broker: &Broker,
     overseen: &Oversight<'_>,
+    listener: Option<&str>,
     deadline: Instant,
     request: v1::DescribeClusterAtRequest,
 ) -> Result<v1::DescribeClusterAtResponse, ApiError> {
@@ -33,7 +34,7 @@ pub async fn cluster_at(
     let cluster = v1::ClusterView {
         active_controller_id: active_controller,
         topics: described(&image, &topics)?,
-        ..view::cluster(broker, &image)
+        ..view::cluster(broker, &image, listener)
     };
     Ok(v1::DescribeClusterAtResponse {
         cluster: Some(cluster),

@@ -20,6 +20,7 @@ use tower::Service;
 
 use super::call::{client_of, proxied_address};
 use crate::base::certified;
+use crate::base::config::BrokerConfig;
 use crate::service::BrokerCell;
 use crate::service::identify::{Proof, malformed};
 
@@ -38,15 +39,15 @@ pub struct Identified<S> {
     service: S,
     cell: BrokerCell,
     /// Known before the broker has started.
-    needs_login: bool,
+    config: Arc<BrokerConfig>,
 }
 
 impl<S> Identified<S> {
-    pub fn new(service: S, cell: BrokerCell, needs_login: bool) -> Identified<S> {
+    pub fn new(service: S, cell: BrokerCell, config: Arc<BrokerConfig>) -> Identified<S> {
         Identified {
             service,
             cell,
-            needs_login,
+            config,
         }
     }
 }
@@ -70,14 +71,14 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let is_heeded = self.cell.ready().is_none_or(|it| it.heeds_credentials());
-        if !is_heeded || !request.headers().contains_key(header::AUTHORIZATION) {
-            let connection = request.extensions().get::<Connection>();
+        let connection = request.extensions().get::<Connection>();
+        let policy = self.config.login_at(connection);
+        if !policy.checks_credentials || !request.headers().contains_key(header::AUTHORIZATION) {
             // The console's certificate vouches for an address. It lends no permissions.
             let is_own = proxied_address(connection, request.headers()).is_none();
             let principal = certified(connection).filter(|_| is_own);
             let principal = principal.unwrap_or_else(Principal::anonymous);
-            if principal.is_anonymous() && self.needs_login {
+            if principal.is_anonymous() && policy.is_required {
                 let message = "this cluster serves only clients that authenticate";
                 return refused(ApiError::new(ErrorCode::SaslAuthenticationFailed, message));
             }

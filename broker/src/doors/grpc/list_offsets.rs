@@ -49,7 +49,7 @@ pub async fn list_offsets(
                 ..v1::ListOffsetsResult::default()
             },
             Err(refused) => v1::ListOffsetsResult {
-                error: Some(named::error(&refused)),
+                error: Some(named::error(&refused, caller.listener_name())),
                 ..v1::ListOffsetsResult::default()
             },
         };

@@ -31,11 +31,11 @@ pub fn add_name(image: &MetadataImage, named: &mut v1::TopicPartition) {
 }
 
 /// An error, with the partition's leader if it is about leadership.
-pub fn error(refused: &PartitionError) -> v1::Error {
+pub fn error(refused: &PartitionError, listener: Option<&str>) -> v1::Error {
     let leader = refused.leader.as_ref().map(|leader| v1::LeaderHint {
         node_id: leader.id.0,
         leader_epoch: leader.epoch.0,
-        endpoint: Some(endpoint(&leader.endpoint)),
+        endpoint: leader.endpoint(listener).map(endpoint),
     });
     v1::Error {
         leader,

@@ -69,7 +69,14 @@ pub fn serve(
             submitted.pause = submitted.pause.max(for_time);
             let (counts, responses) = (Arc::clone(&counts), responses.clone());
             let pause = submitted.pause;
-            tokio::spawn(finish(request, submitted, place, responses, counts));
+            tokio::spawn(finish(
+                request,
+                submitted,
+                place,
+                responses,
+                counts,
+                caller.connection.clone(),
+            ));
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
@@ -209,6 +216,7 @@ async fn finish(
     mut place: Place,
     responses: mpsc::Sender<Answer>,
     counts: Arc<StreamCounts>,
+    connection: Option<ottla_shell::Connection>,
 ) {
     // Without an outcome the broker is shutting down, and the stream ends with it.
     let Ok(outcome) = submitted.outcome().await else {
@@ -223,7 +231,12 @@ async fn finish(
     }
     let partitions = request.partitions.into_iter().map(|part| part.partition);
     let results = partitions.zip(outcome).map(|(partition, outcome)| {
-        let result = result(outcome);
+        let result = result(
+            outcome,
+            connection
+                .as_ref()
+                .and_then(ottla_shell::Connection::listener),
+        );
         v1::ProduceResult {
             partition,
             ..result
@@ -240,7 +253,10 @@ async fn finish(
     let _ = responses.try_send(Answer { response, place });
 }
 
-fn result(outcome: Result<ProduceAck, PartitionError>) -> v1::ProduceResult {
+fn result(
+    outcome: Result<ProduceAck, PartitionError>,
+    listener: Option<&str>,
+) -> v1::ProduceResult {
     match outcome {
         Ok(ack) => v1::ProduceResult {
             base_offset: ack.base_offset.0,
@@ -249,7 +265,7 @@ fn result(outcome: Result<ProduceAck, PartitionError>) -> v1::ProduceResult {
             ..v1::ProduceResult::default()
         },
         Err(refused) => v1::ProduceResult {
-            error: Some(named::error(&refused)),
+            error: Some(named::error(&refused, listener)),
             base_offset: -1,
             ..v1::ProduceResult::default()
         },

@@ -9,8 +9,9 @@ use ottla_shell::Clock;
 use super::named::endpoint;
 use crate::service::Broker;
 
-/// The cluster without topics, as this broker sees it.
-pub fn cluster(broker: &Broker, image: &MetadataImage) -> v1::ClusterView {
+/// The cluster without topics, as this broker sees it. A broker that lacks the listener has no
+/// address for clients.
+pub fn cluster(broker: &Broker, image: &MetadataImage, listener: Option<&str>) -> v1::ClusterView {
     v1::ClusterView {
         cluster_id: image
             .cluster_id
@@ -18,7 +19,11 @@ pub fn cluster(broker: &Broker, image: &MetadataImage) -> v1::ClusterView {
             .unwrap_or_default(),
         metadata_offset: image.offset.0,
         active_controller_id: broker.image.active_controller().map(|id| id.0),
-        brokers: image.brokers.values().map(registered_broker).collect(),
+        brokers: image
+            .brokers
+            .values()
+            .map(|it| registered_broker(it, listener))
+            .collect(),
         topics: Vec::new(),
         answered_by: broker.config.node_id.0,
         controllers: image
@@ -34,17 +39,17 @@ pub fn cluster(broker: &Broker, image: &MetadataImage) -> v1::ClusterView {
 }
 
 /// This broker as it describes itself: its registration, and the time by its clock.
-pub fn broker_view(broker: &BrokerRegistration) -> v1::BrokerView {
+pub fn broker_view(broker: &BrokerRegistration, listener: Option<&str>) -> v1::BrokerView {
     v1::BrokerView {
         clock_ms: Some(Clock::start().wall().0),
-        ..registered_broker(broker)
+        ..registered_broker(broker, listener)
     }
 }
 
-fn registered_broker(broker: &BrokerRegistration) -> v1::BrokerView {
+fn registered_broker(broker: &BrokerRegistration, listener: Option<&str>) -> v1::BrokerView {
     v1::BrokerView {
         node_id: broker.broker.0,
-        client_endpoint: Some(endpoint(&broker.client_endpoint)),
+        client_endpoint: broker.endpoint(listener).map(endpoint),
         rack: broker.rack.clone().unwrap_or_default(),
         fenced: broker.fenced,
         in_controlled_shutdown: broker.in_controlled_shutdown,

@@ -60,6 +60,7 @@ const KEPT_MAX: usize = 4;
 /// An encoded message, and what it contains.
 struct Kept {
     wanted: Vec<String>,
+    listener: Option<String>,
     offset: MetadataOffset,
     active_controller: Option<NodeId>,
     news: News,
@@ -153,6 +154,7 @@ impl Watches {
             kept.offset == image.offset
                 && kept.active_controller == active_controller
                 && kept.wanted == shown.wanted
+                && kept.listener == shown.listener
                 && kept.news == *news
         };
         if let Some(known) = kept.iter().find(says_so) {
@@ -162,6 +164,7 @@ impl Watches {
         kept.truncate(KEPT_MAX - 1);
         kept.push_front(Kept {
             wanted: shown.wanted.clone(),
+            listener: shown.listener.clone(),
             offset: image.offset,
             active_controller,
             news: news.clone(),
@@ -299,7 +302,7 @@ fn response(
     v1::WatchClusterResponse {
         change: Some(v1::ClusterView {
             topics,
-            ..view::cluster(broker, image)
+            ..view::cluster(broker, image, shown.listener.as_deref())
         }),
         deleted_topic_ids,
     }

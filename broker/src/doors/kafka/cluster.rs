@@ -55,12 +55,15 @@ pub async fn describe(call: Call, request: DescribeClusterRequest) -> Answer {
     if request.include_fenced_brokers {
         listed = image.brokers.values().cloned().collect();
     }
-    let brokers = listed.iter().map(|broker| DescribedBroker {
-        broker_id: broker.broker.0,
-        host: text(&broker.client_endpoint.host),
-        port: i32::from(broker.client_endpoint.port),
-        rack: broker.rack.as_deref().map(text),
-        is_fenced: broker.fenced,
+    let brokers = listed.iter().filter_map(|broker| {
+        let endpoint = broker.endpoint(call.caller.listener_name())?;
+        Some(DescribedBroker {
+            broker_id: broker.broker.0,
+            host: text(&endpoint.host),
+            port: i32::from(endpoint.port),
+            rack: broker.rack.as_deref().map(text),
+            is_fenced: broker.fenced,
+        })
     });
     call.answer(&DescribeClusterResponse {
         cluster_id: cluster_id(&image),

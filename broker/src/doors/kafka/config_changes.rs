@@ -17,14 +17,14 @@ use tokio::time::{Duration, Instant};
 use super::apis::{Answer, Call};
 use super::configs::{resource, unsupported};
 use super::errors::{self, message};
-use super::throttles;
+use super::{loggers, throttles};
 use crate::service::topics::change;
 
 /// How long a change of settings may take. Its request has no timeout.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Kafka's numbers for changes of a setting.
-mod operation {
+pub mod operation {
     pub const SET: i8 = 0;
     pub const DELETE: i8 = 1;
     pub const APPEND: i8 = 2;
@@ -117,7 +117,7 @@ async fn apply(
     let altered = async {
         let image = call.broker.image.current();
         let (scope, own) = current(&image, named)?;
-        let wanted = make(scope, &own, &overrides(&image.configs))?;
+        let wanted = make(scope, &own, &image.cluster_overrides())?;
         let request = request(scope, named.1, wanted, validate_only)?;
         let changed = change(
             &call.broker,
@@ -127,7 +127,10 @@ async fn apply(
         );
         changed.await.map_err(|refused| refused.error)
     };
-    let error = altered.await.err();
+    response(named, altered.await.err())
+}
+
+fn response(named: Named<'_>, error: Option<ApiError>) -> AlteredResourceResponse {
     AlteredResourceResponse {
         error_code: errors::of(error.as_ref()),
         error_message: error.as_ref().and_then(message),
@@ -185,7 +188,14 @@ pub async fn alter_incrementally(call: Call, request: IncrementalAlterConfigsReq
             Ok(change)
         };
         let named = (wanted.resource_type, &wanted.resource_name);
-        responses.push(apply(&call, named, request.validate_only, make).await);
+        responses.push(match wanted.resource_type {
+            resource::BROKER_LOGGER => {
+                let altered =
+                    loggers::alter(&call, named.1, &wanted.configs, request.validate_only);
+                response(named, altered.err())
+            }
+            _ => apply(&call, named, request.validate_only, make).await,
+        });
     }
     call.answer(&IncrementalAlterConfigsResponse {
         responses,

@@ -7,12 +7,14 @@ use ottla_kafka::messages::configs::{
     DescribedConfigs, DescribedResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
     ListedResource,
 };
+use ottla_metadata::MetadataImage;
 use ottla_model::ErrorCode;
 use ottla_model::config::{ConfigType, Scope, Setting};
 use ottla_model::error::ApiError;
 
 use super::apis::{Answer, Call};
 use super::errors::{self, message, number};
+use super::loggers;
 use super::metadata::{missing, text};
 use crate::base::config::BrokerConfig;
 use crate::service::lookup::TopicRef;
@@ -30,15 +32,23 @@ pub mod resource {
 
 /// Kafka's number for a value from a broker's file.
 const FROM_FILE: i8 = 4;
+const DEFAULT: i8 = 5;
 
 /// Kafka's number for where a value comes from.
-pub fn source(source: Option<Scope>) -> i8 {
+pub fn source(image: &MetadataImage, name: &str, source: Option<Scope>) -> i8 {
     match source {
         Some(Scope::Topic) => 1,
-        Some(Scope::Cluster) => 3,
-        None => 5,
+        Some(Scope::Cluster) if image.configs.contains_key(name) => 3,
+        Some(Scope::Cluster) => FROM_FILE,
+        None => DEFAULT,
         Some(Scope::Group) => 8,
     }
+}
+
+/// The same for the value in effect.
+pub fn source_of(image: &MetadataImage, setting: &Setting) -> i8 {
+    let name = setting.synonyms.first().map_or("", |it| it.name);
+    source(image, name, setting.source)
 }
 
 /// The value of a setting as Kafka prints it.
@@ -86,10 +96,10 @@ fn describe_one(
 ) -> Result<Vec<DescribedConfig>, ApiError> {
     let (broker, caller, name) = (&call.broker, &call.caller, &*wanted.resource_name);
     let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
-    let mut of_node = Vec::new();
+    let (image, mut of_node) = (broker.image.current(), Vec::new());
     let settings = match wanted.resource_type {
         resource::TOPIC => {
-            let (image, named) = (broker.image.current(), TopicRef::Name(name));
+            let named = TopicRef::Name(name);
             let topic = permitted(broker, caller, Operation::DescribeConfigs, &image, named);
             settings::of_topic(&image, topic.map_err(|error| missing(named, error))?)
         }
@@ -103,7 +113,7 @@ fn describe_one(
             match name {
                 // The defaults of all brokers are those that were set.
                 "" => {
-                    settings.retain(|it| it.source.is_some());
+                    settings.retain(|it| image.configs.contains_key(it.key.name));
                     settings.iter_mut().for_each(|it| it.synonyms.truncate(1));
                 }
                 _ if name == own => of_node = describe_node(request, &broker.config),
@@ -115,6 +125,10 @@ fn describe_one(
             }
             settings
         }
+        resource::BROKER_LOGGER => {
+            of_node = loggers::describe(call, name)?;
+            Vec::new()
+        }
         other => {
             settings::permit_cluster(broker, caller)?;
             return Err(unsupported(other));
@@ -124,7 +138,7 @@ fn describe_one(
     let keys = wanted.configuration_keys.as_deref().unwrap_or_default();
     let all = settings
         .iter()
-        .map(|it| described(request, it))
+        .map(|it| described(&image, request, it))
         .chain(of_node);
     Ok(all
         .filter(|it| keys.is_empty() || keys.contains(&it.name))
@@ -133,7 +147,7 @@ fn describe_one(
 
 pub fn unsupported(resource_type: i8) -> ApiError {
     let message = match resource_type {
-        resource::BROKER_LOGGER => "set log levels with --log-level of `ottla server`".to_owned(),
+        resource::BROKER_LOGGER => "loggers are changed with IncrementalAlterConfigs".to_owned(),
         resource::CLIENT_METRICS => "Ottla collects no metrics of clients".to_owned(),
         other => format!("there is no resource type {other}"),
     };
@@ -176,37 +190,46 @@ fn describe_node(request: &DescribeConfigsRequest, config: &BrokerConfig) -> Vec
             Long,
         ),
     ];
-    let described = settings.into_iter().map(|(name, value, kind)| {
-        let synonym = (request.include_synonyms && value.is_some()).then(|| ConfigSynonym {
-            name: text(name),
-            value: value.clone(),
-            source: FROM_FILE,
+    let listeners = config.described_listeners.iter();
+    let listeners = listeners.map(|(name, value)| (*name, shown(value), List));
+    let described = settings
+        .into_iter()
+        .chain(listeners)
+        .map(|(name, value, kind)| {
+            let synonym = (request.include_synonyms && value.is_some()).then(|| ConfigSynonym {
+                name: text(name),
+                value: value.clone(),
+                source: FROM_FILE,
+            });
+            DescribedConfig {
+                name: text(name),
+                read_only: true,
+                config_source: value.as_ref().map_or(DEFAULT, |_| FROM_FILE),
+                value,
+                synonyms: Vec::from_iter(synonym),
+                config_type: number_of(kind),
+                ..DescribedConfig::default()
+            }
         });
-        DescribedConfig {
-            name: text(name),
-            read_only: true,
-            config_source: value.as_ref().map_or(source(None), |_| FROM_FILE),
-            value,
-            synonyms: Vec::from_iter(synonym),
-            config_type: number_of(kind),
-            ..DescribedConfig::default()
-        }
-    });
     described.collect()
 }
 
-fn described(request: &DescribeConfigsRequest, setting: &Setting) -> DescribedConfig {
+fn described(
+    image: &MetadataImage,
+    request: &DescribeConfigsRequest,
+    setting: &Setting,
+) -> DescribedConfig {
     let synonyms = setting.synonyms.iter().filter(|_| request.include_synonyms);
     let synonyms = synonyms.map(|synonym| ConfigSynonym {
         name: text(synonym.name),
         value: Some(text(&synonym.value)),
-        source: source(synonym.source),
+        source: source(image, synonym.name, synonym.source),
     });
     let documentation = || text(&setting.key.documentation());
     DescribedConfig {
         name: text(setting.key.name),
         value: value(setting),
-        config_source: source(setting.source),
+        config_source: source_of(image, setting),
         synonyms: synonyms.collect(),
         config_type: number_of(setting.key.config_type()),
         documentation: request.include_documentation.then(documentation),
@@ -243,7 +266,7 @@ fn listed(call: &Call, types: &[i8]) -> Result<Vec<ListedResource>, ErrorCode> {
     let brokers = image
         .brokers
         .keys()
-        .map(|it| (BROKER, text(&it.to_string())));
+        .flat_map(|it| [BROKER, BROKER_LOGGER].map(|kind| (kind, text(&it.to_string()))));
     let groups = image.group_configs.keys().map(|it| (GROUP, text(it)));
     // Version 0 lists only subscriptions to client metrics.
     let is_wanted = |kind| call.version > 0 && (types.is_empty() || types.contains(&kind));

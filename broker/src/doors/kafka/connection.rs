@@ -11,7 +11,7 @@ use ottla_kafka::messages::api_versions::ApiVersionsRequest;
 use ottla_kafka::messages::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use ottla_kafka::{DecodeError, Message as _, RequestHeader};
 use ottla_shell::Connection;
-use ottla_shell::listener::{Accepted, KAFKA_IDLE_TIMEOUT};
+use ottla_shell::listener::Accepted;
 use ottla_shell::metrics::IntCounter;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
@@ -86,7 +86,7 @@ async fn converse(
     let room = CallBudget::of_call(&broker.incoming, Some(&connection));
     let mut frames = FrameReader::new(read, room);
     let login = LoginLimits {
-        frame_bytes: broker.config.login.request_bytes_max,
+        frame_bytes: broker.config.login_at(Some(&connection)).request_bytes_max,
         budget: CallBudget::of_call(login_memory, Some(&connection)),
     };
     let (queue, waiting) = mpsc::channel(IN_FLIGHT_MAX);
@@ -97,10 +97,9 @@ async fn converse(
         let queue = queue;
         loop {
             let bytes_max = || image.current().cluster_config().request_bytes_max;
+            let idle_timeout = image.current().cluster_config().idle_timeout;
             let next = frames.next(bytes_max, client.must_log_in().then_some(&login));
-            let next = timeout(KAFKA_IDLE_TIMEOUT, next)
-                .await
-                .map_err(|_| Fault::Idle)?;
+            let next = timeout(idle_timeout, next).await.map_err(|_| Fault::Idle)?;
             let Some((frame, room)) = next? else { break };
             // The response to a consumer that has to pause left after this wait for a request
             // began.
@@ -213,7 +212,7 @@ impl Client {
     }
 
     fn must_log_in(&self) -> bool {
-        self.broker.config.login.is_required && self.principal().is_none()
+        self.broker.config.login_of(&self.caller).is_required && self.principal().is_none()
     }
 
     /// Notes who the client is. One that has to authenticate first may ask for nothing else.
@@ -224,7 +223,8 @@ impl Client {
             SaslAuthenticateRequest::KEY,
         ];
         let principal = self.principal();
-        let is_open = !self.broker.config.login.is_required || TO_LOG_IN.contains(&api.key);
+        let is_open =
+            !self.broker.config.login_of(&self.caller).is_required || TO_LOG_IN.contains(&api.key);
         if principal.is_none() && !is_open {
             return Err(Fault::NotAuthenticated { api: api.name });
         }

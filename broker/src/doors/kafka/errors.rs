@@ -2,9 +2,11 @@
 
 use ottla_kafka::Text;
 use ottla_kafka::messages::{LeaderIdAndEpoch, NodeEndpoint};
+use ottla_metadata::Endpoint;
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 
+use crate::base::Caller;
 use crate::service::lookup::{Leader, PartitionError};
 
 /// The number of success.
@@ -45,35 +47,56 @@ pub fn message(error: &ApiError) -> Option<Text> {
 
 /// The leaders that errors of a response name, with their addresses (KIP-951).
 #[derive(Debug, Default)]
-pub struct Leaders(Vec<NodeEndpoint>);
+pub struct Leaders<'a> {
+    listener: Option<&'a str>,
+    endpoints: Vec<NodeEndpoint>,
+}
 
-impl Leaders {
+impl Leaders<'_> {
+    pub fn for_client(caller: &Caller) -> Leaders<'_> {
+        Leaders {
+            listener: caller.listener_name(),
+            endpoints: Vec::new(),
+        }
+    }
+
     /// The leader for the client that got this error; unknown if the error is about something else.
     pub fn of(&mut self, refused: &PartitionError) -> LeaderIdAndEpoch {
-        let Some(leader) = &refused.leader else {
+        // A client that knows a newer epoch has no use for this broker's.
+        let leader = refused
+            .leader
+            .as_ref()
+            .filter(|_| refused.error.code != ErrorCode::UnknownLeaderEpoch);
+        let Some((leader, endpoint)) =
+            leader.and_then(|it| Some((it, it.endpoint(self.listener)?)))
+        else {
             return LeaderIdAndEpoch::default();
         };
-        self.add(leader);
+        self.add(leader, endpoint);
         LeaderIdAndEpoch {
             leader_id: leader.id.0,
             leader_epoch: leader.epoch.0,
         }
     }
 
-    fn add(&mut self, leader: &Leader) {
-        if self.0.iter().any(|known| known.node_id == leader.id.0) {
+    fn add(&mut self, leader: &Leader, endpoint: &Endpoint) {
+        if self
+            .endpoints
+            .iter()
+            .any(|known| known.node_id == leader.id.0)
+        {
             return;
         }
-        self.0.push(NodeEndpoint {
+        self.endpoints.push(NodeEndpoint {
             node_id: leader.id.0,
-            host: Text::from(leader.endpoint.host.as_str()),
-            port: i32::from(leader.endpoint.port),
+            host: Text::from(endpoint.host.as_str()),
+            port: i32::from(endpoint.port),
             rack: None,
         });
     }
 
     pub fn endpoints(self) -> Vec<NodeEndpoint> {
-        self.0
+        self.endpoints
     }
 }
 

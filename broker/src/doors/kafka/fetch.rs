@@ -80,7 +80,7 @@ fn refused(call: &Call, plan: &Plan, error: &ApiError) -> Answer {
 }
 
 fn respond(call: &Call, plan: &Plan, parts: Vec<FetchedPart>) -> FetchResponse {
-    let mut leaders = Leaders::default();
+    let mut leaders = Leaders::for_client(&call.caller);
     let mut topics: Vec<FetchTopicResponse> = Vec::new();
     for ((key, _), part) in plan.parts.iter().zip(parts) {
         if !is_news(call, key, &part) && plan.is_incremental {
@@ -121,7 +121,7 @@ fn is_news(call: &Call, key: &Key, part: &FetchedPart) -> bool {
     }
 }
 
-fn partition(key: &Key, part: FetchedPart, leaders: &mut Leaders) -> FetchPartitionResponse {
+fn partition(key: &Key, part: FetchedPart, leaders: &mut Leaders<'_>) -> FetchPartitionResponse {
     let (start, end) = part
         .readable
         .map_or((-1, -1), |readable| (readable.start.0, readable.end.0));

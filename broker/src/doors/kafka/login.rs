@@ -18,7 +18,11 @@ use crate::service::login::Login;
 
 pub async fn handshake(call: Call, request: SaslHandshakeRequest) -> Answer {
     let is_encrypted = call.caller.is_encrypted();
-    let offered = call.broker.config.login.mechanisms(is_encrypted);
+    let offered = call
+        .broker
+        .config
+        .login_of(&call.caller)
+        .mechanisms(is_encrypted);
     let wanted = SaslMechanism::from_name(&request.mechanism);
     let wanted = wanted.filter(|mechanism| offered.contains(mechanism));
     if let Some(mechanism) = wanted {
@@ -28,6 +32,8 @@ pub async fn handshake(call: Call, request: SaslHandshakeRequest) -> Answer {
     call.answer(&SaslHandshakeResponse {
         error_code: match wanted {
             Some(_) => errors::NONE,
+            // The listener has no SASL.
+            None if offered.is_empty() => number(ErrorCode::IllegalSaslState),
             None => number(ErrorCode::UnsupportedSaslMechanism),
         },
         mechanisms: names.collect(),

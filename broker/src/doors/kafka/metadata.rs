@@ -48,11 +48,14 @@ pub fn controller(call: &Call) -> i32 {
 /// The brokers that clients learn of.
 pub fn brokers(call: &Call, image: &MetadataImage) -> Vec<MetadataBroker> {
     let listed = for_clients(&call.broker, image).into_iter();
-    let described = listed.map(|broker| MetadataBroker {
-        node_id: broker.broker.0,
-        host: text(&broker.client_endpoint.host),
-        port: i32::from(broker.client_endpoint.port),
-        rack: broker.rack.as_deref().map(text),
+    let described = listed.filter_map(|broker| {
+        let endpoint = broker.endpoint(call.caller.listener_name())?;
+        Some(MetadataBroker {
+            node_id: broker.broker.0,
+            host: text(&endpoint.host),
+            port: i32::from(endpoint.port),
+            rack: broker.rack.as_deref().map(text),
+        })
     });
     described.collect()
 }
@@ -146,7 +149,7 @@ fn described(
 ) -> MetadataTopic {
     let partitions = topic.partitions.iter().enumerate();
     let partitions = partitions.map(|(index, partition)| {
-        let states = States::of(image, partition);
+        let states = States::of(call, image, partition);
         MetadataPartition {
             error_code: states.error_code,
             partition_index: i32::try_from(index).unwrap_or(i32::MAX),
@@ -179,15 +182,25 @@ struct States {
 }
 
 impl States {
-    fn of(image: &MetadataImage, partition: &PartitionImage) -> States {
-        let is_offline = |id: &&NodeId| image.broker(**id).is_none_or(|broker| broker.fenced);
+    /// A broker that lacks the client's listener is out of its reach.
+    fn of(call: &Call, image: &MetadataImage, partition: &PartitionImage) -> States {
+        let listener = call.caller.listener_name();
+        let reached = |id: NodeId| {
+            image
+                .broker(id)
+                .filter(|it| it.endpoint(listener).is_some())
+        };
+        let is_offline = |id: &&NodeId| reached(**id).is_none_or(|broker| broker.fenced);
         let offline = partition.replicas.iter().filter(is_offline);
+        let leader = partition
+            .leader
+            .filter(|it| listener.is_none() || reached(*it).is_some());
         States {
-            error_code: match partition.leader {
+            error_code: match leader {
                 Some(_) => errors::NONE,
                 None => number(ErrorCode::LeaderNotAvailable),
             },
-            leader: partition.leader.map_or(-1, |leader| leader.0),
+            leader: leader.map_or(-1, |leader| leader.0),
             offline: offline.map(|id| id.0).collect(),
         }
     }
@@ -233,7 +246,7 @@ pub async fn topic_partitions(call: Call, request: DescribeTopicPartitionsReques
         };
         let partitions = topic.partitions.iter().enumerate().skip(from).take(room);
         let partitions: Vec<_> = partitions
-            .map(|(index, partition)| described_partition(&image, index, partition))
+            .map(|(index, partition)| described_partition(&call, &image, index, partition))
             .collect();
         room -= partitions.len();
         let end = from + partitions.len();
@@ -269,11 +282,12 @@ fn unknown(name: &str, error: &ApiError) -> DescribedTopic {
 }
 
 fn described_partition(
+    call: &Call,
     image: &MetadataImage,
     index: usize,
     partition: &PartitionImage,
 ) -> DescribedPartition {
-    let states = States::of(image, partition);
+    let states = States::of(call, image, partition);
     DescribedPartition {
         error_code: states.error_code,
         partition_index: i32::try_from(index).unwrap_or(i32::MAX),

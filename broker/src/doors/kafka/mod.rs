@@ -18,6 +18,7 @@ mod group_admin;
 mod group_offsets;
 mod groups;
 mod log_dirs;
+mod loggers;
 mod login;
 mod markers;
 mod metadata;
@@ -34,6 +35,7 @@ mod topics;
 mod transactions;
 mod voters;
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,7 +46,7 @@ use crate::service::BrokerCell;
 
 /// Serves Kafka clients with this broker.
 pub fn door(cell: BrokerCell) -> ServeKafka {
-    let known = cell.clone();
+    let (known, limited) = (cell.clone(), cell.clone());
     let login_memory = Arc::new(UnreadRoom::of_requests());
     ServeKafka {
         serve: Arc::new(move |stream: Accepted| {
@@ -58,5 +60,18 @@ pub fn door(cell: BrokerCell) -> ServeKafka {
             let broker = known.ready();
             broker.map_or(Duration::ZERO, |it| it.pause_of_connection(address))
         }),
+        connections_max: Arc::new(move |address| {
+            let image = limited.ready().map(|it| it.image.current());
+            image.map_or(usize::MAX, |it| {
+                it.cluster_config().connections_max(address)
+            })
+        }),
     }
+}
+
+/// The key, the name and the versions of each API that is advertised.
+pub fn kafka_apis() -> impl Iterator<Item = (i16, &'static str, RangeInclusive<i16>)> {
+    apis::APIS
+        .iter()
+        .map(|it| (it.key, it.name, it.advertised.clone()))
 }

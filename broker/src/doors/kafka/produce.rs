@@ -122,7 +122,7 @@ fn respond(
             None => Answer::Nothing,
         };
     }
-    let mut leaders = Leaders::default();
+    let mut leaders = Leaders::for_client(&call.caller);
     let mut outcome = outcome.into_iter();
     let topics = request.topics.iter().map(|topic| {
         let results = topic.partitions.iter().zip(&mut outcome);
@@ -153,7 +153,7 @@ const ABORTABLE_SINCE: i16 = 11;
 fn partition_response(
     version: i16,
     outcome: Result<ProduceAck, PartitionError>,
-    leaders: &mut Leaders,
+    leaders: &mut Leaders<'_>,
 ) -> ProducePartitionResponse {
     match outcome {
         Ok(ack) => ProducePartitionResponse {

@@ -186,7 +186,7 @@ fn described(call: &Call, wanted: &CreatableTopic, created: &TopicCreated) -> Cr
         .map(|setting| CreatedConfig {
             name: text(setting.key.name),
             value: configs::value(setting),
-            config_source: configs::source(setting.source),
+            config_source: configs::source_of(&image, setting),
             ..CreatedConfig::default()
         });
     CreatedTopic {

@@ -37,7 +37,7 @@ pub fn gather(broker: &Broker, idle: &IdleTime, sheet: &mut Sheet) {
     ] {
         put(sheet, Kind::Gauge, name, idle);
     }
-    let (read, written) = process::disk_bytes();
+    let (read, written) = process::platform().disk_bytes();
     let server = "kafka_server_kafkaserver_linux_disk_read_bytes";
     put(sheet, Kind::Gauge, server, read);
     let server = "kafka_server_kafkaserver_linux_disk_write_bytes";

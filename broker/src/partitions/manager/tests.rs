@@ -78,6 +78,8 @@ fn registered(broker: i32) -> MetadataRecord {
         incarnation: IncarnationId::from_bytes([broker as u8; 16]),
         directory: DirectoryId::from_random(broker as u128),
         client_endpoint: here.clone(),
+        listeners: Default::default(),
+        static_configs: Default::default(),
         internal_endpoint: here,
         rack: None,
         version: "0".to_owned(),

@@ -3,7 +3,7 @@
 
 use std::fmt;
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +29,7 @@ use crate::args::OutputArgs;
 use crate::config::{ClientTlsMode, NodeConfig};
 use crate::duration;
 use crate::exit::{CommandError, CommandResult};
+use crate::node::local_address;
 use crate::output;
 
 #[derive(Debug, Args)]
@@ -66,6 +67,10 @@ async fn ask(config: &NodeConfig, patience: Duration) -> NodeHealth {
     let broker = async {
         if !config.roles.broker {
             return Ok(());
+        }
+        if config.listeners[0].security.is_some() {
+            // The client port may want a login that this node does not have.
+            return within(patience, OwnPort::of_nodes(config)?, check_registration).await;
         }
         let port = OwnPort::of_clients(config)?;
         within(patience, port, |channel| broker(channel, id)).await
@@ -125,7 +130,7 @@ impl OwnPort {
         let dialer = tls.map(|tls| Dialer::encrypted(Arc::new(tls), true));
         Ok(OwnPort {
             node: config.id,
-            address: reachable(listen),
+            address: local_address(listen),
             dialer: dialer.unwrap_or_default(),
         })
     }
@@ -170,16 +175,6 @@ where
     timeout(patience, asked).await.map_err(late)?
 }
 
-/// The address to connect to from this machine. A port on every address is reached on loopback.
-fn reachable(mut listen: SocketAddr) -> SocketAddr {
-    match listen.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => listen.set_ip(Ipv4Addr::LOCALHOST.into()),
-        IpAddr::V6(ip) if ip.is_unspecified() => listen.set_ip(Ipv6Addr::LOCALHOST.into()),
-        _ => {}
-    }
-    listen
-}
-
 async fn broker(channel: Channel, id: i32) -> Result<(), String> {
     let request = DescribeClusterRequest {
         without_topics: true,
@@ -190,6 +185,10 @@ async fn broker(channel: Channel, id: i32) -> Result<(), String> {
         .await;
     let answer = answer.map_err(|status| reason(&status))?;
     serves(&answer.into_inner().cluster.unwrap_or_default(), id)?;
+    check_registration(channel).await
+}
+
+async fn check_registration(channel: Channel) -> Result<(), String> {
     let health = HealthClient::new(channel)
         .check(HealthCheckRequest::default())
         .await;
@@ -256,7 +255,7 @@ mod tests {
 
     #[test]
     fn a_port_on_every_address_is_asked_on_loopback() {
-        let at = |text: &str| reachable(text.parse().unwrap()).to_string();
+        let at = |text: &str| local_address(text.parse().unwrap()).to_string();
         assert_eq!(at("0.0.0.0:9092"), "127.0.0.1:9092");
         assert_eq!(at("[::]:9092"), "[::1]:9092");
         assert_eq!(at("192.0.2.7:9092"), "192.0.2.7:9092");

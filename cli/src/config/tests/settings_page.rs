@@ -63,6 +63,7 @@ fn defaults() -> BTreeMap<String, serde_json::Value> {
     file.traces.certificate = Some("none".into());
     file.traces.key = Some("none".into());
     file.traces.headers = Some(Vec::new());
+    file.listeners = vec![Default::default()];
     file.console.drills = Some("none".into());
     file.security = Some(toml::from_str(SECURITY).unwrap());
     let serde_json::Value::Object(sections) = serde_json::to_value(&file).unwrap() else {

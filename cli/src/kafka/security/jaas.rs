@@ -7,7 +7,41 @@ use std::collections::BTreeMap;
 use std::str::Chars;
 
 /// The options of the login module. Errors do not quote the text, which has a password.
-pub fn options(text: &str) -> Result<BTreeMap<String, String>, &'static str> {
+pub fn options(text: &str) -> Result<Options, &'static str> {
+    module(text).map(|(options, _)| options)
+}
+
+type Options = BTreeMap<String, String>;
+
+/// The login modules of each section of a JAAS file: `NAME { MODULE …; MODULE …; };`.
+pub fn sections(text: &str) -> Result<BTreeMap<String, Vec<Options>>, &'static str> {
+    let mut sections = BTreeMap::new();
+    let mut rest = skip_blanks(text);
+    while !rest.is_empty() {
+        let (name, after) = token(rest, &['{'])?;
+        rest = skip_blanks(
+            skip_blanks(after)
+                .strip_prefix('{')
+                .ok_or("a section needs braces")?,
+        );
+        let mut modules = Vec::new();
+        while !rest.starts_with('}') {
+            let (options, after) = module(rest)?;
+            modules.push(options);
+            rest = skip_blanks(
+                after
+                    .strip_prefix(';')
+                    .ok_or("a semicolon or a closing brace is missing")?,
+            );
+        }
+        rest = skip_blanks(skip_blanks(&rest[1..]).trim_start_matches(';'));
+        sections.insert(name, modules);
+    }
+    Ok(sections)
+}
+
+/// The options of a module, and the text from its semicolon on.
+fn module(text: &str) -> Result<(Options, &str), &'static str> {
     let mut options = BTreeMap::new();
     let mut rest = skip_blanks(text);
     while !rest.is_empty() && !rest.starts_with(';') {
@@ -22,7 +56,7 @@ pub fn options(text: &str) -> Result<BTreeMap<String, String>, &'static str> {
             return Err("an option has no value; put a value with blanks in quotes");
         }
     }
-    Ok(options)
+    Ok((options, rest))
 }
 
 /// Skips blanks and comments. One slash is enough to begin a line comment.
@@ -99,6 +133,21 @@ mod tests {
             let read = options(&format!("a.Module required username=ann {written};")).unwrap();
             assert_eq!([&read["username"], &read["password"]], ["ann", password]);
         }
+    }
+
+    #[test]
+    fn a_file_has_sections_of_modules() {
+        let text = "// users\nKafkaServer {\n a.B required user_a=\"};\";\n a.C required;\n};\nClient{ a.D required x=y; };";
+        let read = sections(text).unwrap();
+        assert_eq!(
+            (
+                read["KafkaServer"].len(),
+                &*read["KafkaServer"][0]["user_a"]
+            ),
+            (2, "};")
+        );
+        assert_eq!(read["Client"][0]["x"], "y");
+        assert!(sections("KafkaServer { a.B required;").is_err());
     }
 
     #[test]

@@ -95,3 +95,31 @@ fn a_default_has_the_consequences_of_a_topics_own_value() {
     fixture.must(alter(&[("min.insync.replicas", "1")], &[]));
     assert!(fixture.partition(topic).elr.is_empty());
 }
+
+/// Registers a broker whose configuration has these settings.
+fn configure(fixture: &mut Fixture, broker: i32, settings: &[(&str, &str)]) {
+    let own = |(name, value): &(&str, &str)| (String::from(*name), String::from(*value));
+    fixture.must(Request::RegisterBroker(crate::RegisterBroker {
+        static_configs: settings.iter().map(own).collect(),
+        ..crate::fixture::registration(broker, 1)
+    }));
+}
+
+#[test]
+fn a_setting_of_a_configuration_holds_while_a_broker_has_it_and_none_is_set() {
+    let mut fixture = Fixture::with_brokers(2);
+    fixture.must(Request::CreateTopic(create("t")));
+    let retention = |it: &Fixture| it.image().topic_by_name("t").unwrap().config.retention_ms;
+    configure(&mut fixture, 1, &[("log.retention.ms", "-1")]);
+    configure(&mut fixture, 3, &[]);
+    assert_eq!(retention(&fixture), None);
+    configure(&mut fixture, 2, &[("log.retention.ms", "7")]);
+    assert_eq!(retention(&fixture), Some(7));
+    fixture.must(alter(&[("log.retention.ms", "9")], &[]));
+    configure(&mut fixture, 2, &[]);
+    assert_eq!(retention(&fixture), Some(9));
+    fixture.must(alter(&[], &["log.retention.ms"]));
+    assert_eq!(retention(&fixture), None);
+    configure(&mut fixture, 1, &[]);
+    assert_eq!(retention(&fixture), Some(604_800_000));
+}

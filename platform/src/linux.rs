@@ -1,0 +1,231 @@
+//! Linux: direct IO, control of write-back, and `/proc`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use rustix::fs::{Advice, FallocateFlags, OFlags};
+use rustix::process::Signal;
+
+use crate::{Platform, Usage};
+
+/// The kernel reports times of processes in this unit on every architecture that we build for.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+pub(crate) struct Linux;
+
+impl Platform for Linux {
+    fn open_direct(&self, options: &OpenOptions, path: &Path) -> io::Result<Option<File>> {
+        match options.clone().custom_flags(libc::O_DIRECT).open(path) {
+            // The file system does not support `O_DIRECT`, for example one in memory.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(None),
+            opened => opened.map(Some),
+        }
+    }
+
+    fn end_direct(&self, file: &File) -> io::Result<()> {
+        let flags = rustix::fs::fcntl_getfl(file)?;
+        Ok(rustix::fs::fcntl_setfl(file, flags - OFlags::DIRECT)?)
+    }
+
+    fn allocate(&self, file: &File, len: u64) -> io::Result<bool> {
+        match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, len) {
+            Ok(()) => Ok(true),
+            Err(rustix::io::Errno::OPNOTSUPP) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn start_write_back(&self, file: &File, offset: u64, bytes: u64) -> io::Result<()> {
+        let (Ok(offset), Ok(bytes)) = (i64::try_from(offset), i64::try_from(bytes)) else {
+            return Ok(());
+        };
+        sync_range(file, offset, bytes, libc::SYNC_FILE_RANGE_WRITE)
+    }
+
+    fn wait_for_write_back(&self, file: &File) -> io::Result<()> {
+        sync_range(file, 0, 0, libc::SYNC_FILE_RANGE_WAIT_BEFORE)
+    }
+
+    fn disable_read_ahead(&self, file: &File) {
+        let _ = rustix::fs::fadvise(file, 0, None, Advice::Random);
+    }
+
+    /// Linux does since 5.8; stacked file systems may not.
+    fn can_sync_file_system(&self, file: &File) -> io::Result<bool> {
+        const EXT4: u64 = 0xef53;
+        const XFS: u64 = 0x5846_5342;
+        let kind = rustix::fs::fstatfs(file)?.f_type as u64;
+        let release = rustix::system::uname();
+        let release = release.release().to_string_lossy();
+        Ok(matches!(kind, EXT4 | XFS) && is_at_least(&release, (5, 8)))
+    }
+
+    fn sync_file_system(&self, file: &File) -> io::Result<()> {
+        rustix::fs::syncfs(file)?;
+        // XFS does not flush the disk's cache if it has no log entries to write. The sync of any
+        // file does.
+        file.sync_data()
+    }
+
+    fn exit_with_parent(&self) -> io::Result<()> {
+        Ok(rustix::process::set_parent_process_death_signal(Some(
+            Signal::KILL,
+        ))?)
+    }
+
+    fn has_exited(&self, pid: u32) -> bool {
+        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+        matches!(fields(&stat).first(), None | Some(&("Z" | "X")))
+    }
+
+    fn tcp_ports(&self, pid: u32) -> io::Result<BTreeSet<u16>> {
+        let home = Path::new("/proc").join(pid.to_string());
+        let mut sockets = BTreeSet::new();
+        for entry in fs::read_dir(home.join("fd"))? {
+            // A file that was closed meanwhile is no connection.
+            let Ok(target) = fs::read_link(entry?.path()) else {
+                continue;
+            };
+            let inode = target.to_str().and_then(|name| {
+                let name = name.strip_prefix("socket:[")?;
+                name.strip_suffix(']')?.parse::<u64>().ok()
+            });
+            sockets.extend(inode);
+        }
+        let table = fs::read_to_string(home.join("net/tcp"))?;
+        let ports = table.lines().skip(1).filter_map(port_and_inode);
+        let own = ports.filter(|(_, inode)| sockets.contains(inode));
+        Ok(own.map(|(port, _)| port).collect())
+    }
+
+    fn set_thread_niceness(&self, niceness: i32) -> io::Result<()> {
+        Ok(rustix::process::setpriority_process(None, niceness)?)
+    }
+
+    fn usage(&self) -> Usage {
+        let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
+        let (cpu_seconds, started) = times(&stat).unwrap_or_default();
+        let open = fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
+        Usage {
+            cpu_seconds,
+            resident_bytes: 1024 * number("/proc/self/status", "VmRSS:"),
+            // One of them reads the directory.
+            open_files: (open as u64).saturating_sub(1),
+            open_files_max: number("/proc/self/limits", "Max open files"),
+            start_time: number("/proc/stat", "btime") as f64 + started,
+        }
+    }
+
+    fn disk_bytes(&self) -> (u64, u64) {
+        let bytes = |key| number("/proc/self/io", key);
+        (bytes("read_bytes:"), bytes("write_bytes:"))
+    }
+
+    fn thread_cpu_seconds(&self) -> BTreeMap<String, f64> {
+        let mut seconds = BTreeMap::new();
+        let threads = fs::read_dir("/proc/self/task").into_iter().flatten();
+        for thread in threads.filter_map(Result::ok) {
+            let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+            let name = stat
+                .split_once('(')
+                .and_then(|(_, rest)| rest.rsplit_once(')'));
+            if let (Some((name, _)), Some((cpu, _))) = (name, times(&stat)) {
+                *seconds.entry(name.to_owned()).or_default() += cpu;
+            }
+        }
+        seconds
+    }
+}
+
+#[allow(unsafe_code)]
+fn sync_range(file: &File, offset: i64, bytes: i64, flags: libc::c_uint) -> io::Result<()> {
+    // SAFETY: the call takes no memory, and the file keeps its descriptor open during the call.
+    if unsafe { libc::sync_file_range(file.as_raw_fd(), offset, bytes, flags) } == 0 {
+        return Ok(());
+    }
+    let error = io::Error::last_os_error();
+    match error.raw_os_error() {
+        // Not every file system supports this. The sync then does all the work.
+        Some(libc::ENOSYS | libc::EINVAL | libc::ESPIPE | libc::EOPNOTSUPP) => Ok(()),
+        _ => Err(error),
+    }
+}
+
+/// Whether a kernel release, such as `6.1.0-13-amd64`, is at least this version.
+fn is_at_least(release: &str, version: (u32, u32)) -> bool {
+    let mut numbers = release
+        .split(|c: char| !c.is_ascii_digit())
+        .map(|part| part.parse().unwrap_or(0));
+    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= version
+}
+
+/// The first number behind a key at the start of a line; zero if there is none.
+fn number(path: &str, key: &str) -> u64 {
+    let text = fs::read_to_string(path).unwrap_or_default();
+    let rest = text.lines().find_map(|line| line.strip_prefix(key));
+    let word = rest.and_then(|rest| rest.split_whitespace().next());
+    word.and_then(|word| word.parse().ok()).unwrap_or_default()
+}
+
+/// The fields of a `stat` file after the name, which is in parentheses and may have some.
+fn fields(stat: &str) -> Vec<&str> {
+    let rest = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
+    rest.split_whitespace().collect()
+}
+
+/// CPU time, and the start in seconds after the machine's, of a process or a thread.
+fn times(stat: &str) -> Option<(f64, f64)> {
+    let fields = fields(stat);
+    let seconds = |index: usize| Some(fields.get(index)?.parse::<f64>().ok()? / TICKS_PER_SECOND);
+    Some((seconds(11)? + seconds(12)?, seconds(19)?))
+}
+
+/// A line of the kernel's table of connections.
+fn port_and_inode(line: &str) -> Option<(u16, u64)> {
+    let mut columns = line.split_whitespace();
+    let (_, port) = columns.nth(1)?.split_once(':')?;
+    let inode = columns.nth(7)?.parse().ok()?;
+    Some((u16::from_str_radix(port, 16).ok()?, inode))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kernels_release_is_read_by_its_numbers() {
+        let old_enough = ["5.8.0", "5.10", "6.1.0-13-amd64", "6.18.5+", "10.0-rc1"];
+        assert!(
+            old_enough
+                .iter()
+                .all(|release| is_at_least(release, (5, 8)))
+        );
+        let too_old = ["5.7.19-generic", "4.18.0-553.el8", "5", "", "linux"];
+        assert!(!too_old.iter().any(|release| is_at_least(release, (5, 8))));
+    }
+
+    #[test]
+    fn a_name_with_parentheses_does_not_shift_the_times() {
+        let stat = "7 (a) b) S 1 1 1 0 -1 0 0 0 0 0 150 50 0 0 20 0 1 0 4200 0";
+        assert_eq!(times(stat), Some((2.0, 42.0)));
+        assert_eq!(times("7 (a"), None);
+        assert!(!Linux.thread_cpu_seconds().is_empty());
+    }
+
+    #[test]
+    fn direct_io_can_be_ended() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let direct = Linux.open_direct(OpenOptions::new().read(true), file.path());
+        let file = direct.unwrap().unwrap_or_else(|| file.into_file());
+        Linux.end_direct(&file).unwrap();
+        assert!(
+            !rustix::fs::fcntl_getfl(&file)
+                .unwrap()
+                .contains(OFlags::DIRECT)
+        );
+    }
+}
