@@ -14,6 +14,7 @@ START = int(time.time() * 1000)
 # Records carry times from here on, so that those from a broker's clock stand out.
 YESTERDAY = START - 86_400_000
 KINDS = ("intended", "accepted", "open")
+ENTRIES_MAX = 25
 IGNORED = {"ErrorMessage", "BatchIndexErrorMessage", "Documentation", "ThrottleTimeMs"}
 # Their numbers of partitions differ.
 INTERNAL = ("__consumer_offsets", "__transaction_state")
@@ -79,6 +80,8 @@ class Names:
             return self.apis.get(value, value)
         if field == "TopicId":
             return self.placeholders.get(("topic", value), "<topic id>")
+        if field == "ProducerId" and parent.get("ErrorCode", "NONE") != "NONE":
+            return value
         if field in IDS and (field, value) != ("SessionId", 0):
             kind = IDS[field]
             return self.placeholders.get((kind, value)) or self.learn(kind, value, f"<{kind} {self.request}>")
@@ -128,10 +131,14 @@ class Known:
 
     def __init__(self):
         self.entries = tomllib.loads(Path(__file__).with_name("differences.toml").read_text())["difference"]
-        self.met = set()
+        self.met, self.matches = set(), []
         for entry in self.entries:
-            if set(entry) != {*Difference._fields, "case", "kind", "reason"} or entry["kind"] not in KINDS:
+            if set(entry) != {"kind", "reason", "matches"} or entry["kind"] not in KINDS:
                 raise ValueError(f"malformed entry in differences.toml: {entry}")
+            self.matches += [dict(zip((*Difference._fields, "case"), it, strict=True), reason=entry["reason"])
+                             for it in entry["matches"]]
+        if sum(it["kind"] != "accepted" for it in self.entries) > ENTRIES_MAX:
+            raise ValueError(f"differences.toml has more than {ENTRIES_MAX} entries that users can notice")
 
     @staticmethod
     def patterns(entry, part):
@@ -139,7 +146,7 @@ class Known:
 
     def lists(self, difference, case):
         listed = False
-        for n, entry in enumerate(self.entries):
+        for n, entry in enumerate(self.matches):
             if entry["api"] != difference.api:
                 continue
             hits = [{(n, part, it) for it in self.patterns(entry, part)
@@ -152,8 +159,8 @@ class Known:
 
     def stale(self):
         """The entries with a field or a written case that no longer differs."""
-        for n, entry in enumerate(self.entries):
+        for n, entry in enumerate(self.matches):
             unmet = [it for part in ("field", "case") for it in self.patterns(entry, part)
-                     if (n, part, it) not in self.met and not it.startswith("random")]
+                     if (n, part, it) not in self.met and not it.startswith("random") and entry["case"] != "random*"]
             if unmet:
                 yield f"{entry['api']} {unmet}: {entry['reason']}"

@@ -50,7 +50,7 @@ def main():
     budget.add_argument("--requests", type=int, default=2000, metavar="N", help="random requests to send")
     budget.add_argument("--seconds", type=float, metavar="S", help="how long to send random requests")
     parser.add_argument("--only", metavar="NAME", help=f"random, random-N, {', '.join(SCENARIOS)}")
-    parser.add_argument("--triage", action="store_true", help="print all unlisted differences, grouped")
+    parser.add_argument("--triage", action="store_true", help="go on after unlisted differences, and group them")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     tally, passed, failures = Tally(options.triage), 0, []
@@ -71,6 +71,7 @@ def main():
                                 f"--ottla {options.ottla} --seed {options.seed} --only {name}")
 
     if options.triage:
+        print("\n\n".join(failures), file=sys.stderr)
         failures = ["\n".join(f"{name} = {json.dumps(value)}" for name, value in
                               ({"unlisted": len(cases)} | it._asdict() | {"case": sorted(cases)}).items())
                     for it, cases in sorted(tally.unlisted.items())]

@@ -84,7 +84,12 @@ def broker_settings(s):
                                 "transaction.max.timeout.ms", "offsets.retention.minutes"], "usual")
     c.alter(s, BROKER, "1", (SET, "message.max.bytes", "2000000"), tag="one broker", ValidateOnly=True)
     c.describe(s, BROKER, "word", tag="no id")
-    c.describe(s, c.LOGGER, "1", ["unknown"], "loggers")
+    for tag, change in {"level": (SET, "root", "WARN"), "no level": (SET, "root", "LOUD"),
+                        "no logger": (SET, "unknown", "INFO"), "root": (c.DELETE, "root", None),
+                        "append": (c.APPEND, "root", "INFO")}.items():
+        c.alter(s, c.LOGGER, "1", change, tag=tag)
+    c.describe(s, c.LOGGER, "1", ["root", "unknown"], "loggers")
+    c.describe(s, c.LOGGER, "2", ["root"], "loggers of another broker")
     c.describe(s, c.METRICS, s / "m", ["unknown"], "client metrics")
 
 

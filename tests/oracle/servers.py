@@ -39,7 +39,9 @@ controller.quorum.append.linger.ms=0
 broker.session.timeout.ms=600000
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:ANONYMOUS
-sasl.enabled.mechanisms=PLAIN
+sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
+listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config={scram}
+listener.name.sasl_plaintext.scram-sha-512.sasl.jaas.config={scram}
 listener.name.sasl_plaintext.plain.sasl.jaas.config=\
 org.apache.kafka.common.security.plain.PlainLoginModule required user_{user}="{password}";
 offsets.topic.num.partitions=1
@@ -54,6 +56,10 @@ group.consumer.assignor.offload.enable=false
 offsets.retention.check.interval.ms=86400000
 log.initial.task.delay.ms=86400000
 """
+SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
+# What that Kafka has, by its file or as a default that it stores.
+AS_KAFKA = {"min.insync.replicas": "1", "group.initial.rebalance.delay.ms": "0",
+            "group.consumer.assignment.interval.ms": "0", "group.consumer.assignor.offload.enable": "false"}
 
 
 def until(what, condition):
@@ -183,7 +189,8 @@ def kafka():
             "-cp", f"{libs}/*"]
     with tempfile.TemporaryDirectory(prefix="ottla-oracle-kafka-") as directory:
         ports, config, log = free_ports(3), Path(directory, "server.properties"), Path(directory, "log")
-        config.write_text(PROPERTIES.format(*ports, directory=directory, user=USER, password=PASSWORD))
+        config.write_text(PROPERTIES.format(*ports, directory=directory, user=USER, password=PASSWORD,
+                                            scram=SCRAM))
         peers.run(*java, "kafka.tools.StorageTool", "format", "-t", "b3R0bGEtb3JhY2xlLTAwMQ", "-c", config)
         with log.open("w") as output:
             process = subprocess.Popen([*java, "kafka.Kafka", config], stdout=output, stderr=output)
@@ -208,7 +215,9 @@ def ottla(program, protocol, secure):
             admin, user = (ssl.create_default_context(cafile=certs / "ca.crt") for _ in range(2))
             admin.load_cert_chain(certs / "client.crt", certs / "client.key")
         server = Server(protocol, (port, admin), (port, user))
+        server.call("IncrementalAlterConfigs", 1, Resources=[{"ResourceType": 4, "ResourceName": "", "Configs": [
+            {"Name": name, "ConfigOperation": 0, "Value": value} for name, value in AS_KAFKA.items()]}])
         if secure:
             server.call("AlterUserScramCredentials", 0, Upsertions=[credential(USER)])
-            server.await_metadata()
+        server.await_metadata()
         yield server

@@ -52,6 +52,8 @@ pub struct FetchPart<'a> {
     /// The leader epoch that the client knows; the request is refused if the partition is at
     /// another.
     pub leader_epoch: Option<LeaderEpoch>,
+    /// Whether only the first batch of the whole response may exceed `max_bytes`.
+    pub is_strict: bool,
 }
 
 /// The response to a request, with the reservation of its memory.
@@ -285,6 +287,10 @@ async fn read(
         .read_records(replica, part.offset, limit, max_bytes)
         .await
     {
+        Ok(batches)
+            if part.is_strict
+                && !first
+                && batches.iter().map(Bytes::len).sum::<usize>() > max_bytes => {}
         Ok(batches) => {
             // A change that invalidates the read also wakes the fetch, which reads again.
             let aborted = aborted_in(replica, &bounds, request.isolation, part.offset, &batches);

@@ -323,14 +323,18 @@ pub async fn delete_offsets(
     wanted: &NamedPartitions,
 ) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
     permit(broker, caller, Operation::Delete, group)?;
-    for (topic, _) in wanted {
-        let permitted = broker.permit(caller, Operation::Read, Resource::topic(topic));
-        permitted.map_err(|denied| denied.code)?;
+    let (mut permitted, mut kept) = (Vec::new(), NamedPartitions::new());
+    for (topic, partitions) in wanted {
+        let is_permitted = broker
+            .permit(caller, Operation::Read, Resource::topic(topic))
+            .is_ok();
+        permitted.extend(partitions.iter().map(|_| is_permitted));
+        kept.extend(is_permitted.then(|| (Name::clone(topic), partitions.clone())));
     }
-    decided(broker, caller, group, |groups, context, effects| {
-        groups.delete_offsets(context, group, wanted, effects)
-    })
-    .await?
+    let deleted = decided(broker, caller, group, |groups, context, effects| {
+        groups.delete_offsets(context, group, &kept, effects)
+    });
+    Ok(merged(&permitted, deleted.await??))
 }
 
 /// Deletes a group that has no members.

@@ -58,6 +58,8 @@ pub struct PartitionError {
     pub leader: Option<Box<Leader>>,
     /// The records for which a batch is refused, if the others are not at fault.
     pub records: Vec<RefusedRecord>,
+    /// For a refused batch, the start of its partition's log.
+    pub log_start: Option<ottla_model::Offset>,
 }
 
 impl From<ApiError> for PartitionError {
@@ -66,6 +68,7 @@ impl From<ApiError> for PartitionError {
             error,
             leader: None,
             records: Vec::new(),
+            log_start: None,
         }
     }
 }

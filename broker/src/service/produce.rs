@@ -72,6 +72,8 @@ pub struct Submitted {
 struct SubmittedPart {
     id: Option<TopicIdPartition>,
     refused: Vec<RefusedRecord>,
+    /// Whether it was not one whole batch, and so never reached a log.
+    is_malformed: bool,
 }
 
 impl Submitted {
@@ -87,11 +89,14 @@ impl Submitted {
         let explained = |(result, part): (Result<_, ApiError>, SubmittedPart)| {
             result.map_err(|error| {
                 let replica = part.id.and_then(|id| self.broker.manager.get(id));
-                if let Some(replica) = replica {
+                if let Some(replica) = &replica {
                     replica.traffic.write_failed();
                 }
                 PartitionError {
                     records: part.refused,
+                    log_start: replica
+                        .filter(|_| !part.is_malformed)
+                        .and_then(|it| Some(it.fetch_bounds(None).ok()?.log_start)),
                     ..match part.id {
                         Some(id) => self.broker.explained(id, error),
                         None => error.into(),
@@ -102,6 +107,10 @@ impl Submitted {
         let results = results.into_iter().zip(std::mem::take(&mut self.parts));
         Ok(results.map(explained).collect())
     }
+}
+
+fn is_whole(batch: &[u8]) -> bool {
+    BatchHeader::decode(batch).is_some_and(|it| it.magic == 2 && it.size == batch.len())
 }
 
 fn stopping() -> ApiError {
@@ -164,6 +173,7 @@ pub async fn submit<'a>(
                 names_left -= refusal.records.len();
                 parts.push(SubmittedPart {
                     id: super::lookup::find(&image, part.at).ok(),
+                    is_malformed: !is_whole(&part.batch),
                     refused: refusal.records,
                 });
                 let error = refusal.error;

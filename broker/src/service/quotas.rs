@@ -231,6 +231,7 @@ mod tests {
                 isolation: Isolation::Uncommitted,
                 rack: None,
                 parts: vec![FetchPart {
+                    is_strict: false,
                     at: PartitionRef {
                         topic: TopicRef::Name("t"),
                         partition: PartitionIndex(0),

@@ -309,6 +309,7 @@ impl Reader {
             isolation: self.isolation,
             rack: None,
             parts: vec![FetchPart {
+                is_strict: false,
                 at: self.here(),
                 offset: from,
                 max_bytes: READ_BYTES,

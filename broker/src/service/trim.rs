@@ -19,6 +19,8 @@ pub struct TrimPart<'a> {
     /// Records before this offset are deleted; `None` means all that are committed now.
     pub before: Option<Offset>,
     pub leader_epoch: Option<LeaderEpoch>,
+    /// Whether a topic that is only compacted is refused, as Kafka does.
+    pub spares_compacted: bool,
 }
 
 /// Deletes records of partitions that this broker leads. The results are in the order of the
@@ -35,6 +37,11 @@ pub async fn trim(
         broker.permit_topic(caller, Operation::Delete, part.at.topic)?;
         check_not_internal(&topic(&image, part.at.topic)?.name)?;
         let replica = broker.replica(&image, part.at)?;
+        let cleanup = topic(&image, part.at.topic)?.config.cleanup;
+        if part.spares_compacted && cleanup.compact && !cleanup.delete {
+            let message = "the records of a compacted topic are not deleted";
+            return Err(ApiError::new(ErrorCode::PolicyViolation, message).into());
+        }
         let partition = shown(&image, replica.id);
         let before = part.before.map(|offset| offset.0);
         audit!(caller, partition, before, "records deleted");
@@ -134,6 +141,7 @@ mod tests {
             .publish(ImageChange { image, delta: None });
         let partition = PartitionIndex(0);
         let parts = [TopicRef::Id(topic), TopicRef::Name("t")].map(|topic| TrimPart {
+            spares_compacted: false,
             at: PartitionRef { topic, partition },
             before: None,
             leader_epoch: None,

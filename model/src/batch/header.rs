@@ -37,6 +37,10 @@ impl Attributes {
         Attributes(self.0 & !0b111 | i16::from(compression.id()))
     }
 
+    pub(super) fn with_create_time(self) -> Attributes {
+        Attributes(self.0 & !(1 << 3))
+    }
+
     pub fn is_log_append_time(self) -> bool {
         self.0 & (1 << 3) != 0
     }

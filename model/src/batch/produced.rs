@@ -24,6 +24,9 @@ use crate::time::TimestampMs;
 /// How many bytes are decompressed at a time.
 const CHUNK_BYTES: u64 = 64 * 1024;
 
+/// Times before 1970 are valid down to this, so that differences of timestamps cannot overflow.
+const TIMESTAMP_MIN: i64 = i64::MIN / 4;
+
 /// Why a producer's batch is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProducedError {
@@ -153,10 +156,9 @@ impl TimestampWindow {
         if found == TimestampMs::NONE {
             return Ok(());
         }
-        if found < TimestampMs::NONE {
+        if found.0 < TIMESTAMP_MIN {
             return Err(ProducedError::NoTimestamp { found });
         }
-        // Neither is negative, so the difference cannot overflow.
         let ahead_ms = found.0 - self.now.0.max(0);
         if ahead_ms > after_max_ms {
             return Err(ProducedError::TooNew {
@@ -236,9 +238,13 @@ pub fn validate_produced(
         let span = walk.map_or(claimed, |it| it.span);
         window.check(span.earliest)?;
         window.check(span.latest)?;
-        header.max_timestamp = span.latest;
+        // As in Kafka, a batch from before 1970 counts as one without a time.
+        header.max_timestamp = span.latest.max(TimestampMs::NONE);
     }
-    if codec.is_some() || header.max_timestamp != claimed.latest {
+    // A batch that was copied from another log may have that flag. The topic decides.
+    let had_append_time = header.attributes.is_log_append_time();
+    header.attributes = header.attributes.with_create_time();
+    if codec.is_some() || had_append_time || header.max_timestamp != claimed.latest {
         *batch = rebuilt(&mut header, &records, codec, config)?;
     }
     Ok(header)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::key::{int_from, key};
+use super::key::{Kind, int_from, key};
 use super::registry::{millis, registry};
 use super::{ClusterConfig, Overrides, Scope};
 
@@ -23,6 +23,9 @@ registry! {
         key("consumer.assignment.interval.ms", "1000", int_from(0),
             "assignments are computed at once.")
             .inherits(&[("group.consumer.assignment.interval.ms", 1)]);
+        key("consumer.assignor.offload.enable", "true", Kind::Boolean,
+            "the coordinator computes assignments itself.")
+            .inherits(&[("group.consumer.assignor.offload.enable", 1)]);
     }
 }
 

@@ -145,14 +145,20 @@ impl Scope {
             let (value, source) = self.in_effect(key, own, cluster);
             let given = self.given(key, own, cluster);
             let given = given.map(|(name, value, _, source)| (name, value, Some(source)));
-            // Kafka names a default only where the first of its broker settings has it.
+            // Kafka names a default where the first of its broker settings has it, or one is set.
             let default = match (self, key.cluster_names) {
                 (Scope::Cluster, _) => Some(key.name),
                 (_, [(name, _)]) => Some(*name),
+                (_, names @ [.., (last, _)])
+                    if names.iter().any(|it| cluster.contains_key(it.0)) =>
+                {
+                    Some(*last)
+                }
                 _ => None,
             };
-            let default = default.map(|name| (name, key.default, None));
-            let all = given.chain(default.filter(|_| !key.default.is_empty()));
+            let default = default.and_then(|name| Scope::Cluster.key(name).ok());
+            let default = default.filter(|it| !it.default.is_empty());
+            let all = given.chain(default.map(|it| (it.name, it.default, None)));
             let synonyms = all.map(|(name, value, source)| Synonym {
                 name,
                 value: value.to_owned(),
@@ -244,7 +250,10 @@ mod tests {
             .iter()
             .map(|it| (it.name, &*it.value))
             .collect();
-        assert_eq!(synonyms, [("retention.ms", "5"), minutes, hours]);
+        assert_eq!(
+            synonyms,
+            [("retention.ms", "5"), minutes, hours, (hours.0, "168")]
+        );
     }
 
     #[test]

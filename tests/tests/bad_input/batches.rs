@@ -128,7 +128,7 @@ pub fn not_for_producers() -> Vec<(&'static str, ErrorCode, Bytes)> {
         ),
         ("the end of time", time, at(i64::MAX)),
         ("the beginning of time", time, at(i64::MIN)),
-        ("a time before 1970", time, at(-2)),
+        ("a time before all times", time, at(i64::MIN / 2)),
         ("a time in the year 3000", time, at(32_503_680_000_000)),
     ]
 }

@@ -29,6 +29,21 @@ impl NewOffset {
     }
 }
 
+impl Commit {
+    /// The results of a commit that its group refuses. As in Kafka, an unknown partition says so.
+    pub(super) fn refused(
+        &self,
+        context: &Context<'_>,
+        code: ErrorCode,
+    ) -> Vec<Result<(), ErrorCode>> {
+        let results = self.offsets.iter().map(|new| match new.checked(context) {
+            Err(unknown @ ErrorCode::UnknownTopicOrPartition) => Err(unknown),
+            _ => Err(code),
+        });
+        results.collect()
+    }
+}
+
 impl Groups {
     /// Commits offsets of a member, or of a client that assigns its partitions itself.
     pub fn commit(
@@ -38,7 +53,7 @@ impl Groups {
         effects: &mut Effects,
     ) -> Vec<Result<(), ErrorCode>> {
         if let Err(code) = self.check_commit(context, commit, false) {
-            return vec![Err(code); commit.offsets.len()];
+            return commit.refused(context, code);
         }
         let name = &commit.at.group;
         let results = commit.offsets.iter().map(|new| {
@@ -82,6 +97,9 @@ impl Groups {
             _ if is_transactional && at.generation < 0 && at.member.is_empty() => Ok(()),
             Some(Group::Classic(group)) => group.check_commit(context.now, at, is_transactional),
             Some(Group::Consumer(group)) => group.check_commit(context.topics, commit),
+            None if at.generation >= 0 && self.offsets.of(&at.group).is_some() => {
+                Err(ErrorCode::UnknownMemberId)
+            }
             None if commit.at.generation >= 0 => Err(ErrorCode::IllegalGeneration),
             None => Ok(()),
         }

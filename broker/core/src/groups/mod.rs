@@ -312,6 +312,7 @@ impl Groups {
         let beaten = match self.groups.get_mut(&at.group) {
             Some(Group::Classic(group)) => group.heartbeat(context.now, at),
             Some(Group::Consumer(group)) => group.heartbeat(context, at),
+            None if !limits::is_group_id(&at.group) => Err(ErrorCode::InvalidGroupId),
             None => Err(ErrorCode::UnknownMemberId),
         };
         self.set_deadline(&at.group);

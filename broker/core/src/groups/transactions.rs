@@ -135,7 +135,7 @@ impl Groups {
         effects: &mut Effects,
     ) -> Vec<Result<(), ErrorCode>> {
         if let Err(code) = self.check_commit(context, commit, true) {
-            return vec![Err(code); commit.offsets.len()];
+            return commit.refused(context, code);
         }
         effects.in_transaction = Some(InTransaction::Offsets(part));
         let results = commit.offsets.iter().map(|new| {

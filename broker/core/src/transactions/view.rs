@@ -23,7 +23,8 @@ impl Transactions {
             number: value.number,
             version: value.version,
             timeout_ms: value.timeout_ms,
-            started: Some(value.started).filter(|at| *at != TimestampMs::NONE),
+            started: Some(value.started)
+                .filter(|at| *at != TimestampMs::NONE && value.state != super::State::Empty),
             updated: value.updated,
             partitions: value.partitions.clone(),
             unmarked: self.markers.of(id).cloned().unwrap_or_default(),

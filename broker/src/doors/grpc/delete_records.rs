@@ -26,6 +26,7 @@ pub async fn delete_records(
     }
     let unnamed = v1::TopicPartition::default();
     let parts = request.partitions.iter().map(|part| TrimPart {
+        spares_compacted: false,
         at: named::partition_ref(part.partition.as_ref().unwrap_or(&unnamed)),
         before: (part.before_offset != ALL).then_some(Offset(part.before_offset)),
         leader_epoch: part.leader_epoch.map(LeaderEpoch),

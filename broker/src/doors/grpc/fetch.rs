@@ -109,6 +109,7 @@ pub async fn once(
     };
     let parts = request.partitions.iter().filter_map(|part| {
         Some(FetchPart {
+            is_strict: false,
             at: named::partition_ref(part.partition.as_ref()?),
             offset: Offset(part.offset),
             max_bytes: match part.max_bytes as usize {

@@ -27,7 +27,7 @@ use crate::service::topics::change;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The topic by which Kafka's tools ask for the metadata log.
-const METADATA_TOPIC: &str = "__cluster_metadata";
+pub const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Kafka's numbers for the kinds of endpoints, and for the refusals of the wrong kind.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;

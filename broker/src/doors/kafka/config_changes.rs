@@ -118,6 +118,8 @@ async fn apply(
         let image = call.broker.image.current();
         let (scope, own) = current(&image, named)?;
         let wanted = make(scope, &own, &image.cluster_overrides())?;
+        let mut values = wanted.set.iter();
+        let invalid_value = values.find_map(|(name, value)| scope.check(name, value).err());
         let request = request(scope, named.1, wanted, validate_only)?;
         let changed = change(
             &call.broker,
@@ -125,7 +127,18 @@ async fn apply(
             Instant::now() + TIMEOUT,
             request,
         );
-        changed.await.map_err(|refused| refused.error)
+        // Kafka checks values before topics, and has another code for those of brokers.
+        changed
+            .await
+            .map_err(|refused| match (refused.error.code, invalid_value) {
+                (ErrorCode::UnknownTopicOrPartition, Some(it)) => {
+                    ApiError::new(ErrorCode::InvalidConfig, it.to_string())
+                }
+                (ErrorCode::InvalidConfig, _) if scope == Scope::Cluster => {
+                    invalid(refused.error.message)
+                }
+                _ => refused.error,
+            })
     };
     response(named, altered.await.err())
 }

@@ -5,11 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_kafka::Records;
 use ottla_kafka::messages::fetch::{
-    AbortedTransaction, FetchPartitionResponse, FetchRequest, FetchResponse, FetchTopicResponse,
+    AbortedTransaction, EpochEndOffset, FetchPartition, FetchPartitionResponse, FetchRequest,
+    FetchResponse, FetchTopicResponse,
 };
 use ottla_model::batch::next_batch;
 use ottla_model::error::ApiError;
-use ottla_model::{LeaderEpoch, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 
 use super::apis::{Answer, Call};
 use super::errors::{self, Leaders, number};
@@ -18,6 +19,7 @@ use super::retriable::Expects;
 use super::sessions::{Key, Plan};
 use crate::base::Isolation;
 use crate::service::fetch::{Fetch, FetchPart, FetchedPart, fetch};
+use crate::service::offsets::end_of_epoch;
 
 pub async fn answer(call: Call, request: FetchRequest) -> Answer {
     let plan = match call.session.plan(&request) {
@@ -30,14 +32,23 @@ pub async fn answer(call: Call, request: FetchRequest) -> Answer {
         }
     };
     let bytes = |limit: i32| usize::try_from(limit).unwrap_or(0);
+    let diverged: Vec<_> = plan
+        .parts
+        .iter()
+        .map(|(key, it)| divergence(&call, key, it))
+        .collect();
     let parts = plan.parts.iter().map(|(key, wanted)| FetchPart {
+        is_strict: true,
         at: partition_ref(topic_ref(key.id, &key.topic), key.partition),
         offset: Offset(wanted.fetch_offset),
         max_bytes: bytes(wanted.partition_max_bytes),
         leader_epoch: leader_epoch(wanted.current_leader_epoch),
     });
     let wanted = Fetch {
-        max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
+        max_wait: match diverged.iter().all(Option::is_none) {
+            true => Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
+            false => Duration::ZERO,
+        },
         min_bytes: bytes(request.min_bytes),
         max_bytes: bytes(request.max_bytes),
         isolation: Isolation::new(request.isolation_level == 1),
@@ -50,7 +61,12 @@ pub async fn answer(call: Call, request: FetchRequest) -> Answer {
         Err(error) => return refused(&call, &plan, &error),
     };
     call.toll.pause(fetched.pause);
-    let response = respond(&call, &plan, fetched.parts);
+    let response = respond(
+        &call,
+        &plan,
+        wanted.isolation,
+        fetched.parts.into_iter().zip(diverged),
+    );
     match call.answer(&response) {
         Answer::Send { pieces, .. } => Answer::Send {
             pieces,
@@ -58,6 +74,38 @@ pub async fn answer(call: Call, request: FetchRequest) -> Answer {
             trace: None,
         },
         other => other,
+    }
+}
+
+/// The response for a client whose last record is not in this log (KIP-595).
+fn divergence(call: &Call, key: &Key, wanted: &FetchPartition) -> Option<FetchPartitionResponse> {
+    let last = leader_epoch(wanted.last_fetched_epoch)?;
+    let at = partition_ref(topic_ref(key.id, &key.topic), key.partition);
+    let current = leader_epoch(wanted.current_leader_epoch);
+    let response = FetchPartitionResponse {
+        partition_index: key.partition,
+        high_watermark: -1,
+        last_stable_offset: -1,
+        log_start_offset: -1,
+        aborted_transactions: None,
+        ..FetchPartitionResponse::default()
+    };
+    // The fetch itself reports what else is wrong.
+    match end_of_epoch(&call.broker, &call.caller, at, current, last).ok()? {
+        None => Some(FetchPartitionResponse {
+            error_code: number(ErrorCode::OffsetOutOfRange),
+            ..response
+        }),
+        Some((epoch, end)) if epoch < last || end.0 < wanted.fetch_offset => {
+            Some(FetchPartitionResponse {
+                diverging_epoch: EpochEndOffset {
+                    epoch: epoch.0,
+                    end_offset: end.0,
+                },
+                ..response
+            })
+        }
+        Some(_) => None,
     }
 }
 
@@ -79,14 +127,29 @@ fn refused(call: &Call, plan: &Plan, error: &ApiError) -> Answer {
     })
 }
 
-fn respond(call: &Call, plan: &Plan, parts: Vec<FetchedPart>) -> FetchResponse {
+fn respond(
+    call: &Call,
+    plan: &Plan,
+    isolation: Isolation,
+    parts: impl Iterator<Item = (FetchedPart, Option<FetchPartitionResponse>)>,
+) -> FetchResponse {
     let mut leaders = Leaders::for_client(&call.caller);
     let mut topics: Vec<FetchTopicResponse> = Vec::new();
-    for ((key, _), part) in plan.parts.iter().zip(parts) {
-        if !is_news(call, key, &part) && plan.is_incremental {
-            continue;
-        }
-        let response = partition(key, part, &mut leaders);
+    for ((key, _), (part, diverged)) in plan.parts.iter().zip(parts) {
+        let is_news = is_news(call, key, &part);
+        let response = match (diverged, &part.readable) {
+            (Some(diverged), Some(readable)) if diverged.error_code == errors::NONE => {
+                FetchPartitionResponse {
+                    high_watermark: readable.end.0,
+                    last_stable_offset: part.stable.unwrap_or(readable.end).0,
+                    log_start_offset: readable.start.0,
+                    ..diverged
+                }
+            }
+            (Some(diverged), Some(_)) => diverged,
+            _ if !is_news && plan.is_incremental => continue,
+            _ => partition(key, part, isolation, &mut leaders),
+        };
         match topics.last_mut() {
             Some(last) if last.topic == key.topic && last.topic_id == key.id => {
                 last.partitions.push(response);
@@ -121,19 +184,36 @@ fn is_news(call: &Call, key: &Key, part: &FetchedPart) -> bool {
     }
 }
 
-fn partition(key: &Key, part: FetchedPart, leaders: &mut Leaders<'_>) -> FetchPartitionResponse {
-    let (start, end) = part
-        .readable
-        .map_or((-1, -1), |readable| (readable.start.0, readable.end.0));
+fn partition(
+    key: &Key,
+    part: FetchedPart,
+    isolation: Isolation,
+    leaders: &mut Leaders<'_>,
+) -> FetchPartitionResponse {
     let error = part.error.as_ref();
+    let readable = part.readable.filter(|_| error.is_none());
+    let (start, end) = readable.map_or((-1, -1), |readable| (readable.start.0, readable.end.0));
+    // Where Kafka has an empty list, and not null.
+    let has_list = match error.map(|it| it.error.code) {
+        None => isolation == Isolation::Committed,
+        Some(code) => matches!(
+            code,
+            ErrorCode::UnknownTopicOrPartition
+                | ErrorCode::UnknownTopicId
+                | ErrorCode::TopicAuthorizationFailed
+        ),
+    };
     FetchPartitionResponse {
         partition_index: key.partition,
         error_code: error.map_or(errors::NONE, |refused| {
             Expects::Fetch.number(refused.error.code)
         }),
         high_watermark: end,
-        last_stable_offset: part.stable.map_or(end, |stable| stable.0),
-        aborted_transactions: (!part.aborted.is_empty()).then(|| {
+        last_stable_offset: part
+            .stable
+            .filter(|_| error.is_none())
+            .map_or(end, |stable| stable.0),
+        aborted_transactions: has_list.then(|| {
             let aborted = part.aborted.iter().map(|it| AbortedTransaction {
                 producer_id: it.producer.0,
                 first_offset: it.first.0,

@@ -2,7 +2,9 @@
 //! assigns (KIP-848): `ConsumerGroupHeartbeat` and `ConsumerGroupDescribe`.
 
 use ottla_access::Resource;
-use ottla_broker_core::groups::{Beat, GroupDescription, GroupKind, MemberDescription, Partitions};
+use ottla_broker_core::groups::{
+    Beat, GroupDescription, GroupKind, GroupState, MemberDescription, Partitions,
+};
 use ottla_kafka::messages::consumer_groups::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
 };
@@ -100,18 +102,24 @@ pub async fn describe(call: Call, request: DescribeGroupsRequest) -> Answer {
 }
 
 fn classic(group: DescribedGroup, found: GroupDescription) -> DescribedGroup {
+    // As in Kafka, only a stable group has a protocol.
+    let is_stable = found.summary.state == GroupState::Stable;
     let member = |member: MemberDescription| DescribedMember {
         member_id: text(&member.id),
         group_instance_id: member.instance.as_deref().map(text),
         client_id: text(&member.client.id),
         client_host: text(&member.client.host),
-        member_metadata: member.subscription,
+        member_metadata: if is_stable {
+            member.subscription
+        } else {
+            Default::default()
+        },
         member_assignment: member.assignment,
     };
     DescribedGroup {
         group_state: text(found.summary.state.name()),
         protocol_type: text(&found.summary.protocol_type),
-        protocol_data: text(&found.protocol),
+        protocol_data: text(if is_stable { &found.protocol } else { "" }),
         members: found.members.into_iter().map(member).collect(),
         ..group
     }

@@ -17,9 +17,10 @@ use ottla_model::{ErrorCode, TopicId};
 use super::apis::{Answer, Call};
 use super::errors::{self, number};
 use super::groups::{name, names, outcome};
-use super::metadata::{id, text};
+use super::metadata::{id, partition_ref, text};
 use crate::base::Isolation;
 use crate::service::groups;
+use crate::service::lookup::{TopicRef, find};
 
 /// The offset beside `UNSTABLE_OFFSET_COMMIT`, which only librdkafka reads. If its assignment
 /// changed during the request, it takes -1 for "no commit" and resets, and this for "fetch again".
@@ -277,6 +278,18 @@ pub async fn delete(call: Call, request: OffsetDeleteRequest) -> Answer {
         let partitions = topic.partitions.iter();
         partitions.map(|partition| (topic.name.clone(), Id::default(), partition.partition_index))
     });
+    let image = call.broker.image.current();
+    let results = named
+        .clone()
+        .zip(results)
+        .map(|((topic, _, partition), result)| {
+            let is_known = find(&image, partition_ref(TopicRef::Name(&topic), partition)).is_ok();
+            match result {
+                Err(ErrorCode::TopicAuthorizationFailed) => result,
+                _ if is_known => result,
+                _ => Err(ErrorCode::UnknownTopicOrPartition),
+            }
+        });
     call.answer(&OffsetDeleteResponse {
         error_code,
         topics: by_topic(named, results),

@@ -147,8 +147,8 @@ pub async fn join(call: Call, request: JoinGroupRequest) -> Answer {
         Err(JoinRefused { code, member }) => JoinGroupResponse {
             error_code: number(code),
             member_id: text(&member),
-            // `None` is an error for some clients.
-            protocol_name_or_none: (call.version < 8).then(|| text("")),
+            // Null from the version on that allows it.
+            protocol_name_or_none: (call.version < 7).then(|| text("")),
             ..JoinGroupResponse::default()
         },
     };

@@ -1,5 +1,7 @@
 //! `Metadata` and `DescribeTopicPartitions`: brokers, topics and leaders.
 
+use std::collections::BTreeSet;
+
 use ottla_access::{Operation, Resource};
 use ottla_kafka::messages::cluster::{
     Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, DescribedPartition,
@@ -85,7 +87,9 @@ pub async fn answer(call: Call, request: MetadataRequest) -> Answer {
         None => seen(&call.broker, &call.caller, &image)
             .map(described)
             .collect(),
-        Some(wanted) => {
+        Some(mut wanted) => {
+            let mut seen = BTreeSet::new();
+            wanted.retain(|it| seen.insert((it.topic_id.0, it.name.clone())));
             let wanted = wanted.iter().map(|wanted| {
                 let name = wanted.name.as_deref().unwrap_or_default();
                 let named = topic_ref(wanted.topic_id, name);
@@ -95,6 +99,11 @@ pub async fn answer(call: Call, request: MetadataRequest) -> Answer {
                         error_code: number(error.code),
                         name: wanted.name.clone(),
                         topic_id: wanted.topic_id,
+                        topic_authorized_operations: operations(
+                            &call,
+                            Resource::topic(name),
+                            wants_operations && is_described(&error),
+                        ),
                         ..MetadataTopic::default()
                     },
                 }
@@ -240,7 +249,7 @@ pub async fn topic_partitions(call: Call, request: DescribeTopicPartitionsReques
         let topic = match described_topic(&call, &image, named) {
             Ok(topic) => topic,
             Err(error) => {
-                response.topics.push(unknown(name, &error));
+                response.topics.push(unknown(&call, name, &error));
                 continue;
             }
         };
@@ -273,10 +282,19 @@ fn next(name: &str, partition: usize) -> Nullable<Cursor> {
     }))
 }
 
-fn unknown(name: &str, error: &ApiError) -> DescribedTopic {
+/// Whether a topic with this error has authorized operations, as in Kafka.
+fn is_described(error: &ApiError) -> bool {
+    matches!(
+        error.code,
+        ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopic
+    )
+}
+
+fn unknown(call: &Call, name: &str, error: &ApiError) -> DescribedTopic {
     DescribedTopic {
         error_code: number(error.code),
         name: Some(text(name)),
+        topic_authorized_operations: operations(call, Resource::topic(name), is_described(error)),
         ..DescribedTopic::default()
     }
 }

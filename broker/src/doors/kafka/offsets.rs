@@ -128,6 +128,7 @@ pub async fn delete_records(call: Call, request: DeleteRecordsRequest) -> Answer
             at: partition_ref(TopicRef::Name(&topic.name), partition.partition_index),
             before: (partition.offset != ALL).then_some(Offset(partition.offset)),
             leader_epoch: None,
+            spares_compacted: true,
         })
     });
     let parts: Vec<_> = parts.collect();

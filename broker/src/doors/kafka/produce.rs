@@ -172,12 +172,27 @@ fn partition_response(
                 ABORTABLE_SINCE,
             ),
             base_offset: -1,
+            log_start_offset: (refused
+                .log_start
+                .filter(|_| names_log_start(refused.error.code)))
+            .map_or(-1, |it| it.0),
             error_message: message(&refused.error),
             current_leader: leaders.of(&refused),
             record_errors: refused.records.into_iter().map(record_error).collect(),
             ..ProducePartitionResponse::default()
         },
     }
+}
+
+/// Whether Kafka tells the start of the log with this error.
+fn names_log_start(code: ErrorCode) -> bool {
+    use ErrorCode::{
+        InvalidProducerEpoch, InvalidRecord, InvalidTimestamp, OutOfOrderSequenceNumber,
+    };
+    matches!(
+        code,
+        InvalidProducerEpoch | InvalidRecord | InvalidTimestamp | OutOfOrderSequenceNumber
+    )
 }
 
 fn record_error(refused: RefusedRecord) -> RecordError {

@@ -67,7 +67,10 @@ fn check_filters(filters: &[QuotaFilter]) -> Result<(), ApiError> {
     for (index, filter) in filters.iter().enumerate() {
         let kind = kinds[index];
         if ![USER, CLIENT_ID, ADDRESS].contains(&kind) {
-            return Err(unknown_kind(kind));
+            return Err(ApiError::new(
+                ErrorCode::UnsupportedVersion,
+                unknown_kind(kind).message,
+            ));
         }
         if kinds[..index].contains(&kind) {
             return Err(invalid(format!("the filter names '{kind}' twice")));

@@ -118,6 +118,12 @@ async fn create_one(
     validate_only: bool,
     wanted: &CreatableTopic,
 ) -> Result<CreatedTopic, ApiError> {
+    if &*wanted.name == super::cluster::METADATA_TOPIC {
+        return Err(ApiError::new(
+            ErrorCode::InvalidRequest,
+            "that is the name of the metadata log",
+        ));
+    }
     let mut assignments: Vec<_> = wanted.assignments.iter().collect();
     assignments.sort_by_key(|assignment| assignment.partition_index);
     let in_order = (0..).zip(&assignments);
@@ -179,13 +185,16 @@ fn described(call: &Call, wanted: &CreatableTopic, created: &TopicCreated) -> Cr
     let image = call.broker.image.current();
     let is_shown = settings::are_shown(&call.broker, &call.caller, &wanted.name);
     let replicas = usize::try_from(created.replication_factor).unwrap_or(1);
-    let configs = settings::of_new_topic(&image, &own_configs(wanted), replicas);
+    let own = own_configs(wanted);
+    let configs = settings::of_new_topic(&image, &own, replicas);
     let configs = configs
         .iter()
         .filter(|_| is_shown)
         .map(|setting| CreatedConfig {
             name: text(setting.key.name),
-            value: configs::value(setting),
+            // Kafka repeats a value as it was given.
+            value: (own.get(setting.key.name).map(|it| text(it)))
+                .or_else(|| configs::value(setting)),
             config_source: configs::source_of(&image, setting),
             ..CreatedConfig::default()
         });

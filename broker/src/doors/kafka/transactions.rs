@@ -64,6 +64,13 @@ fn outcome<T>(result: &Result<T, ApiError>, version: i16, fenced: i16, abortable
 }
 
 pub async fn init(call: Call, request: InitProducerIdRequest, id: Name) -> Answer {
+    if (request.producer_id == -1) != (request.producer_epoch == -1) {
+        return call.answer(&InitProducerIdResponse {
+            error_code: super::errors::number(ErrorCode::InvalidRequest),
+            producer_epoch: -1,
+            ..InitProducerIdResponse::default()
+        });
+    }
     let known = producer(request.producer_id, request.producer_epoch);
     let init = Init {
         id,

@@ -1,9 +1,8 @@
 //! A broker's disk, journal, memory and registration.
 
-use std::path::Path;
-
 use ottla_shell::metrics::{Family, Sheet};
 
+use crate::partitions::disk_space::file_system_bytes;
 use crate::service::Broker;
 use crate::service::produce::BYTES_IN_FLIGHT;
 
@@ -104,10 +103,4 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
 
 fn of(name: &'static str, room: &crate::base::memory::UnreadRoom) -> (&'static str, u64, usize) {
     (name, room.used_bytes() as u64, room.limit_bytes())
-}
-
-/// Zero if the kernel does not say.
-fn file_system_bytes(path: &Path) -> u64 {
-    let stat = rustix::fs::statvfs(path);
-    stat.map_or(0, |stat| stat.f_blocks * stat.f_frsize)
 }

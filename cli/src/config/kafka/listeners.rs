@@ -215,34 +215,7 @@ impl Translation {
         }
         let main = main.unwrap_or(0);
         for (index, listener) in of_clients.iter().enumerate() {
-            let own = advertised.iter().find(|it| it.name == listener.name);
-            let host = match own {
-                Some(own) if !own.host.is_empty() => own.host.clone(),
-                None if !listener.is_wildcard() => listener.host.clone(),
-                _ => host_name(),
-            };
-            let lacks = || {
-                self.settings.refuse(
-                    PROTOCOLS,
-                    format!("has no protocol for the listener {}", listener.name),
-                )
-            };
-            self.file.listeners.push(ListenerEntry {
-                name: listener.name.clone(),
-                listen: self.bound(listener)?.to_string(),
-                advertise: Some(joined(&host, own.unwrap_or(listener).port)),
-                client_port: index == main,
-                protocol: Some(*protocols.get(&listener.name).ok_or_else(lacks)?),
-                ..ListenerEntry::default()
-            });
-            self.origins.insert(
-                format!("listeners[{index}]"),
-                self.settings.origin(LISTENERS),
-            );
-            self.origins.insert(
-                format!("listeners[{index}].advertise"),
-                self.settings.origin(ADVERTISED),
-            );
+            self.add_listener(listener, &advertised, &protocols, index == main)?;
         }
         let own = of_controller
             .first()
@@ -255,6 +228,45 @@ impl Translation {
             controllers: controllers.unwrap_or(Protocol::Plaintext),
             brokers: brokers.unwrap_or(Protocol::Plaintext),
         })
+    }
+
+    fn add_listener(
+        &mut self,
+        listener: &Address,
+        advertised: &[Address],
+        protocols: &BTreeMap<String, Protocol>,
+        client_port: bool,
+    ) -> Result<(), Refusal> {
+        let index = self.file.listeners.len();
+        let own = advertised.iter().find(|it| it.name == listener.name);
+        let host = match own {
+            Some(own) if !own.host.is_empty() => own.host.clone(),
+            None if !listener.is_wildcard() => listener.host.clone(),
+            _ => host_name(),
+        };
+        let lacks = || {
+            self.settings.refuse(
+                PROTOCOLS,
+                format!("has no protocol for the listener {}", listener.name),
+            )
+        };
+        self.file.listeners.push(ListenerEntry {
+            name: listener.name.clone(),
+            listen: self.bound(listener)?.to_string(),
+            advertise: Some(joined(&host, own.unwrap_or(listener).port)),
+            client_port,
+            protocol: Some(*protocols.get(&listener.name).ok_or_else(lacks)?),
+            ..ListenerEntry::default()
+        });
+        self.origins.insert(
+            format!("listeners[{index}]"),
+            self.settings.origin(LISTENERS),
+        );
+        self.origins.insert(
+            format!("listeners[{index}].advertise"),
+            self.settings.origin(ADVERTISED),
+        );
+        Ok(())
     }
 
     fn internal_port(

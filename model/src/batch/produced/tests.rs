@@ -243,15 +243,20 @@ fn times_outside_the_window_are_refused() {
         let refused = Err(ErrorCode::InvalidTimestamp);
         assert_eq!(of(NOW + 3_600_000), Ok(()));
         assert_eq!(of(NOW + 3_600_001), refused);
-        for time in [i64::MAX, i64::MIN, -2] {
+        for time in [i64::MAX, i64::MIN] {
             assert_eq!(of(time), refused, "{time}");
         }
+        let mut old = batch(compression, &[-9, -5]);
+        assert_eq!(
+            validate(&mut old, &[]).unwrap().max_timestamp,
+            TimestampMs::NONE
+        );
         let narrow = [("message.timestamp.before.max.ms", "1000")];
         let at = |time| validate(&mut batch(compression, &[time]), &narrow).is_ok();
         assert!(at(NOW - 1_000) && !at(NOW - 1_001) && at(-1));
     }
     // One record among good ones.
-    let hidden = batch(Compression::None, &[NOW, -2, NOW]);
+    let hidden = batch(Compression::None, &[NOW, i64::MIN / 2, NOW]);
     assert_eq!(judged(&hidden), Err(ErrorCode::InvalidTimestamp));
 }
 
