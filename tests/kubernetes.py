@@ -215,6 +215,9 @@ def manifests(story):
     wrong = [("spec", "pools", [{"name": "n", "roles": ["broker"], "replicas": 1,
                                  "storage": {"size": "1Gi"}}]),
              ("spec", "listener", {"type": "proxy", "host": "b.example.com"}),
+             ("spec", "listeners", [{"name": "a", "containerPort": 9093}]),
+             ("spec", "listeners", [{"name": it, "containerPort": 9094} for it in "ab"]),
+             ("spec", "listeners", [{"name": "a", "containerPort": 9094, "clientAuth": "none"}]),
              ("spec", "volumes", [{"name": "without-source"}]),
              ("metadata", "name", "a.b")]
     for section, key, value in wrong:
@@ -458,6 +461,24 @@ def broken(story):
     say(f"a wrong setting stops at the first node: {message}")
 
 
+def listeners(story):
+    story.kubelet.extra_hosts = {str(node): f"p{node}.example.com" for node in (1, 2, 3)}
+    story.change({"spec": {"listeners": [{
+        "name": "partners", "containerPort": 9094, "type": "proxy", "host": "p{id}.example.com",
+        "protocol": "SSL", "clientAuth": "required"}]}})
+    story.settled()
+    bootstrap = story.read("ottlacluster", "demo")["status"]["listeners"][0]["bootstrap"]
+    brokers = story.run("broker", "list", "--bootstrap", bootstrap)
+    if "p3.example.com:9094" not in brokers or "demo-3-partners" not in story.names("service"):
+        raise Failed(f"{brokers} {story.names('service')}")
+    story.run("consume", "hello", "--from-beginning", "--until-end", "--bootstrap", bootstrap)
+    story.change({"spec": {"listeners": None}})
+    story.settled()
+    if story.names("service", "-l", "ottla.io/listener"):
+        raise Failed("a removed listener has Services")
+    say("a further listener has addresses and Services of its own, until it is removed")
+
+
 def outside(story):
     story.kubelet.extra_hosts = {str(node): f"b{node}.example.com" for node in (1, 2, 3)}
     story.change({"spec": {"listener": {"type": "proxy", "host": "b{id}.example.com"}}})
@@ -568,7 +589,7 @@ def plain(story):
 
 
 STEPS = [manifests, first_record, topics_and_users, setting, ipv6, scale, controllers, rename,
-         rotate, upgrade, grow, drift, broken, outside, delete, released, plain]
+         rotate, upgrade, grow, drift, broken, listeners, outside, delete, released, plain]
 
 
 def main():

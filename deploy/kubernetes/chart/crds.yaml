@@ -41,8 +41,8 @@ spec:
         properties:
           spec:
             description: |-
-              A cluster. It is always closed: connections are encrypted, and the operator makes the
-              certificates.
+              A cluster. It is always closed: connections are encrypted unless one of `listeners` says
+              otherwise, and the operator makes the certificates.
             properties:
               clusterConfig:
                 additionalProperties:
@@ -222,6 +222,114 @@ spec:
                   rule: '!(self.type in [''nodePort'', ''proxy'']) || has(self.host)'
                 - message: the host needs {id}, because each broker has an address of its own
                   rule: self.type != 'proxy' || self.host.contains('{id}')
+              listeners:
+                description: |-
+                  Further listeners for clients. They need feature level 3, which comes with version 0.3. A
+                  change restarts the brokers one by one.
+                items:
+                  description: A further port of all brokers, with advertised addresses and security of its own.
+                  properties:
+                    annotations:
+                      additionalProperties:
+                        type: string
+                      description: Annotations of the brokers' Services, in which `{id}` stands for the broker's id.
+                      type: object
+                    clientAuth:
+                      description: Kafka's `ssl.client.auth`; `none` by default.
+                      enum:
+                      - none
+                      - requested
+                      - required
+                      - null
+                      nullable: true
+                      type: string
+                    containerPort:
+                      description: The port on which brokers listen. Clients of the type `internal` connect to it.
+                      format: int32
+                      maximum: 65535.0
+                      minimum: 1024.0
+                      type: integer
+                    host:
+                      description: |-
+                        The host that clients connect to, such as `broker-{id}.example.com`, where `{id}` stands for
+                        the broker's id. By default that of the load balancer.
+                      maxLength: 200
+                      nullable: true
+                      type: string
+                    name:
+                      description: The name of the listener, and of its port in pods and Services.
+                      maxLength: 15
+                      minLength: 1
+                      pattern: ^[a-z](-?[a-z0-9])*$
+                      type: string
+                    port:
+                      description: The port of a load balancer or proxy that clients connect to; `containerPort` by default.
+                      format: int32
+                      maximum: 65535.0
+                      minimum: 1.0
+                      nullable: true
+                      type: integer
+                    protocol:
+                      description: Kafka's `security.protocol`. Without it, clients connect as they do to `listener`.
+                      enum:
+                      - PLAINTEXT
+                      - SSL
+                      - SASL_PLAINTEXT
+                      - SASL_SSL
+                      - null
+                      nullable: true
+                      type: string
+                    saslMechanisms:
+                      description: |-
+                        Kafka's `sasl.enabled.mechanisms`; all by default. OAUTHBEARER needs
+                        `config.security.tokens`.
+                      items:
+                        enum:
+                        - PLAIN
+                        - SCRAM-SHA-256
+                        - SCRAM-SHA-512
+                        - OAUTHBEARER
+                        type: string
+                      maxItems: 4
+                      minItems: 1
+                      nullable: true
+                      type: array
+                      x-kubernetes-list-type: set
+                    type:
+                      default: internal
+                      description: Who reaches it, as for `listener`.
+                      enum:
+                      - internal
+                      - loadBalancer
+                      - nodePort
+                      - proxy
+                      type: string
+                  required:
+                  - containerPort
+                  - name
+                  type: object
+                  x-kubernetes-validations:
+                  - message: the names client, internal, nodes and bootstrap are reserved
+                    rule: '!(self.name in [''client'', ''internal'', ''nodes'', ''bootstrap''])'
+                  - message: the container ports 9092 and 9093 are reserved
+                    rule: '!(self.containerPort in [9092, 9093])'
+                  - message: this type needs a host
+                    rule: '!(self.type in [''nodePort'', ''proxy'']) || has(self.host)'
+                  - message: the host needs {id}, because each broker has an address of its own
+                    rule: '!(self.type in [''loadBalancer'', ''proxy'']) || !has(self.host) || self.host.contains(''{id}'')'
+                  - message: the type internal has no host and no annotations
+                    rule: self.type != 'internal' || !(has(self.host) || has(self.annotations))
+                  - message: port needs the type loadBalancer or proxy
+                    rule: '!has(self.port) || self.type in [''loadBalancer'', ''proxy'']'
+                  - message: clientAuth needs the protocol SSL or SASL_SSL
+                    rule: '!has(self.clientAuth) || (has(self.protocol) && self.protocol in [''SSL'', ''SASL_SSL''])'
+                  - message: saslMechanisms needs the protocol SASL_PLAINTEXT or SASL_SSL
+                    rule: '!has(self.saslMechanisms) || (has(self.protocol) && self.protocol in [''SASL_PLAINTEXT'', ''SASL_SSL''])'
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               networkPolicy:
                 default: true
                 description: Whether a NetworkPolicy closes the port for nodes to everybody else.
@@ -1237,6 +1345,8 @@ spec:
               rule: self.pools.exists(p, 'broker' in p.roles && p.replicas > 0)
             - message: set version or image
               rule: has(self.version) || has(self.image)
+            - message: each listener needs a containerPort of its own
+              rule: '!has(self.listeners) || self.listeners.all(a, self.listeners.exists_one(b, a.containerPort == b.containerPort))'
           status:
             description: What is known of a cluster.
             nullable: true
@@ -1280,6 +1390,22 @@ spec:
                   - reason
                   - status
                   - type
+                  type: object
+                type: array
+              listeners:
+                default: []
+                description: Where the clients of `listeners` connect first.
+                items:
+                  description: What is known of one of `listeners`.
+                  properties:
+                    bootstrap:
+                      default: ''
+                      description: Where its clients connect first.
+                      type: string
+                    name:
+                      default: ''
+                      description: Its name.
+                      type: string
                   type: object
                 type: array
               nodes:

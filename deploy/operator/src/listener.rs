@@ -2,12 +2,13 @@
 
 use k8s_openapi::api::core::v1::Service;
 
-use crate::names::{CLIENT_PORT, Names};
+use crate::names::Names;
 use crate::resources::{Listener, ListenerType};
 
 /// The address of a broker, as `host:port`. `None` while its Service has none yet.
 pub fn address(
     listener: &Listener,
+    container_port: i32,
     names: &Names,
     id: i32,
     service: Option<&Service>,
@@ -15,7 +16,7 @@ pub fn address(
     let host = listener.host.as_ref();
     let host = host.map(|it| it.replace("{id}", &id.to_string()));
     match listener.r#type {
-        ListenerType::Internal => Some(format!("{}:{CLIENT_PORT}", names.host(id))),
+        ListenerType::Internal => Some(format!("{}:{container_port}", names.host(id))),
         ListenerType::LoadBalancer => {
             let host = host.or_else(|| balancer(service?))?;
             Some(format!("{}:{}", bracketed(host), listener.port))
@@ -30,9 +31,14 @@ pub fn address(
 }
 
 /// The addresses at which clients find the cluster, separated by commas.
-pub fn bootstrap(listener: &Listener, names: &Names, addresses: &[String]) -> String {
-    match listener.r#type {
-        ListenerType::Internal => format!("{}:{CLIENT_PORT}", names.bootstrap_host()),
+pub fn bootstrap(
+    kind: ListenerType,
+    container_port: i32,
+    names: &Names,
+    addresses: &[String],
+) -> String {
+    match kind {
+        ListenerType::Internal => format!("{}:{container_port}", names.bootstrap_host()),
         _ => addresses.join(","),
     }
 }
@@ -81,7 +87,7 @@ mod tests {
             "status": ingress,
         }));
         let template = Some("b-{id}.example.com");
-        let at = |kind, host, service| address(&listener(kind, host), &names, 4, service);
+        let at = |kind, host, service| address(&listener(kind, host), 9092, &names, 4, service);
         let inside = at("internal", None, None).unwrap();
         assert_eq!(inside, "demo-4-0.demo-nodes.shop.svc:9092");
         assert_eq!(at("proxy", template, None).unwrap(), "b-4.example.com:443");

@@ -6,6 +6,7 @@ mod cluster;
 mod kubernetes;
 mod listener;
 mod members;
+mod named_listeners;
 mod names;
 mod objects;
 mod observed;

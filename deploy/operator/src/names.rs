@@ -10,6 +10,8 @@ pub const MANAGED: &str = "app.kubernetes.io/managed-by=ottla-operator";
 pub const CLUSTER: &str = "ottla.io/cluster";
 pub const POOL: &str = "ottla.io/pool";
 pub const NODE: &str = "ottla.io/node";
+/// Which of `spec.listeners` a broker's Service is for.
+pub const LISTENER: &str = "ottla.io/listener";
 /// Which roles a node has: `true` or `false`.
 pub const CONTROLLER: &str = "ottla.io/controller";
 pub const BROKER: &str = "ottla.io/broker";
@@ -39,6 +41,11 @@ impl Names {
     /// The StatefulSet, the Secret and the Service of a node.
     pub fn node(&self, id: i32) -> String {
         format!("{}-{id}", self.cluster)
+    }
+
+    /// The Service of a broker for one of `spec.listeners`.
+    pub fn listener(&self, id: i32, name: &str) -> String {
+        format!("{}-{id}-{name}", self.cluster)
     }
 
     pub fn pod(&self, id: i32) -> String {

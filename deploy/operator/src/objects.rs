@@ -1,5 +1,6 @@
 //! The Kubernetes objects of a cluster. Pure.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -13,11 +14,12 @@ use serde_json::{Map, Value, json};
 
 use crate::authority::{Authority, Issued, Subject, hash, keep_or_issue};
 use crate::members::{Layout, Member};
+use crate::named_listeners::Entry;
 use crate::names::{
-    BROKER, CLIENT_PORT, CLUSTER, CONTROLLER, FILE, INTERNAL_PORT, NODE, Names, POOL, QUORUM, RACK,
-    REVISION,
+    BROKER, CLIENT_PORT, CLUSTER, CONTROLLER, FILE, INTERNAL_PORT, LISTENER, NODE, Names, POOL,
+    QUORUM, RACK, REVISION,
 };
-use crate::resources::{ListenerType, OttlaClusterSpec, Pool, Retention};
+use crate::resources::{Listener, ListenerType, NamedListener, OttlaClusterSpec, Pool, Retention};
 use crate::settings::merge;
 
 /// The user of the image.
@@ -85,12 +87,12 @@ impl Context<'_> {
         json!({CLUSTER: self.names.cluster})
     }
 
-    /// The objects that the cluster has once.
-    pub fn shared(&self) -> Vec<Object> {
+    /// The objects that the cluster has once. `deployed` has the `[[listeners]]` of all brokers.
+    pub fn shared(&self, deployed: &[Entry]) -> Vec<Object> {
         let names = self.names;
         let client = json!({"name": "client", "port": CLIENT_PORT});
         let internal = json!({"name": "internal", "port": INTERNAL_PORT});
-        let nodes = json!({
+        let mut nodes = json!({
             "metadata": self.metadata(json!({})),
             "spec": {
                 "clusterIP": "None",
@@ -100,19 +102,32 @@ impl Context<'_> {
                 "ports": [client, internal],
             },
         });
-        let bootstrap = json!({
+        let mut bootstrap = json!({
             "metadata": self.metadata(json!({})),
             "spec": {
                 "selector": {CLUSTER: names.cluster, BROKER: "true"},
                 "ports": [client],
             },
         });
+        for listener in &self.spec.listeners {
+            let (name, port) = (&listener.name, listener.container_port);
+            let is_deployed = deployed.iter().any(|it| it.name == *name);
+            if is_deployed && listener.r#type == ListenerType::Internal {
+                append(
+                    &mut nodes["spec"]["ports"],
+                    &[json!({"name": name, "port": port})],
+                );
+                // A named target port selects only the pods that have the listener already.
+                let port = json!({"name": name, "port": port, "targetPort": name});
+                append(&mut bootstrap["spec"]["ports"], &[port]);
+            }
+        }
         let mut objects = vec![
             Object::new::<Service>(&names.nodes(), nodes),
             Object::new::<Service>(&names.bootstrap(), bootstrap),
         ];
         if self.spec.network_policy {
-            objects.push(self.network_policy());
+            objects.push(self.network_policy(deployed));
         }
         objects
     }
@@ -133,14 +148,20 @@ impl Context<'_> {
         Object::new::<PodDisruptionBudget>(&self.names.cluster, budget)
     }
 
-    fn network_policy(&self) -> Object {
+    fn network_policy(&self, deployed: &[Entry]) -> Object {
+        // While a listener's port changes, brokers have either.
+        let is_wanted = |it: &&Entry| self.spec.named_listener(&it.name).is_some();
+        let ports = deployed.iter().filter(is_wanted);
+        let ports: BTreeSet<i32> = ports.filter_map(Entry::container_port).collect();
+        let ports = [CLIENT_PORT].into_iter().chain(ports);
+        let ports: Vec<Value> = ports.map(|it| json!({"port": it})).collect();
         let policy = json!({
             "metadata": self.metadata(json!({})),
             "spec": {
                 "podSelector": {"matchLabels": self.selector()},
                 "policyTypes": ["Ingress"],
                 "ingress": [
-                    {"ports": [{"port": CLIENT_PORT}]},
+                    {"ports": ports},
                     {
                         "ports": [{"port": INTERNAL_PORT}],
                         "from": [{"podSelector": {"matchLabels": self.selector()}}],
@@ -153,31 +174,44 @@ impl Context<'_> {
 
     /// The Service at which clients outside reach a broker.
     pub fn broker_service(&self, member: &Member) -> Option<Object> {
-        let listener = &self.spec.listener;
+        let port = json!({"name": "client", "port": CLIENT_PORT, "targetPort": CLIENT_PORT});
+        let service = self.service(member, &self.spec.listener, port)?;
+        Some(Object::new::<Service>(&self.names.node(member.id), service))
+    }
+
+    /// The Service at which clients outside reach one of a broker's further listeners.
+    pub fn listener_service(&self, member: &Member, listener: &NamedListener) -> Option<Object> {
+        let name = &listener.name;
+        let port = json!({"name": name, "port": listener.container_port, "targetPort": name});
+        let mut service = self.service(member, &listener.addressing(), port)?;
+        service["metadata"]["labels"][LISTENER] = json!(name);
+        let name = self.names.listener(member.id, name);
+        Some(Object::new::<Service>(&name, service))
+    }
+
+    fn service(&self, member: &Member, listener: &Listener, mut port: Value) -> Option<Value> {
         let kind = match listener.r#type {
             ListenerType::Internal => return None,
             ListenerType::LoadBalancer => "LoadBalancer",
             ListenerType::NodePort => "NodePort",
             ListenerType::Proxy => "ClusterIP",
         };
-        let port = match listener.r#type {
-            ListenerType::NodePort => CLIENT_PORT,
-            _ => listener.port,
-        };
+        if listener.r#type != ListenerType::NodePort {
+            port["port"] = json!(listener.port);
+        }
         let mut metadata = self.metadata(node_labels(member));
         let id = member.id.to_string();
         let annotations = listener.annotations.iter();
         let annotations = annotations.map(|(key, value)| (key, value.replace("{id}", &id)));
         metadata["annotations"] = annotations.collect();
-        let service = json!({
+        Some(json!({
             "metadata": metadata,
             "spec": {
                 "type": kind,
                 "selector": {CLUSTER: self.names.cluster, NODE: id},
-                "ports": [{"name": "client", "port": port, "targetPort": CLIENT_PORT}],
+                "ports": [port],
             },
-        });
-        Some(Object::new::<Service>(&self.names.node(member.id), service))
+        }))
     }
 
     /// The volume of a node. It also says which node it is.
@@ -224,6 +258,10 @@ impl Context<'_> {
         settings: &str,
     ) -> (Object, String) {
         let mut template = self.template(member, pool);
+        for entry in Entry::all_in(file) {
+            let port = json!({"name": entry.name, "containerPort": entry.container_port()});
+            append(&mut template["spec"]["containers"][0]["ports"], &[port]);
+        }
         template["metadata"]["annotations"][FILE] = json!(settings);
         let known = [&self.authority.trusted(), &self.authority.certificate];
         // New certificates are used without a restart. After a change of the authority, the
@@ -439,14 +477,15 @@ fn node_labels(member: &Member) -> Value {
 mod tests {
     use super::*;
     use crate::members::{Voters, layout};
+    use crate::settings::file;
 
     fn spec(mut fields: Value) -> OttlaClusterSpec {
         fields["pools"] = json!([{"name": "n", "replicas": 1, "storage": {"size": "1Gi"}}]);
         serde_json::from_value(fields).unwrap()
     }
 
-    /// The pod of a cluster's only node, and its revision.
-    fn pod(spec: &OttlaClusterSpec) -> (Value, String) {
+    /// Renders something of a cluster and its only node.
+    fn render<T>(spec: &OttlaClusterSpec, with: impl Fn(&Context<'_>, &Layout) -> T) -> T {
         let names = Names {
             cluster: "demo".to_owned(),
             namespace: "shop".to_owned(),
@@ -460,10 +499,126 @@ mod tests {
             authority: &Authority::read(&data.into()).unwrap(),
         };
         let layout = layout(&spec.pools, &[], &Voters::Noted(Vec::new()), &[]);
-        let member = &layout.members[0];
-        let file = crate::settings::file(&spec.config, &names, &[], member, "b:1", false).unwrap();
-        let (set, revision) = context.node(member, &spec.pools[0], &layout, &file, &file);
+        with(&context, &layout)
+    }
+
+    /// The `[[listeners]]` of a broker that has all addresses.
+    fn entries(spec: &OttlaClusterSpec, has_ipv6: bool) -> Vec<Entry> {
+        let all = spec
+            .listeners
+            .iter()
+            .map(|it| (it, Some("out:1".to_owned())));
+        crate::named_listeners::entries(&all.collect::<Vec<_>>(), &[], has_ipv6)
+    }
+
+    /// The StatefulSet of a cluster's only node, and its revision.
+    fn set(spec: &OttlaClusterSpec) -> (Object, String) {
+        render(spec, |context, layout| {
+            let (member, more) = (&layout.members[0], entries(spec, false));
+            let file = file(
+                &spec.config,
+                context.names,
+                &[],
+                member,
+                "b:1",
+                &more,
+                false,
+            )
+            .unwrap();
+            context.node(member, &spec.pools[0], layout, &file, &file)
+        })
+    }
+
+    fn pod(spec: &OttlaClusterSpec) -> (Value, String) {
+        let (set, revision) = set(spec);
         (set.value["spec"]["template"]["spec"].clone(), revision)
+    }
+
+    /// The listeners `apps`, on this port, and `out`.
+    fn with_listeners(port: i32) -> OttlaClusterSpec {
+        spec(json!({"listeners": [
+            {"name": "apps", "containerPort": port},
+            {"name": "out", "containerPort": 9095, "type": "loadBalancer", "port": 443,
+                "annotations": {"dns": "b{id}"}, "protocol": "SASL_SSL",
+                "clientAuth": "requested", "saslMechanisms": ["PLAIN", "SCRAM-SHA-512"]},
+        ]}))
+    }
+
+    /// The ports of the headless Service, the bootstrap Service, and the NetworkPolicy for clients.
+    fn shared_ports(spec: &OttlaClusterSpec, deployed: &[Entry]) -> Value {
+        let all = render(spec, |context, _| context.shared(deployed));
+        let [nodes, bootstrap, policy] = [0, 1, 2].map(|at| &all[at].value["spec"]);
+        json!([
+            nodes["ports"],
+            bootstrap["ports"],
+            policy["ingress"][0]["ports"]
+        ])
+    }
+
+    #[test]
+    fn a_broker_has_its_listeners_in_its_file_and_as_ports() {
+        let spec = with_listeners(9094);
+        let (set, _) = set(&spec);
+        let template = &set.value["spec"]["template"];
+        let file = template["metadata"]["annotations"][FILE].as_str().unwrap();
+        let expected = json!([
+            {"name": "apps", "listen": "0.0.0.0:9094", "advertise": "out:1"},
+            {"name": "out", "listen": "0.0.0.0:9095", "advertise": "out:1", "protocol": "SASL_SSL",
+                "client_auth": "requested", "sasl_mechanisms": ["PLAIN", "SCRAM-SHA-512"]},
+        ]);
+        assert_eq!(
+            toml::from_str::<Value>(file).unwrap()["listeners"],
+            expected
+        );
+        assert_eq!(json!(entries(&spec, true))[0]["listen"], "[::]:9094");
+        let port = &template["spec"]["containers"][0]["ports"][3];
+        assert_eq!(*port, json!({"name": "out", "containerPort": 9095}));
+        let observed = crate::observed::Observed {
+            sets: vec![serde_json::from_value(set.value.clone()).unwrap()],
+            ..Default::default()
+        };
+        assert_eq!(json!(observed.written_listeners(1)), expected);
+        assert_eq!(json!(observed.deployed_listeners()), expected);
+    }
+
+    #[test]
+    fn shared_objects_have_only_the_listeners_that_are_wanted_and_deployed() {
+        let client = json!({"name": "client", "port": 9092});
+        let internal = json!({"name": "internal", "port": 9093});
+        let plain = json!([[client, internal], [client], [{"port": 9092}]]);
+        let (old, new) = (with_listeners(9094), with_listeners(9096));
+        let deployed = [entries(&old, false), entries(&new, true)].concat();
+        assert_eq!(shared_ports(&spec(json!({})), &deployed), plain);
+        assert_eq!(shared_ports(&new, &[]), plain);
+        let open = [9092, 9094, 9095, 9096].map(|it| json!({"port": it}));
+        let expected = json!([
+            [client, internal, {"name": "apps", "port": 9096}],
+            [client, {"name": "apps", "port": 9096, "targetPort": "apps"}],
+            open,
+        ]);
+        assert_eq!(shared_ports(&new, &deployed), expected);
+    }
+
+    #[test]
+    fn each_listener_for_clients_outside_has_a_service_of_its_own() {
+        let mut spec = with_listeners(9094);
+        spec.listener = serde_json::from_value(json!({"type": "nodePort", "port": 1})).unwrap();
+        render(&spec, |context, layout| {
+            let member = &layout.members[0];
+            assert_eq!(context.listener_service(member, &spec.listeners[0]), None);
+            let out = context
+                .listener_service(member, &spec.listeners[1])
+                .unwrap();
+            assert_eq!(out.name, "demo-1-out");
+            assert_eq!(out.value["metadata"]["labels"][LISTENER], "out");
+            assert_eq!(out.value["metadata"]["annotations"], json!({"dns": "b1"}));
+            let port = json!({"name": "out", "port": 443, "targetPort": "out"});
+            assert_eq!(out.value["spec"]["ports"], json!([port]));
+            let main = context.broker_service(member).unwrap();
+            assert_eq!(main.value["metadata"]["labels"].get(LISTENER), None);
+            let port = json!({"name": "client", "port": 9092, "targetPort": 9092});
+            assert_eq!(main.value["spec"]["ports"], json!([port]));
+        });
     }
 
     #[test]

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{self as core, PersistentVolumeClaim, Secret};
 use k8s_openapi::jiff::Timestamp;
+use kube::api::ObjectMeta;
 use kube::{Resource, ResourceExt as _};
 
 use crate::authority::Issued;
 use crate::kubernetes::texts;
 use crate::members::Member;
-use crate::names::{BROKER, CONTROLLER, LEAVES, NODE, POOL, QUORUM, RACK, REVISION};
+use crate::named_listeners::Entry;
+use crate::names::{BROKER, CONTROLLER, FILE, LEAVES, NODE, POOL, QUORUM, RACK, REVISION};
 use crate::objects::{MARK, RENEW};
 use crate::plan::Pod;
 
@@ -57,6 +59,27 @@ impl Observed {
 
     pub fn set(&self, id: i32) -> Option<&StatefulSet> {
         self.sets.iter().find(|it| is_of(*it, id))
+    }
+
+    /// The `[[listeners]]` with which a node's next pod starts.
+    pub fn written_listeners(&self, id: i32) -> Vec<Entry> {
+        listeners(self.set(id).and_then(template))
+    }
+
+    /// The `[[listeners]]` of a node's pod.
+    pub fn running_listeners(&self, id: i32) -> Vec<Entry> {
+        listeners(
+            self.pods
+                .iter()
+                .find(|it| is_of(*it, id))
+                .map(Resource::meta),
+        )
+    }
+
+    /// The `[[listeners]]` of all StatefulSets and pods.
+    pub fn deployed_listeners(&self) -> Vec<Entry> {
+        let pods = self.pods.iter().map(Resource::meta);
+        listeners(self.sets.iter().filter_map(template).chain(pods))
     }
 
     /// The size that a volume was asked to have.
@@ -116,6 +139,16 @@ pub fn issued(secret: &Secret, prefix: &str) -> Option<Issued> {
         mark: notes.get(MARK)?.clone(),
         renew: notes.get(RENEW)?.parse().ok()?,
     })
+}
+
+fn template(set: &StatefulSet) -> Option<&ObjectMeta> {
+    set.spec.as_ref()?.template.metadata.as_ref()
+}
+
+fn listeners<'a>(pods: impl IntoIterator<Item = &'a ObjectMeta>) -> Vec<Entry> {
+    let pods = pods.into_iter();
+    let files = pods.filter_map(|it| it.annotations.as_ref()?.get(FILE));
+    files.flat_map(|it| Entry::all_in(it)).collect()
 }
 
 fn is_of<K: Resource>(object: &K, id: i32) -> bool {

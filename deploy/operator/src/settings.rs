@@ -3,6 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::members::Member;
+use crate::named_listeners::Entry;
 use crate::names::{CLIENT_PORT, INTERNAL_PORT, Names};
 
 /// The user as whom the operator calls the cluster.
@@ -22,6 +23,9 @@ const OWN: [(&str, &[&str]); 4] = [
 pub fn check(config: &Map<String, Value>) -> Result<(), String> {
     if config.contains_key("controllers") {
         return Err("the operator sets the section controllers of config; remove it".to_owned());
+    }
+    if config.contains_key("listeners") {
+        return Err("config cannot have listeners; use spec.listeners".to_owned());
     }
     for (section, keys) in OWN {
         let given = config.get(section).and_then(Value::as_object);
@@ -44,6 +48,7 @@ pub fn file(
     controllers: &[i32],
     member: &Member,
     client: &str,
+    listeners: &[Entry],
     has_ipv6: bool,
 ) -> anyhow::Result<String> {
     // An empty section says nothing, so it must not restart a node.
@@ -74,6 +79,10 @@ pub fn file(
     merge(&mut file, own);
     if let Some(rack) = &member.rack {
         file["node"]["rack"] = json!(rack);
+    }
+    // Version 0.2 refuses the key, even with an empty list.
+    if !listeners.is_empty() {
+        file["listeners"] = json!(listeners);
     }
     if has_ipv6 {
         // These accept IPv4, too.
@@ -144,7 +153,7 @@ mod tests {
             "limits": {},
         }));
         let [file, ipv6] = [false, true].map(|has_ipv6| {
-            let file = file(&config, &names, &[1, 2], &member, "b2:9092", has_ipv6);
+            let file = file(&config, &names, &[1, 2], &member, "b2:9092", &[], has_ipv6);
             file.unwrap().parse::<toml::Table>().unwrap()
         });
         assert!(!file.contains_key("listen"));
@@ -169,6 +178,7 @@ mod tests {
         for (wrong, key) in [
             (json!({"node": {"id": 1}}), "node.id"),
             (json!({"controllers": {}}), "controllers"),
+            (json!({"listeners": {"name": "a"}}), "spec.listeners"),
             (json!({"security": {"key": "k"}}), "security.key"),
         ] {
             let refused = check(&config(wrong)).unwrap_err();

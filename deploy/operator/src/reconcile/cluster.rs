@@ -12,7 +12,8 @@ use super::steps::{Pass, Report, Seen};
 use super::{CALM, Failed, LATER, SOON, Shared, authority, is_complete, names_of, words};
 use crate::kubernetes::Kubernetes;
 use crate::members::{Place, Voters, layout};
-use crate::names::Names;
+use crate::named_listeners::{self, Entry};
+use crate::names::{CLIENT_PORT, Names};
 use crate::objects::{Context, check_mounts};
 use crate::observed::Observed;
 use crate::resources::{Condition, OttlaCluster, OttlaClusterSpec, OttlaClusterStatus, conditions};
@@ -20,6 +21,8 @@ use crate::{listener, settings, upgrade};
 
 /// The reason in the status while a volume cannot grow.
 const RESIZE_FAILED: &str = "VolumeResizeFailed";
+/// The reason in the status while the cluster cannot have `spec.listeners`.
+const WAITS_FOR_LEVEL: &str = "WaitsForFeatureLevel";
 
 /// Brings a cluster one step closer to what it should be.
 pub async fn reconcile(cluster: Arc<OttlaCluster>, shared: Arc<Shared>) -> Result<Action, Failed> {
@@ -47,6 +50,7 @@ pub async fn reconcile(cluster: Arc<OttlaCluster>, shared: Arc<Shared>) -> Resul
             Report {
                 nodes: before.nodes.clone(),
                 bootstrap: before.bootstrap.clone(),
+                listeners: before.listeners.clone(),
                 unready: (!is_complete(&cluster)).then_some(unready),
                 progress: Some(("Failed", message)),
                 upgrade: None,
@@ -55,6 +59,7 @@ pub async fn reconcile(cluster: Arc<OttlaCluster>, shared: Arc<Shared>) -> Resul
     };
     let pause = match (&report.progress, &report.upgrade) {
         (Some((RESIZE_FAILED, _)), _) => CALM,
+        (Some((WAITS_FOR_LEVEL, _)), _) => LATER,
         (Some(_), _) => SOON,
         (None, Some((false, ..))) if cluster.spec.finish_upgrades => LATER,
         _ => CALM,
@@ -99,6 +104,7 @@ fn status(
         conditions,
         summary,
         bootstrap: report.bootstrap,
+        listeners: report.listeners,
         nodes: report.nodes,
     }
 }
@@ -116,6 +122,7 @@ async fn pass(
     let spec = &cluster.spec;
     settings::check(&spec.config).map_err(anyhow::Error::msg)?;
     check_mounts(spec)?;
+    named_listeners::check(spec)?;
     let observed = observe(kubernetes, names).await?;
     let places = places(kubernetes, spec).await?;
     let owner = cluster.controller_owner_ref(&()).unwrap_or_default();
@@ -127,9 +134,11 @@ async fn pass(
         image: image(spec, &shared.repository),
         authority: &known.1,
     };
-    let has_ipv6 = write_shared(kubernetes, &context).await?;
+    let deployed = observed.deployed_listeners();
+    let has_ipv6 = write_shared(kubernetes, &context, &deployed).await?;
     let (existing, noted) = observed.members();
     let seen = Seen::look(&context, &observed, &existing).await;
+    let level = named_listeners::check_level(spec, &deployed, seen.level()).await;
     let quorum = seen.quorum();
     let voters = quorum.map_or(Voters::Noted(noted), |it| Voters::Told(it.voters));
     let layout = layout(&spec.pools, &existing, &voters, &places);
@@ -140,13 +149,7 @@ async fn pass(
         observed: &observed,
         seen,
         has_served: is_complete(cluster),
-        asks_upgrade: upgrade::is_open(
-            cluster
-                .status
-                .as_ref()
-                .and_then(|it| condition(it, upgrade::FINISHED)),
-            cluster.metadata.generation.unwrap_or_default(),
-        ),
+        asks_upgrade: asks_upgrade(cluster),
     };
     pass.keep_leavers().await?;
     let writer = Writer {
@@ -155,22 +158,33 @@ async fn pass(
         layout: &layout,
         observed: &observed,
         has_ipv6,
+        listeners: if level.is_ok() { &spec.listeners } else { &[] },
     };
     let written = writer.write().await?;
-    let bootstrap = listener::bootstrap(&spec.listener, names, &written.addresses);
+    let bootstrap =
+        listener::bootstrap(spec.listener.r#type, CLIENT_PORT, names, &written.addresses);
     pass.write_admin(&bootstrap).await?;
     let mut report = pass.advance(&written).await?;
     report.bootstrap = bootstrap;
+    report.listeners = named_listeners::statuses(spec, names, &written.listeners);
     let all_follow = report.progress.is_none();
     if let Some(step) = known.1.step(&spec.security, all_follow, Timestamp::now()) {
         tracing::info!(cluster = names.cluster, ?step, "rotates the authority");
         authority::advance(kubernetes, known, step, &spec.security).await?;
         report.progress = Some(("RotatesCertificates", format!("the authority: {step:?}")));
     }
-    // Last, so that it does not hold up a rotation of the CA.
+    // Last, so that they do not hold up a rotation of the CA.
     let resize_error = written.resize_error.map(|it| (RESIZE_FAILED, it));
-    report.progress = report.progress.or(resize_error);
+    let listeners = level.err().map(|it| (WAITS_FOR_LEVEL, it));
+    let listeners = listeners.or(written.listener_waits);
+    report.progress = report.progress.or(listeners).or(resize_error);
     Ok(report)
+}
+
+fn asks_upgrade(cluster: &OttlaCluster) -> bool {
+    let status = cluster.status.as_ref();
+    let known = status.and_then(|it| condition(it, upgrade::FINISHED));
+    upgrade::is_open(known, cluster.metadata.generation.unwrap_or_default())
 }
 
 async fn places(kubernetes: &Kubernetes, spec: &OttlaClusterSpec) -> anyhow::Result<Vec<Place>> {
@@ -185,9 +199,13 @@ async fn places(kubernetes: &Kubernetes, spec: &OttlaClusterSpec) -> anyhow::Res
 }
 
 /// Writes the objects that the cluster has once. Returns whether Kubernetes gave a Service IPv6.
-async fn write_shared(kubernetes: &Kubernetes, context: &Context<'_>) -> kube::Result<bool> {
+async fn write_shared(
+    kubernetes: &Kubernetes,
+    context: &Context<'_>,
+    deployed: &[Entry],
+) -> kube::Result<bool> {
     let mut has_ipv6 = false;
-    for object in context.shared() {
+    for object in context.shared(deployed) {
         let applied = kubernetes.apply(&object).await?;
         let families = applied.data["spec"]["ipFamilies"].as_array();
         has_ipv6 |= families.is_some_and(|it| it.contains(&json!("IPv6")));

@@ -7,15 +7,17 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 
+use super::steps::Progress;
 use super::words;
 use crate::authority::Subject;
 use crate::kubernetes::Kubernetes;
 use crate::members::{Layout, Member};
-use crate::names::{NODE, QUORUM};
+use crate::named_listeners::{self, Entry};
+use crate::names::{CLIENT_PORT, NODE, QUORUM};
 use crate::objects::{Context, Object, quorum_note};
 use crate::observed::Observed;
 use crate::plan::Node;
-use crate::resources::{ListenerType, Pool};
+use crate::resources::{NamedListener, Pool};
 use crate::size::larger;
 use crate::{listener, settings};
 
@@ -25,6 +27,10 @@ pub struct Written {
     pub nodes: Vec<Node>,
     /// The addresses that brokers tell clients.
     pub addresses: Vec<String>,
+    /// The `[[listeners]]` of all brokers.
+    pub listeners: Vec<Entry>,
+    /// Why one of them has no address. Only a new broker waits for it.
+    pub listener_waits: Option<Progress>,
     /// What a node waits for before it can be written.
     pub waits: Option<String>,
     /// Why a node was not written. The others were, so that their certificates are renewed.
@@ -40,6 +46,8 @@ pub struct Writer<'a> {
     pub observed: &'a Observed,
     /// Whether the nodes' host names resolve to IPv6 addresses.
     pub has_ipv6: bool,
+    /// `spec.listeners`, or none while the cluster cannot have them.
+    pub listeners: &'a [NamedListener],
 }
 
 impl Writer<'_> {
@@ -60,9 +68,14 @@ impl Writer<'_> {
                 pod,
                 joins: member.controller && !self.layout.quorum.contains(&member.id),
             };
-            match self.address(member).await? {
+            let listeners = self.entries(member, &mut written).await;
+            let address = self.address(member).await?;
+            match address.filter(|_| !self.starts_later(member, &listeners)) {
                 Some(address) => {
-                    match self.write_node(member, pool, &address, &mut written).await {
+                    match self
+                        .write_node(member, pool, &address, &listeners, &mut written)
+                        .await
+                    {
                         Ok(revision) => node.revision = revision,
                         Err(error) => written.error = Some(words(&error)),
                     }
@@ -76,6 +89,7 @@ impl Writer<'_> {
                 }
             }
             written.nodes.push(node);
+            written.listeners.extend(listeners);
         }
         Ok(written)
     }
@@ -83,20 +97,54 @@ impl Writer<'_> {
     /// The address that a node tells clients. `None` while Kubernetes has not given it one.
     async fn address(&self, member: &Member) -> anyhow::Result<Option<String>> {
         let Context { names, spec, .. } = self.context;
-        let mut service = None;
-        let own = self
-            .context
-            .broker_service(member)
-            .filter(|_| member.broker);
-        if let Some(own) = own {
-            let applied = self.kubernetes.apply(&own).await?;
-            service = Some(applied.try_parse::<Service>()?);
+        let id = member.id;
+        if !member.broker {
+            return Ok(Some(format!("{}:{CLIENT_PORT}", names.host(id))));
         }
-        let inside = names.host(member.id);
-        Ok(match member.broker {
-            true => listener::address(&spec.listener, names, member.id, service.as_ref()),
-            false => Some(format!("{inside}:{}", crate::names::CLIENT_PORT)),
-        })
+        let service = self
+            .write_service(self.context.broker_service(member))
+            .await?;
+        let address = listener::address(&spec.listener, CLIENT_PORT, names, id, service.as_ref());
+        Ok(address)
+    }
+
+    /// Whether a new broker still lacks a listener that others have. The clients of that listener
+    /// could not reach the partitions that it leads.
+    fn starts_later(&self, member: &Member, own: &[Entry]) -> bool {
+        let volume = self.context.names.volume(member.id);
+        let is_new = member.broker && self.observed.volume_size(&volume).is_none();
+        is_new && named_listeners::lacks(self.listeners, own, &self.observed.deployed_listeners())
+    }
+
+    /// Writes the Services of a node's further listeners. Returns its `[[listeners]]`.
+    async fn entries(&self, member: &Member, written: &mut Written) -> Vec<Entry> {
+        let (names, id) = (self.context.names, member.id);
+        let mut all = Vec::new();
+        for named in self.listeners.iter().filter(|_| member.broker) {
+            let (name, port) = (&named.name, named.container_port);
+            let service = self.context.listener_service(member, named);
+            let service = self.write_service(service).await.unwrap_or_else(|error| {
+                let message = format!("listener {name}: {}", words(&error));
+                written.listener_waits = Some(("Failed", message));
+                None
+            });
+            let address = listener::address(&named.addressing(), port, names, id, service.as_ref());
+            if address.is_none() {
+                let message = format!("waits for the address of listener {name} of broker {id}");
+                written
+                    .listener_waits
+                    .get_or_insert(("WaitsForAddresses", message));
+            }
+            all.push((named, address));
+        }
+        named_listeners::entries(&all, &self.observed.written_listeners(id), self.has_ipv6)
+    }
+
+    async fn write_service(&self, service: Option<Object>) -> anyhow::Result<Option<Service>> {
+        let Some(service) = service else {
+            return Ok(None);
+        };
+        Ok(Some(self.kubernetes.apply(&service).await?.try_parse()?))
     }
 
     /// Writes the Secret, the volume and the StatefulSet. Returns the node's revision.
@@ -105,6 +153,7 @@ impl Writer<'_> {
         member: &Member,
         pool: &Pool,
         address: &str,
+        listeners: &[Entry],
         written: &mut Written,
     ) -> anyhow::Result<String> {
         let Context { names, spec, .. } = self.context;
@@ -115,6 +164,7 @@ impl Writer<'_> {
                 controllers,
                 member,
                 address,
+                listeners,
                 self.has_ipv6,
             )
         };
@@ -124,7 +174,7 @@ impl Writer<'_> {
         let subject = Subject {
             name: format!("node-{}", member.id),
             node: Some(member.id),
-            hosts: self.hosts(member, address),
+            hosts: self.hosts(member, address, listeners),
         };
         let known = self.observed.issued(&names.node(member.id), "node");
         let own = self.context.issue(known, &subject, Timestamp::now())?;
@@ -175,7 +225,7 @@ impl Writer<'_> {
     }
 
     /// All names and addresses at which clients may reach a node.
-    fn hosts(&self, member: &Member, address: &str) -> Vec<String> {
+    fn hosts(&self, member: &Member, address: &str, listeners: &[Entry]) -> Vec<String> {
         let names = self.context.names;
         let bootstrap = names.bootstrap_host();
         let mut hosts = vec![
@@ -190,6 +240,10 @@ impl Writer<'_> {
             "127.0.0.1".to_owned(),
         ];
         hosts.extend(self.has_ipv6.then(|| "::1".to_owned()));
+        // Certificates change at once, but the pod advertises its addresses until it restarts.
+        let running = self.observed.running_listeners(member.id);
+        let further = listeners.iter().chain(&running);
+        hosts.extend(further.map(|it| listener::host(&it.advertise).to_owned()));
         hosts.sort();
         hosts.dedup();
         hosts
@@ -203,11 +257,11 @@ impl Writer<'_> {
                 .delete::<NetworkPolicy>(&names.cluster, None)
                 .await?;
         }
-        if spec.listener.r#type != ListenerType::Internal {
-            return Ok(());
-        }
         let selector = format!("{},{NODE}", names.selector());
         for service in self.kubernetes.list::<Service>(&selector).await? {
+            if named_listeners::needs(spec, &service) {
+                continue;
+            }
             let name = service.name_any();
             self.kubernetes
                 .delete::<Service>(&name, service.uid())
@@ -221,7 +275,12 @@ impl Writer<'_> {
 pub async fn clean(kubernetes: &Kubernetes, context: &Context<'_>, id: i32) -> kube::Result<()> {
     let name = context.names.node(id);
     kubernetes.delete::<StatefulSet>(&name, None).await?;
-    kubernetes.delete::<Service>(&name, None).await?;
+    let selector = format!("{},{NODE}={id}", context.names.selector());
+    for service in kubernetes.list::<Service>(&selector).await? {
+        kubernetes
+            .delete::<Service>(&service.name_any(), None)
+            .await?;
+    }
     kubernetes.delete::<Secret>(&name, None).await?;
     let volume = context.names.volume(id);
     kubernetes

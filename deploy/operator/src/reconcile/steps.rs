@@ -19,11 +19,11 @@ use crate::objects::{Context, Object, encoded, marks};
 use crate::observed::{Observed, issued};
 use crate::plan::{Leaver, Node, Removal, Restart, lack, removal, restart};
 use crate::quorum::{Change, Quorum, min_available};
-use crate::resources::NodeStatus;
+use crate::resources::{ListenerStatus, NodeStatus};
 use crate::{settings, upgrade};
 
 /// What the operator does or waits for, and a word for it.
-type Progress = (&'static str, String);
+pub type Progress = (&'static str, String);
 
 /// The word for a restart.
 const RESTARTS: &str = "Restarts";
@@ -33,6 +33,7 @@ const RESTARTS: &str = "Restarts";
 pub struct Report {
     pub nodes: Vec<NodeStatus>,
     pub bootstrap: String,
+    pub listeners: Vec<ListenerStatus>,
     /// Why clients cannot use the cluster.
     pub unready: Option<String>,
     /// `None` if everything is done.
@@ -74,6 +75,15 @@ impl Seen {
             Seen::Answers(_, view) => Some(view),
             _ => None,
         }
+    }
+
+    /// The feature level of the cluster, or why it is not known.
+    pub async fn level(&self) -> Result<u32, String> {
+        let Seen::Answers(ottla, _) = self else {
+            return Err("no broker answers".to_owned());
+        };
+        let planned = ottla.upgrade(true).await;
+        Ok(planned.map_err(|error| error.to_string())?.level_before)
     }
 
     pub fn quorum(&self) -> Option<Quorum> {
@@ -325,7 +335,13 @@ impl Pass<'_> {
     ) -> anyhow::Result<Option<Progress>> {
         let ids = match restart {
             Restart::Done => return Ok(None),
-            Restart::Wait(message) => return Ok(Some(("WaitsForNode", message))),
+            Restart::Wait(mut message) => {
+                // A new broker has no pod while one of its listeners has no address.
+                if let Some((_, reason)) = &written.listener_waits {
+                    message = format!("{message}; {reason}");
+                }
+                return Ok(Some(("WaitsForNode", message)));
+            }
             Restart::AtOnce(ids) => ids,
             Restart::IfSafe(id) => {
                 if let Err(reason) = self.check_restart(id).await {

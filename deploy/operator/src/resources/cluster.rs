@@ -14,9 +14,10 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use super::condition::Condition;
+use super::listener::{ListenerStatus, NamedListener};
 
-/// A cluster. It is always closed: connections are encrypted, and the operator makes the
-/// certificates.
+/// A cluster. It is always closed: connections are encrypted unless one of `listeners` says
+/// otherwise, and the operator makes the certificates.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "ottla.io",
@@ -58,7 +59,10 @@ use super::condition::Condition;
     validation = Rule::new("self.pools.exists(p, 'broker' in p.roles && p.replicas > 0)")
         .message("a pool needs the role broker"),
     validation = Rule::new("has(self.version) || has(self.image)")
-        .message("set version or image")
+        .message("set version or image"),
+    validation = Rule::new("!has(self.listeners) || self.listeners.all(a, \
+        self.listeners.exists_one(b, a.containerPort == b.containerPort))")
+        .message("each listener needs a containerPort of its own")
 )]
 pub struct OttlaClusterSpec {
     /// The version of the nodes: the tag of their image. A change restarts them one by one.
@@ -84,6 +88,14 @@ pub struct OttlaClusterSpec {
     /// The addresses at which clients reach the brokers.
     #[serde(default)]
     pub listener: Listener,
+    /// Further listeners for clients. They need feature level 3, which comes with version 0.3. A
+    /// change restarts the brokers one by one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 32),
+        extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"])
+    )]
+    pub listeners: Vec<NamedListener>,
     /// Certificates.
     #[serde(default)]
     pub security: Security,
@@ -121,6 +133,12 @@ pub struct OttlaClusterSpec {
     /// Where the nodes mount `volumes`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volume_mounts: Vec<VolumeMount>,
+}
+
+impl OttlaClusterSpec {
+    pub fn named_listener(&self, name: &str) -> Option<&NamedListener> {
+        self.listeners.iter().find(|it| it.name == name)
+    }
 }
 
 /// A volume with files for the nodes.
@@ -339,6 +357,8 @@ pub struct OttlaClusterStatus {
     pub summary: String,
     /// Where clients connect first.
     pub bootstrap: String,
+    /// Where the clients of `listeners` connect first.
+    pub listeners: Vec<ListenerStatus>,
     /// The nodes.
     pub nodes: Vec<NodeStatus>,
 }

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod condition;
+mod listener;
 mod topic;
 mod user;
 
@@ -14,6 +15,7 @@ pub use cluster::{
     Retention, Role, Security,
 };
 pub use condition::{Condition, Truth, conditions};
+pub use listener::{ClientAuth, ListenerStatus, NamedListener, Protocol, SaslMechanism};
 pub use topic::{OttlaTopic, OttlaTopicStatus};
 pub use user::{Authentication, OttlaUser, OttlaUserSpec, OttlaUserStatus, Permission, Quotas};
 
