@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Builds the Debian package of Ottla:
-#   deploy/deb/build.sh [BINARY]
+#   deploy/deb/build.sh [BINARY [DIRECTORY]]
 # Without a finished binary, one is built with `cargo build --profile dist`. The package is written to
-# target/debian/. Needs dpkg-deb. REVISION (1 by default) is the package's revision, MAINTAINER its
-# maintainer: "Name <address>".
+# DIRECTORY, by default target/debian/. Needs dpkg-deb. REVISION (1 by default) is the package's
+# revision, MAINTAINER its maintainer: "Name <address>".
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
@@ -18,8 +18,13 @@ fi
 
 version="$("$binary" --version | cut -d' ' -f2)-${REVISION:-1}"
 arch=$(dpkg --print-architecture)
-# The oldest C library that has every symbol that the binary uses.
-glibc=$(grep -ao 'GLIBC_2\.[0-9]*' "$binary" | sort -uV | tail -n1 | cut -d_ -f2)
+# A static binary needs no library.
+depends=adduser
+if [[ $(ldd "$binary" 2>&1) == *libc.so* ]]; then
+    # The oldest C library that has every symbol that the binary uses.
+    glibc=$(grep -ao 'GLIBC_2\.[0-9]*' "$binary" | sort -uV | tail -n1 | cut -d_ -f2)
+    depends="libc6 (>= $glibc), libgcc-s1, $depends"
+fi
 maintainer=${MAINTAINER:-Ottla <ottla@packages.invalid>}
 # The same sources make the same package.
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git -C "$root" log -1 --format=%ct 2>/dev/null || date +%s)}
@@ -63,7 +68,7 @@ Version: $version
 Architecture: $arch
 Maintainer: $maintainer
 Installed-Size: $(du -sk --exclude=DEBIAN "$stage" | cut -f1)
-Depends: libc6 (>= $glibc), libgcc-s1, adduser
+Depends: $depends
 Recommends: ca-certificates
 Section: net
 Priority: optional
@@ -76,6 +81,7 @@ Description: event-streaming cluster
  command-line tool for clusters on this machine and others.
 CONTROL
 
-mkdir -p "$target/debian"
-package="$target/debian/ottla_${version}_$arch.deb"
+out=${2:-$target/debian}
+mkdir -p "$out"
+package="$out/ottla_${version}_$arch.deb"
 dpkg-deb --root-owner-group --build "$stage" "$package"
