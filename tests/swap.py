@@ -1,0 +1,253 @@
+#!/usr/bin/env python3
+"""Ottla's images stand in for Kafka's: Compose files and the start sequences of Testcontainers, in
+which only the image differs, serve Kafka clients on the host and in a container.
+
+    tests/swap.py [--ottla target/release/ottla] [--install-only] [CASE…]
+
+The cases are the files in tests/swap/. Needs root, ip, nc, openssl and keytool, but no Docker engine.
+`x-test` in a file says what to check:
+
+    host, container   the brokers' addresses on that side: the bootstrap, and what metadata must list
+    ready             the log line to wait for, instead of "Kafka Server started"
+    script            a start script that is copied into the running container: its path, mode and text
+    topics            topics that must exist, with words of `kafka-topics --describe`
+    restart           a broker that is made anew, and must find its records in its volume
+    security          sasl or ssl
+
+Services whose names begin with `init` must end with 0."""
+
+import argparse
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+CASES = ROOT / "tests" / "swap"
+sys.path += [str(CASES), str(ROOT / "tests" / "clients"), str(ROOT / "bench" / "compare")]
+
+import peers
+from engine import DEADLINE, Project, build_images, run
+from harness import fail
+from run import install_python
+
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
+CLIENT = [install_python(TARGET / "clients"), CASES / "client.py"]
+PYTHON = peers.python(TARGET / "swap", "pyyaml", "6.0.3")
+if Path(sys.prefix).resolve() != PYTHON.parents[1].resolve():
+    os.execv(PYTHON, [PYTHON, *sys.argv])
+
+import yaml
+
+# The cases mostly wait.
+AT_ONCE = 3
+PASSWORD = "store-secret"
+
+
+def expect(what, found, expected):
+    if found != expected:
+        fail(f"{what}: expected {expected!r}, found {found!r}")
+
+
+def make_stores(directory):
+    """A CA, PEM files for the client, and the JKS files that Kafka's images look for."""
+    directory.mkdir()
+
+    def tool(line):
+        run(*line.split(), cwd=directory)
+
+    new = "openssl req -x509 -newkey rsa:2048 -nodes -days 2"
+    tool(f"{new} -subj /CN=ca -keyout ca.key -out ca.crt")
+    for name in ("broker", "client"):
+        tool(f"{new} -subj /CN={name} -keyout {name}.key -out {name}.crt -CA ca.crt -CAkey ca.key "
+             f"-addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:localhost,DNS:{name}")
+    tool(f"openssl pkcs12 -export -in broker.crt -inkey broker.key -certfile ca.crt -out broker.p12 "
+         f"-passout pass:{PASSWORD}")
+    tool(f"keytool -importkeystore -srckeystore broker.p12 -srcstorepass {PASSWORD} "
+         f"-destkeystore broker.keystore.jks -deststoretype JKS -deststorepass {PASSWORD}")
+    tool(f"keytool -importcert -noprompt -file ca.crt -keystore broker.truststore.jks -storetype JKS "
+         f"-storepass {PASSWORD}")
+    (directory / "password").write_text(f"{PASSWORD}\n")
+
+
+class Case:
+    def __init__(self, name, ottla, store):
+        compose = yaml.safe_load((CASES / f"{name}.yaml").read_text())
+        self.ottla, self.test, self.directory = ottla, compose["x-test"], store / name
+        if unknown := set(self.test) - {"host", "container", "ready", "script", "topics", "restart",
+                                        "security"}:
+            fail(f"x-test has the unknown keys {unknown}")
+        shutil.copytree(CASES / "files", self.directory)
+        self.login = {}
+        if self.test.get("security") == "sasl":
+            self.login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN",
+                          "sasl.username": "admin", "sasl.password": "admin-secret"}
+        elif self.test.get("security") == "ssl":
+            secrets = self.directory / "secrets"
+            make_stores(secrets)
+            self.login = {"security.protocol": "SSL", "ssl.ca.location": f"{secrets}/ca.crt",
+                          "ssl.certificate.location": f"{secrets}/client.crt",
+                          "ssl.key.location": f"{secrets}/client.key"}
+        self.project = Project(compose["services"], store, self.directory)
+        self.jobs = [it for name, it in self.project.containers.items() if name.startswith("init")]
+        self.nodes = [it for it in self.project.containers.values() if it not in self.jobs]
+
+    def client(self, side, action, *arguments, login=None):
+        settings = {"bootstrap.servers": self.test[side], "broker.address.family": "v4",
+                    **(self.login if login is None else login)}
+        command = [*CLIENT, action, json.dumps(settings), *arguments]
+        return run(*(command if side == "host" else self.project.beside(*command))).strip()
+
+    def topics(self, *arguments):
+        return run(*self.project.beside(self.ottla, "kafka-topics", "--bootstrap-server",
+                                        self.test["container"], *arguments))
+
+    def await_serving(self, node):
+        node.await_log(self.test.get("ready", "Kafka Server started"))
+        node.await_health()
+
+    def start(self):
+        self.project.up()
+        if script := self.test.get("script"):
+            (node,) = self.nodes
+            copied = node.root / "tmp/copied"
+            copied.write_text(script["text"])
+            copied.chmod(script["mode"])
+            copied.rename(node.root / script["path"].lstrip("/"))
+        for node in self.nodes:
+            self.await_serving(node)
+        for job in self.jobs:
+            job.await_success()
+
+    def both_sides_exchange_records(self):
+        sides = [it for it in ("host", "container") if it in self.test]
+        with ThreadPoolExecutor() as pool:
+            found = pool.map(lambda it: self.client(it, "exchange", "exchanged", it, *sides), sides)
+            for side, brokers in zip(sides, found):
+                expect(f"the brokers in the {side}'s metadata", brokers, self.test[side])
+
+    def configured_topics_exist(self):
+        for topic, words in self.test.get("topics", {}).items():
+            described = self.topics("--describe", "--topic", topic)
+            if missing := [it for it in words if it not in described]:
+                fail(f"{topic} lacks {missing}: {described}")
+
+    def own_tools_use_the_host_listener(self):
+        listed = run(self.ottla, "topic", "list", "--bootstrap", self.test["host"], "-o", "json")
+        if "exchanged" not in [it["name"] for it in json.loads(listed)]:
+            fail(f"ottla topic list lacks the topic: {listed}")
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with opener.open(f"http://{self.test['host'].split(',')[0]}/", timeout=DEADLINE) as page:
+            if not re.search(r"<title>[^<]*Ottla", text := page.read().decode()):
+                fail(f"GET / is not the console: {text[:300]}")
+
+    def records_survive_a_new_container(self):
+        node = self.project.containers[self.test["restart"]]
+        is_cluster = len(self.nodes) > 1
+        # No other replica can bring back the records of this topic.
+        node_id = next((it for name, it in node.environment.items() if name.endswith("_NODE_ID")), "1")
+        run(self.ottla, "kafka-topics", "--bootstrap-server", self.test["host"], "--create", "--topic",
+            "alone", "--replica-assignment", node_id)
+        self.client("host", "write", "alone", "before")
+        if is_cluster:
+            self.topics("--create", "--topic", "replicated", "--partitions", "3",
+                        "--replication-factor", "3", "--config", "min.insync.replicas=2")
+            self.client("host", "write", "replicated", "before")
+        node.stop()
+        if is_cluster:
+            self.client("container", "write", "replicated", "meanwhile")
+        node.start()
+        self.await_serving(node)
+        self.client("host", "read", "alone", "after", "before")
+        if is_cluster:
+            node.wait_until("all three replicas are in sync", lambda: len(re.findall(
+                r"Isr: \d+,\d+,\d+", self.topics("--describe", "--topic", "replicated"))) == 3)
+            self.client("container", "read", "replicated", "after-all", "before", "meanwhile")
+
+    def passwords_and_acls_count(self):
+        alice = {**self.login, "sasl.username": "alice", "sasl.password": "alice-secret"}
+        for side in ("host", "container"):
+            self.client(side, "refused", "exchanged", "_AUTHENTICATION",
+                        login={**self.login, "sasl.password": "wrong"})
+            self.client(side, "refused", "exchanged", "TOPIC_AUTHORIZATION_FAILED", login=alice)
+        # The file's init service has allowed her this topic.
+        self.client("host", "exchange", "of-alice", "host", "host", login=alice)
+
+    def certificates_count(self):
+        anonymous = {name: self.login[name] for name in ("security.protocol", "ssl.ca.location")}
+        for side in ("host", "container"):
+            self.client(side, "refused", "exchanged", "certificate required", login=anonymous)
+
+    def check(self):
+        self.start()
+        self.both_sides_exchange_records()
+        self.configured_topics_exist()
+        {"sasl": self.passwords_and_acls_count, "ssl": self.certificates_count,
+         None: self.own_tools_use_the_host_listener}[self.test.get("security")]()
+        if "restart" in self.test:
+            self.records_survive_a_new_container()
+        for node in self.nodes:
+            expect(f"the exit status of {node.name}, which should run", node.process.poll(), None)
+
+
+def isolated(*arguments):
+    """This script in new namespaces. Its processes and mounts end with it."""
+    return ["setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--mount", "--pid", "--mount-proc",
+            "--fork", "--kill-child", sys.executable, __file__, *map(str, arguments)]
+
+
+def run_cases(names, ottla, store):
+    run("mount", "-t", "tmpfs", "-o", "mode=755", "swap", store)
+    build_images(ottla, store)
+
+    def passes(name):
+        began = time.monotonic()
+        done = subprocess.run(isolated("--ottla", ottla, "--store", store, "--one", name), text=True,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+        report = f"{name}: {'FAILED' if done.returncode else 'ok'} ({time.monotonic() - began:.1f} s)"
+        if done.returncode:
+            logs = sorted((store / name).glob("*/log"))
+            report += f"\n{done.stdout}" + "".join(
+                f"--- {it.parent.name}\n{it.read_text()[-2000:]}" for it in logs)
+        print(report, flush=True)
+        shutil.rmtree(store / name, ignore_errors=True)
+        return done.returncode == 0
+
+    with ThreadPoolExecutor(AT_ONCE) as pool:
+        if failed := [name for name, passed in zip(names, pool.map(passes, names)) if not passed]:
+            fail(", ".join(failed))
+
+
+def main():
+    known = sorted(it.stem for it in CASES.glob("*.yaml"))
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("--ottla", default=TARGET / "release/ottla", type=Path)
+    parser.add_argument("--install-only", action="store_true", help="for a later run without a network")
+    parser.add_argument("--store", type=Path, help=argparse.SUPPRESS)
+    parser.add_argument("--one", help=argparse.SUPPRESS)
+    parser.add_argument("cases", nargs="*", metavar="CASE", help=", ".join(known))
+    arguments = parser.parse_args()
+    ottla = arguments.ottla.resolve()
+    if unknown := set(arguments.cases) - set(known):
+        parser.error(f"there is no case {', '.join(unknown)}")
+    if arguments.one:
+        Case(arguments.one, ottla, arguments.store).check()
+    elif arguments.store:
+        os.umask(0o022)
+        run_cases(arguments.cases or known, ottla, arguments.store)
+    elif not arguments.install_only:
+        if missing := [it for it in ("ip", "nc", "openssl", "keytool") if not shutil.which(it)]:
+            fail(f"install {', '.join(missing)}")
+        with tempfile.TemporaryDirectory(prefix="ottla-swap-") as store:
+            sys.exit(subprocess.call(isolated("--ottla", ottla, "--store", store, *arguments.cases)))
+
+
+if __name__ == "__main__":
+    main()
