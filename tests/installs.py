@@ -1,0 +1,207 @@
+#!/usr/bin/env python3
+"""Ottla as users install it, outside the checkout: `ottla dev` serves a Kafka client.
+
+    tests/installs.py [--ottla target/release/ottla] [PART…]
+
+    wheel   pip install into a new environment; also the pytest fixture
+    deb     dpkg --install on an overlay of this machine; needs root
+    git     cargo install from this repository's HEAD; compiles, so only if it is named"""
+
+import argparse
+import contextlib
+import json
+import os
+import select
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+import venv
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+sys.path.append(str(ROOT / "tests" / "clients"))
+
+from harness import fail, is_running
+from run import install_python
+
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
+CLIENT = ROOT / "tests/swap/client.py"
+REQUIREMENTS = ROOT / "tests/clients/python/requirements.txt"
+DEADLINE = 60
+
+SUITE = """
+import os
+import socket
+import threading
+import time
+
+import ottla
+import pytest
+from client import exchange
+from confluent_kafka import Producer
+
+
+@pytest.fixture(scope="session")
+def ottla_settings():
+    return {"num.partitions": 3}
+
+
+def connect(server):
+    host, port = server.bootstrap.split(":")
+    socket.create_connection((host, port)).close()
+
+
+def test_records_come_back_from_a_topic_with_the_settings(kafka_bootstrap):
+    settings = {"bootstrap.servers": kafka_bootstrap}
+    exchange(settings, "orders", "test", "test")
+    assert len(Producer(settings).list_topics(timeout=30).topics["orders"].partitions) == 3
+
+
+def test_a_transaction_commits(kafka_bootstrap):
+    producer = Producer({"bootstrap.servers": kafka_bootstrap, "transactional.id": "t"})
+    producer.init_transactions(30)
+    producer.begin_transaction()
+    producer.produce("payments", b"one")
+    producer.commit_transaction(30)
+
+
+def test_a_server_outlives_the_thread_that_made_it_and_leaves_nothing():
+    before, servers = os.listdir(os.environ["TMPDIR"]), []
+    thread = threading.Thread(target=lambda: servers.append(ottla.Server()))
+    began = time.monotonic()
+    thread.start()
+    thread.join()
+    print(f"\\na broker starts in {time.monotonic() - began:.2f} s")
+    with servers[0] as server:
+        exchange({"bootstrap.servers": server.bootstrap}, "orders", "test", "test")
+    with pytest.raises(ConnectionRefusedError):
+        connect(server)
+    assert os.listdir(os.environ["TMPDIR"]) == before
+
+
+def test_a_wrong_setting_is_named():
+    with pytest.raises(ottla.StartError, match="(?s)status 2.*KAFKA_NUM_PARTITIONS"):
+        ottla.Server({"num.partitions": "many"})
+
+
+def test_a_broker_that_never_serves_times_out():
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        voters = f"2@127.0.0.1:{silent.getsockname()[1]}"
+        with pytest.raises(ottla.StartError, match="did not serve within 1 s"):
+            ottla.Server({"process.roles": "broker", "controller.quorum.voters": voters}, timeout=1)
+"""
+KILLED = """import os, ottla
+print(ottla.Server()._process.pid, flush=True)
+os.kill(os.getpid(), 9)"""
+
+# The package goes into an overlay, which ends with its mount namespace.
+INSTALL_DEB = """mount -t tmpfs overlay "$0" && cd "$0" && mkdir upper work root
+mount -t overlay -o lowerdir=/,upperdir=upper,workdir=work overlay root
+mount --rbind /dev root/dev && mount --rbind /proc root/proc && cp "$1" root/ottla.deb
+exec chroot root sh -ec '
+    dpkg --install /ottla.deb >&2
+    ottla server check-config --config /etc/ottla/ottla.toml >/dev/null
+    exec setpriv --reuid ottla --regid ottla --clear-groups ottla dev --output json'"""
+
+
+def run(*command, timeout=300, **options):
+    done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, check=False, **options)
+    if done.returncode != 0:
+        fail(f"{' '.join(map(str, command))} ended with {done.returncode}: "
+             f"{(done.stdout + done.stderr)[-5000:]}")
+    return done.stdout
+
+
+def only(directory, pattern):
+    (found,) = directory.glob(pattern)
+    return found
+
+
+def serves(directory, command, path="/usr/sbin:/usr/bin:/sbin:/bin"):
+    """The command ends in `ottla dev --output json`, which prints the nodes once they serve."""
+    python = install_python(TARGET / "clients")
+    with subprocess.Popen(command, cwd=directory, env={"PATH": str(path)}, stdout=subprocess.PIPE) as dev:
+        try:
+            printed, cluster = b"", None
+            while cluster is None:
+                is_readable = select.select([dev.stdout], [], [], DEADLINE)[0]
+                if not (more := is_readable and dev.stdout.read1()):
+                    fail(f"ottla dev did not start: {printed}")
+                printed += more
+                with contextlib.suppress(ValueError):
+                    cluster = json.loads(printed)
+            brokers = ",".join(sorted(node["client"] for node in cluster["nodes"]))
+            found = run(python, CLIENT, "exchange", json.dumps({"bootstrap.servers": brokers}),
+                        "orders", "user", "user")
+            if found.strip() != brokers:
+                fail(f"the client found the brokers {found}, not {brokers}")
+            dev.terminate()
+            if dev.wait(DEADLINE) != 0:
+                fail(f"ottla dev ended with {dev.returncode}")
+        finally:
+            dev.kill()
+
+
+def wheel(directory, ottla):
+    run(ROOT / "deploy/wheel/build.sh", ottla, directory)
+    venv.create(directory / "venv", with_pip=True)
+    programs = directory / "venv/bin"
+    run(programs / "pip", "install", "--constraint", REQUIREMENTS, only(directory, "*.whl"),
+        "pytest==8.4.2", "confluent-kafka")
+    serves(directory, ["ottla", "dev", "--output", "json"], path=programs)
+
+    (directory / "test_kafka.py").write_text(SUITE)
+    shutil.copy(CLIENT, directory)
+    (directory / "tmp").mkdir()
+    # The environment is not on PATH, and the application's variables must not reach the broker.
+    environment = {"TMPDIR": directory / "tmp", "KAFKA_ADVERTISED_LISTENERS": "wrong", "OTTLA_CONFIG": "wrong"}
+    said = run(programs / "pytest", "-qs", "test_kafka.py", cwd=directory, env=environment)
+    print(*(line for line in said.splitlines() if "starts in" in line or "passed" in line), sep="\n")
+    if left := list((directory / "tmp").iterdir()):
+        fail(f"pytest left {left}")
+
+    killed = subprocess.run([programs / "python", "-c", KILLED], env=environment, stdout=subprocess.PIPE,
+                            timeout=DEADLINE, check=False)
+    pid, deadline = int(killed.stdout), time.monotonic() + 10
+    while is_running(pid):
+        if time.monotonic() > deadline:
+            os.kill(pid, 9)
+            fail("the broker outlives a killed Python")
+        time.sleep(0.05)
+
+
+def deb(directory, ottla):
+    # xz would take longer than the rest of this test.
+    run(ROOT / "deploy/deb/build.sh", ottla, directory, env={**os.environ, "DPKG_DEB_COMPRESSOR_TYPE": "none"})
+    (directory / "overlay").mkdir()
+    serves(directory, ["unshare", "--mount", "sh", "-ec", INSTALL_DEB, directory / "overlay",
+                       only(directory, "*.deb")])
+
+
+def git(directory, _):
+    revision = run("git", "-C", ROOT, "rev-parse", "HEAD").strip()
+    target = ["--target-dir", TARGET] if "CARGO_TARGET_DIR" in os.environ else []
+    run("cargo", "install", "--locked", "--git", ROOT.as_uri(), "--rev", revision, "--root", directory,
+        *target, "ottla-cli", cwd=directory, timeout=3600)
+    serves(directory, ["ottla", "dev", "--output", "json"], path=directory / "bin")
+
+
+def main():
+    parts = {it.__name__: it for it in (wheel, deb, git)}
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("--ottla", default=TARGET / "release/ottla", type=Path)
+    parser.add_argument("parts", nargs="*", metavar="PART")
+    arguments = parser.parse_args()
+    if unknown := set(arguments.parts) - set(parts):
+        parser.error(f"there is no part {', '.join(unknown)}")
+    for name in arguments.parts or ["wheel", "deb"]:
+        began = time.monotonic()
+        with tempfile.TemporaryDirectory(prefix="ottla-installs-") as directory:
+            parts[name](Path(directory), arguments.ottla.resolve())
+        print(f"{name}: ok ({time.monotonic() - began:.1f} s)", flush=True)
+
+
+if __name__ == "__main__":
+    main()
