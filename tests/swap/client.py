@@ -69,7 +69,7 @@ def refused(settings, topic, reason):
 
     def is_refused():
         producer.poll(0.1)
-        if None in outcomes:
+        if any(it is None for it in outcomes):
             sys.exit(f"the record was written to {topic}")
         return any(reason in str(it) for it in errors + outcomes)
 
