@@ -42,7 +42,8 @@ cp -R "$here"/{ottla,pyproject.toml,README.md} "$root/LICENSE" "$stage"
 install -m 755 "$binary" "$stage/bin/ottla"
 version=$("$stage/bin/ottla" --version | cut -d' ' -f2)
 tag=$(platform_tag)
-(cd "$stage" && OTTLA_VERSION=$version "$tools/bin/hatchling" build --target wheel >/dev/null)
+(cd "$stage" && OTTLA_VERSION=$version "$tools/bin/hatchling" build --target wheel >log 2>&1) ||
+    { cat "$stage/log" >&2; exit 1; }
 wheel=$("$tools/bin/wheel" tags --remove --platform-tag "$tag" "$stage"/dist/*.whl)
 mv "$stage/dist/$wheel" "$out"
 echo "$out/$wheel"

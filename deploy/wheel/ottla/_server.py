@@ -16,7 +16,7 @@ from pathlib import Path
 _READY = b"Kafka Server started"
 _STOP_TIMEOUT_S = 10
 _LOG_TAIL_CHARS = 4_000
-# For a quick start and little disk space, as tests want them.
+# One node, groups that start at once, and little disk space.
 _DEFAULTS = {
     "group.initial.rebalance.delay.ms": 0,
     "offsets.topic.replication.factor": 1,
