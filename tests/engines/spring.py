@@ -10,6 +10,8 @@ OUTPUTS = ("output", "input-dlt")
 def run(story):
     story.java("spring", "SpringCopy", story.cluster.bootstrap, REJECT_EVERY)
     story.wait_for_topics("input", *OUTPUTS)
+    # A busy machine commits about 20 transactions a second; faster input would pile up.
+    story.records_per_second = 10
     story.produce("input")
     story.kill_each_broker(*OUTPUTS)
     story.audit(*OUTPUTS, exactly_once=True, groups=["spring"])

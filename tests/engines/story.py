@@ -15,7 +15,6 @@ from harness import fail, find_partitions
 
 HERE = Path(__file__).resolve().parent
 JVM = ["-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
-RECORDS_PER_SECOND = 25
 WAIT_SECONDS_MAX = 180
 
 
@@ -42,6 +41,7 @@ class Story(contextlib.ExitStack):
         self.cluster, self.classpath, self.directory = cluster, classpath, cluster.data_dir
         self.processes = {}
         self.written = 0
+        self.records_per_second = 25
         self.input_ends = threading.Event()
         # Maps the value of an output record to the number of its input record.
         self.number = int
@@ -91,7 +91,7 @@ class Story(contextlib.ExitStack):
 
         def write():
             with process.stdin, contextlib.suppress(BrokenPipeError):
-                while not self.input_ends.wait(1 / RECORDS_PER_SECOND):
+                while not self.input_ends.wait(1 / self.records_per_second):
                     process.stdin.write(f"{line.format(self.written)}\n".encode())
                     self.written += 1
 
