@@ -18,8 +18,9 @@ const FENCED_LISTED: Duration = Duration::from_secs(30);
 #[derive(Debug, Default)]
 pub struct FencedSince(Mutex<BTreeMap<NodeId, Instant>>);
 
-/// The brokers that clients learn of: all that are not fenced, and those that were until lately.
-pub fn for_clients(broker: &Broker, image: &MetadataImage) -> Vec<BrokerRegistration> {
+/// The brokers that clients learn of beside partitions: all that are not fenced, and those that
+/// were until lately.
+pub fn beside_partitions(broker: &Broker, image: &MetadataImage) -> Vec<BrokerRegistration> {
     let now = broker.clock.now();
     let mut fenced = broker.fenced_since.0.lock();
     fenced.retain(|id, _| image.broker(*id).is_some_and(|known| known.fenced));

@@ -1,10 +1,12 @@
 //! Hostile frames of Kafka clients. Their connection is closed, and no other one suffers.
 
+use std::time::{Duration, Instant};
+
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::Harness;
-use super::node::PATIENCE;
+use super::node::{Node, PATIENCE};
 
 const PRODUCE: i16 = 0;
 const FETCH: i16 = 1;
@@ -140,4 +142,27 @@ async fn answers_leave_in_the_order_of_their_requests() {
         let mut rest = vec![0; length as usize - 4];
         stream.read_exact(&mut rest).await.expect("a whole answer");
     }
+}
+
+/// The number of brokers in a Metadata response of version 1.
+async fn listed_brokers(stream: &mut TcpStream, topics: &[u8]) -> i32 {
+    let asked = frame(&request(METADATA, 1, 1, topics));
+    stream.write_all(&asked).await.expect("an open connection");
+    let mut response = vec![0; stream.read_u32().await.expect("a length") as usize];
+    stream.read_exact(&mut response).await.expect("a response");
+    i32::from_be_bytes(response[4..8].try_into().expect("four bytes"))
+}
+
+#[tokio::test]
+async fn an_admin_client_is_not_sent_to_a_fenced_broker() {
+    let mut nodes = Node::three().await;
+    nodes[2].kill();
+    let mut stream = connect(nodes[0].client_port).await;
+    let deadline = Instant::now() + 2 * PATIENCE;
+    while listed_brokers(&mut stream, &[0, 0, 0, 0]).await != 2 {
+        assert!(Instant::now() < deadline, "the broker is still listed");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    let one_topic = [0, 0, 0, 1, 0, 1, b't'];
+    assert_eq!(listed_brokers(&mut stream, &one_topic).await, 3);
 }

@@ -20,7 +20,6 @@ use super::apis::{Answer, Call};
 use super::errors::{self, message, number};
 use super::metadata::{cluster_id, controller, partition_ref, text};
 use crate::cluster::quorum::Quorum;
-use crate::service::brokers::for_clients;
 use crate::service::lookup::TopicRef;
 use crate::service::producers::active_producers;
 use crate::service::topics::change;
@@ -51,11 +50,9 @@ pub async fn describe(call: Call, request: DescribeClusterRequest) -> Answer {
         });
     }
     let image = call.broker.image.current();
-    let mut listed = for_clients(&call.broker, &image);
-    if request.include_fenced_brokers {
-        listed = image.brokers.values().cloned().collect();
-    }
-    let brokers = listed.iter().filter_map(|broker| {
+    let listed = image.brokers.values();
+    let listed = listed.filter(|broker| request.include_fenced_brokers || !broker.fenced);
+    let brokers = listed.filter_map(|broker| {
         let endpoint = broker.endpoint(call.caller.listener_name())?;
         Some(DescribedBroker {
             broker_id: broker.broker.0,

@@ -19,7 +19,7 @@ use super::allowed::operations;
 use super::apis::{Answer, Call};
 use super::errors::{self, number};
 use crate::service::advertised;
-use crate::service::brokers::for_clients;
+use crate::service::brokers::beside_partitions;
 use crate::service::lookup::TopicRef;
 use crate::service::topics::{create_missing, permitted, seen};
 
@@ -47,9 +47,10 @@ pub fn controller(call: &Call) -> i32 {
     call.broker.config.node_id.0
 }
 
-/// The brokers that clients learn of.
-pub fn brokers(call: &Call, image: &MetadataImage) -> Vec<MetadataBroker> {
-    let listed = for_clients(&call.broker, image).into_iter();
+/// An admin client asks for no topics, and then sends requests to any broker of the response.
+fn brokers(call: &Call, image: &MetadataImage, has_topics: bool) -> Vec<MetadataBroker> {
+    let listed = beside_partitions(&call.broker, image).into_iter();
+    let listed = listed.filter(|broker| has_topics || !broker.fenced);
     let described = listed.filter_map(|broker| {
         let endpoint = broker.endpoint(call.caller.listener_name())?;
         Some(MetadataBroker {
@@ -83,7 +84,7 @@ pub async fn answer(call: Call, request: MetadataRequest) -> Answer {
     let image = call.broker.image.current();
     let wants_operations = request.include_topic_authorized_operations;
     let described = |topic| described(&call, &image, topic, wants_operations);
-    let topics = match wanted {
+    let topics: Vec<_> = match wanted {
         None => seen(&call.broker, &call.caller, &image)
             .map(described)
             .collect(),
@@ -112,7 +113,7 @@ pub async fn answer(call: Call, request: MetadataRequest) -> Answer {
         }
     };
     call.answer(&MetadataResponse {
-        brokers: brokers(&call, &image),
+        brokers: brokers(&call, &image, !topics.is_empty()),
         cluster_id: Some(cluster_id(&image)),
         controller_id: controller(&call),
         topics,
