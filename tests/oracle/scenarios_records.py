@@ -123,6 +123,8 @@ def transactions(s):
             c.fetch(s, t, tag=tag, IsolationLevel=1)
             c.list_offsets(s, t, -1, tag=tag, IsolationLevel=1)
             c.committed(s, g, t, tag, RequireStable=True)
+            c.committed(s, g, None, tag, RequireStable=True)
+            c.list_offsets(s, t, YESTERDAY + 3_600_000, tag=tag)
             s.send("DescribeProducers", tag, Topics=c.indexes(t, 0))
             s.send("DescribeTransactions", tag, TransactionalIds=[producer.name, s / "unknown"])
             s.send("ListTransactions", tag, StateFilters=["Ongoing", "Unknown"])

@@ -11,6 +11,8 @@ pub enum OffsetAt {
     Latest,
     /// The first record with this timestamp or a later one.
     Time(TimestampMs),
+    /// The same, but a transaction marker counts as a record, as in Kafka.
+    TimeWithMarkers(TimestampMs),
     /// The first record at this offset or behind it.
     From(Offset),
     /// The first of the records with the largest timestamp.

@@ -283,8 +283,8 @@ impl Peer {
             OffsetAt::Latest => Position::Latest(true),
             OffsetAt::Time(TimestampMs(time)) => Position::TimestampMs(time),
             OffsetAt::From(offset) => Position::FromOffset(offset.0),
-            OffsetAt::MaxTimestamp => {
-                let message = "brokers do not ask each other for the largest timestamp";
+            OffsetAt::MaxTimestamp | OffsetAt::TimeWithMarkers(_) => {
+                let message = "only Kafka clients ask for this position";
                 return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
             }
         };

@@ -99,6 +99,19 @@ impl DiskReads {
         found.map_err(|error| read_failed(&error))
     }
 
+    /// Like [`DiskReads::find`], but may find a transaction marker.
+    pub async fn find_with_markers(
+        &self,
+        replica: &Arc<Replica>,
+        time: TimestampMs,
+        limit: Offset,
+    ) -> Result<Option<(Offset, TimestampMs)>, ApiError> {
+        let reader = Arc::clone(replica);
+        let find = move || reader.checked(reader.log.offset_or_marker_for_timestamp(time, limit));
+        let found = self.run(&replica.log, find).await?;
+        found.map_err(|error| read_failed(&error))
+    }
+
     /// The first record between two offsets. It counts as read by nobody.
     pub async fn find_from(
         &self,

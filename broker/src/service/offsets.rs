@@ -80,6 +80,13 @@ pub async fn find_offset(
             let found = broker.disk_reads.find(&replica, time, limit).await?;
             found.unzip()
         }
+        OffsetAt::TimeWithMarkers(time) => {
+            let reads = &broker.disk_reads;
+            reads
+                .find_with_markers(&replica, time, limit)
+                .await?
+                .unzip()
+        }
         OffsetAt::From(from) => {
             let from = from.max(bounds.log_start);
             let reads = &broker.disk_reads;

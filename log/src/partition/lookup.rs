@@ -25,6 +25,15 @@ impl PartitionLog {
         self.find_timestamp(timestamp, limit, false)
     }
 
+    /// Like [`PartitionLog::offset_for_timestamp`], but transaction markers count, as in Kafka.
+    pub fn offset_or_marker_for_timestamp(
+        &self,
+        timestamp: TimestampMs,
+        limit: Offset,
+    ) -> Result<Option<(Offset, TimestampMs)>, ReadError> {
+        self.find_timestamp(timestamp, limit, true)
+    }
+
     fn find_timestamp(
         &self,
         timestamp: TimestampMs,

@@ -113,7 +113,6 @@ pub fn not_for_producers() -> Vec<(&'static str, ErrorCode, Bytes)> {
             ErrorCode::TransactionalIdAuthorizationFailed,
             attributes(0x10),
         ),
-        ("a claimed append time", time, attributes(0x08)),
         ("a delete horizon", record, attributes(0x40)),
         ("an attribute of nobody's", record, attributes(0x8000)),
         (

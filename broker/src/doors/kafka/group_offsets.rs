@@ -213,6 +213,28 @@ pub async fn fetch(call: Call, request: OffsetFetchRequest) -> Answer {
     })
 }
 
+/// Kafka reports an unstable offset for its partition, also in the list of all offsets.
+async fn offsets(
+    call: &Call,
+    group: &str,
+    member: Option<(Name, i32)>,
+    wanted: Option<NamedPartitions>,
+    isolation: Isolation,
+) -> Result<Vec<ListedOffset>, ErrorCode> {
+    let (broker, caller) = (&call.broker, &call.caller);
+    let list = |wanted, isolation| {
+        groups::offsets(broker, caller, group, member.clone(), wanted, isolation)
+    };
+    match list(wanted, isolation).await {
+        Err(ErrorCode::UnstableOffsetCommit) => {
+            let all = list(None, Isolation::Uncommitted).await?.into_iter();
+            let named = all.map(|(topic, partition, _)| (topic, vec![partition]));
+            list(Some(named.collect()), isolation).await
+        }
+        listed => listed,
+    }
+}
+
 async fn fetch_group(
     call: &Call,
     mut group: OffsetFetchGroup,
@@ -228,24 +250,23 @@ async fn fetch_group(
         unknown.extend(topics.extract_if(.., |it| it.name.is_empty()));
     }
     let topics = wanted(group.topics.as_ref());
-    let (broker, caller) = (&call.broker, &call.caller);
-    let (topics, error_code) =
-        match groups::offsets(broker, caller, &group.group_id, member, topics, isolation).await {
-            Ok(listed) => {
-                let mut topics = fetched(&image, listed);
-                topics.retain(|it| call.version < 10 || !it.topic_id.is_none());
-                topics.extend(
-                    unknown
-                        .into_iter()
-                        .map(|it| refused(it, ErrorCode::UnknownTopicId)),
-                );
-                (topics, errors::NONE)
-            }
-            Err(code) => {
-                let asked = group.topics.unwrap_or_default();
-                (failed(call.version, asked, code), number(code))
-            }
-        };
+    let (topics, error_code) = match offsets(call, &group.group_id, member, topics, isolation).await
+    {
+        Ok(listed) => {
+            let mut topics = fetched(&image, listed);
+            topics.retain(|it| call.version < 10 || !it.topic_id.is_none());
+            topics.extend(
+                unknown
+                    .into_iter()
+                    .map(|it| refused(it, ErrorCode::UnknownTopicId)),
+            );
+            (topics, errors::NONE)
+        }
+        Err(code) => {
+            let asked = group.topics.unwrap_or_default();
+            (failed(call.version, asked, code), number(code))
+        }
+    };
     FetchedGroup {
         group_id: group.group_id,
         topics,

@@ -68,7 +68,7 @@ async fn find(
         position::MAX_TIMESTAMP => OffsetAt::MaxTimestamp,
         // Nothing is in tiered storage.
         ..0 => return response,
-        time => OffsetAt::Time(TimestampMs(time)),
+        time => OffsetAt::TimeWithMarkers(TimestampMs(time)),
     };
     let epoch = leader_epoch(wanted.current_leader_epoch);
     let found = find_offset(&call.broker, &call.caller, at, epoch, position, isolation);

@@ -184,4 +184,7 @@ fn the_largest_timestamp_may_be_that_of_a_marker() {
     assert_eq!(found, Some((marker, TimestampMs(1_000))));
     let by_time = it.log.offset_for_timestamp(TimestampMs(600), Offset(9));
     assert_eq!(by_time.unwrap(), None, "only records are found by time");
+    let log = &it.log;
+    let with_markers = log.offset_or_marker_for_timestamp(TimestampMs(600), Offset(9));
+    assert_eq!(with_markers.unwrap(), found);
 }
