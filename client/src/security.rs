@@ -20,7 +20,8 @@ pub struct Security {
     /// They are read again for each new connection, so that certificates can be renewed.
     pub tls: Option<TlsFiles>,
     /// What the client proves its identity with, if not with its certificate. Only sent over
-    /// connections that are encrypted, or to this machine.
+    /// connections that are encrypted, or to this machine, unless it is
+    /// [`Credentials::WithoutTls`].
     pub credentials: Option<Credentials>,
 }
 
@@ -49,6 +50,9 @@ pub enum Credentials {
     Token(String),
     /// The token of a session that a broker began.
     Session(String),
+    /// Credentials that are also sent to other hosts without TLS, as with Kafka's
+    /// `SASL_PLAINTEXT`. Anybody on the network path can read them.
+    WithoutTls(Box<Credentials>),
 }
 
 impl fmt::Debug for Credentials {
@@ -60,6 +64,7 @@ impl fmt::Debug for Credentials {
                 .finish_non_exhaustive(),
             Credentials::Token(_) => f.write_str("Token(..)"),
             Credentials::Session(_) => f.write_str("Session(..)"),
+            Credentials::WithoutTls(inner) => f.debug_tuple("WithoutTls").field(inner).finish(),
         }
     }
 }
@@ -81,6 +86,7 @@ impl Credentials {
             }
             Credentials::Token(token) => format!("Bearer {token}"),
             Credentials::Session(token) => format!("Session {token}"),
+            Credentials::WithoutTls(inner) => return inner.header(),
         };
         let is_complete = text.split(' ').nth(1).is_some_and(|part| !part.is_empty());
         match HeaderValue::from_str(&text) {
@@ -103,7 +109,8 @@ impl Security {
 
     /// Refuses to send credentials where others could read them. `endpoint` is `host:port`.
     pub(crate) fn check(&self, endpoint: &str) -> Result<(), String> {
-        if self.credentials.is_none() || self.tls.is_some() || is_loopback(endpoint) {
+        let needs_no_tls = matches!(self.credentials, None | Some(Credentials::WithoutTls(_)));
+        if needs_no_tls || self.tls.is_some() || is_loopback(endpoint) {
             return Ok(());
         }
         Err(format!(
@@ -192,6 +199,11 @@ mod tests {
             };
             assert_eq!(encrypted.check(elsewhere), Ok(()));
             assert_eq!(Security::default().check(elsewhere), Ok(()));
+            let allowed = Security {
+                credentials: Some(Credentials::WithoutTls(Box::new(password("ann")))),
+                tls: None,
+            };
+            assert_eq!(allowed.check(elsewhere), Ok(()));
         }
     }
 }

@@ -35,7 +35,9 @@ pub fn take(properties: &mut Properties) -> CommandResult<Security> {
     let login = Login::take(properties);
     Ok(Security {
         tls: is_encrypted.then(|| stores.files()).transpose()?,
-        credentials: has_user.then(|| login.credentials()).transpose()?,
+        credentials: has_user
+            .then(|| login.credentials(is_encrypted))
+            .transpose()?,
     })
 }
 
@@ -218,7 +220,7 @@ impl Login {
         }
     }
 
-    fn credentials(self) -> CommandResult<Credentials> {
+    fn credentials(self, is_encrypted: bool) -> CommandResult<Credentials> {
         let mechanism = self.mechanism.unwrap_or_else(|| "GSSAPI".to_owned());
         if !["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"].contains(&mechanism.as_str()) {
             return Err(CommandError::usage(format_args!(
@@ -229,7 +231,14 @@ impl Login {
             .map_err(|why| CommandError::usage(format_args!("sasl.jaas.config: {why}")))?;
         let option = |name: &str| options.get(name).filter(|it| !it.is_empty()).cloned();
         match (option("username"), option("password")) {
-            (Some(user), Some(password)) => Ok(Credentials::Password { user, password }),
+            (Some(user), Some(password)) => {
+                let credentials = Credentials::Password { user, password };
+                // The tools send the password itself, which SCRAM is chosen to avoid.
+                Ok(match mechanism == "PLAIN" && !is_encrypted {
+                    true => Credentials::WithoutTls(Box::new(credentials)),
+                    false => credentials,
+                })
+            }
             _ => Err(CommandError::usage(
                 "sasl.jaas.config needs a user and a password, such as \
                  org.apache.kafka.common.security.plain.PlainLoginModule required \
@@ -241,6 +250,7 @@ impl Login {
 
 #[cfg(test)]
 mod tests {
+    use ottla_tls::read_pem;
     use rustls::pki_types::pem::PemObject as _;
     use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -295,7 +305,7 @@ mod tests {
         let tls = tls.unwrap().tls.unwrap();
         assert_eq!(tls.certificate, Some(own.path().into()));
         assert_eq!(tls.key, tls.certificate);
-        let kept = std::fs::read_to_string(tls.authorities.unwrap()).unwrap();
+        let kept = String::from_utf8(read_pem(&tls.authorities.unwrap()).unwrap()).unwrap();
         let one = "-----BEGIN CERTIFICATE-----\nQUJDREVG\n-----END CERTIFICATE-----\n";
         assert_eq!(kept, one.repeat(2));
     }
@@ -342,15 +352,14 @@ mod tests {
     }
 
     fn certificates(path: PathBuf) -> Vec<CertificateDer<'static>> {
-        CertificateDer::pem_file_iter(path)
-            .unwrap()
+        CertificateDer::pem_slice_iter(&read_pem(&path).unwrap())
             .map(Result::unwrap)
             .collect()
     }
 
     /// The length of the chain, once rustls has accepted it with the key.
     fn chain_length(files: TlsFiles) -> usize {
-        let key = PrivateKeyDer::from_pem_file(files.key.unwrap()).unwrap();
+        let key = PrivateKeyDer::from_pem_slice(&read_pem(&files.key.unwrap()).unwrap()).unwrap();
         let chain = certificates(files.certificate.unwrap());
         let pair = rustls::sign::CertifiedKey::from_der(chain, key, &ottla_tls::crypto());
         pair.unwrap().cert.len()
