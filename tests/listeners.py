@@ -57,9 +57,9 @@ class Setup:
 
     def add_listeners(self, node):
         with open(node["config"], "a") as file:
-            for name, lines in PROTOCOLS.items():
-                file.write(f'\n[[listeners]]\nname = "{name}"\n'
-                           f'listen = "127.0.0.1:{self.ports[name][node["id"]]}"\n{lines}\n')
+            file.writelines(f'\n[[listeners]]\nname = "{name}"\n'
+                            f'listen = "127.0.0.1:{self.ports[name][node["id"]]}"\n{lines}\n'
+                            for name, lines in PROTOCOLS.items())
             file.write("\n[cluster]\nfetch.max.bytes = 50000000\n")
         self.cluster.stop_node(node["id"])
         self.cluster.restart_broker(node)
@@ -137,7 +137,7 @@ def security(setup):
     expect("the console with a login", setup.topics_over_http("scram", PASSWORD), ["private"])
     expect("the console without a login", setup.topics_over_http("scram"), 401)
     command = [setup.cluster.ottla, "topic", "list", "--bootstrap", setup.address("scram")]
-    expect("gRPC without a login", subprocess.run(command, capture_output=True).returncode != 0, True)
+    expect("gRPC without a login", subprocess.call(command, stderr=subprocess.DEVNULL) != 0, True)
 
 
 def large_fetches(setup):

@@ -143,6 +143,9 @@ class Case:
         listed = run(self.ottla, "topic", "list", "--bootstrap", self.test["host"], "-o", "json")
         if "exchanged" not in [it["name"] for it in json.loads(listed)]:
             fail(f"ottla topic list lacks the topic: {listed}")
+        dynamic = run(self.ottla, "kafka-configs", "--bootstrap-server", self.test["host"], "--describe",
+                      "--entity-type", "brokers", "--entity-default")
+        expect("dynamic settings", dynamic.splitlines()[1:], [])
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with opener.open(f"http://{self.test['host'].split(',')[0]}/", timeout=DEADLINE) as page:
             if not re.search(r"<title>[^<]*Ottla", text := page.read().decode()):

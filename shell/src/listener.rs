@@ -91,6 +91,9 @@ pub fn bind(address: SocketAddr) -> io::Result<std::net::TcpListener> {
     // Otherwise a restarted node would have to wait until the connections of its previous run time
     // out.
     socket.set_reuse_address(true)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
     socket.bind(&address.into())?;
     socket.listen(1_024)?;
     socket.set_nonblocking(true)?;

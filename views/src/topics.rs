@@ -216,6 +216,7 @@ mod tests {
                 ..TopicView::default()
             }),
             configs: vec![DescribedConfig {
+                is_static: false,
                 name: MIN_ISR.to_owned(),
                 value: value.unwrap_or_default().to_owned(),
                 is_set: value.is_some(),

@@ -233,6 +233,7 @@ async fn describe(client: &Client, entity: Entity, all: bool) -> CommandResult {
                 &Scope::Group.describe(&set(&own), &set(&cluster)),
                 Scope::Group,
                 all,
+                &cluster,
             );
             return Ok(print_text(&format!(
                 "{kind} configs for group {name} are:\n{lines}"
@@ -253,11 +254,7 @@ async fn describe(client: &Client, entity: Entity, all: bool) -> CommandResult {
                 .filter(|_| entity == Entity::AllBrokers);
             let brokers = brokers.map(|id| format!("{kind} configs for broker {id} are:\n"));
             let configs = client.admin().cluster_configs().await?;
-            let mut settings = ClusterConfig::describe(&set(&configs), cluster.brokers.len());
-            for setting in settings.iter_mut().filter(|it| it.source.is_some()) {
-                setting.synonyms.truncate(1);
-            }
-            let lines = lines(&settings, Scope::Cluster, all);
+            let lines = default_lines(&configs, cluster.brokers.len(), all);
             let defaults = format!("Default configs for brokers in the cluster are:\n{lines}");
             return Ok(print_text(&brokers.chain([defaults]).collect::<String>())?);
         }
@@ -286,7 +283,7 @@ async fn describe(client: &Client, entity: Entity, all: bool) -> CommandResult {
                 setting.value.clone_from(&described.value);
             }
         }
-        let lines = lines(&settings, Scope::Topic, all);
+        let lines = lines(&settings, Scope::Topic, all, &of_cluster);
         print_text(&format!("{kind} configs for topic {name} are:\n{lines}"))?;
     }
     Ok(())
@@ -302,12 +299,27 @@ fn set(configs: &[DescribedConfig]) -> Overrides<'_> {
     set.map(|it| (&*it.name, &*it.value)).collect()
 }
 
+/// The dynamic defaults of all brokers.
+fn default_lines(configs: &[DescribedConfig], brokers: usize, all: bool) -> String {
+    let mut settings = ClusterConfig::describe(&set(configs), brokers);
+    settings.retain(|it| all || !is_static(configs, it.key.name));
+    for setting in settings.iter_mut().filter(|it| it.source.is_some()) {
+        setting.synonyms.truncate(1);
+    }
+    lines(&settings, Scope::Cluster, all, configs)
+}
+
+fn is_static(cluster: &[DescribedConfig], name: &str) -> bool {
+    cluster.iter().any(|it| it.name == name && it.is_static)
+}
+
 /// The settings that were set in this scope, or all, each with its synonyms.
-fn lines(settings: &[Setting], own: Scope, all: bool) -> String {
+fn lines(settings: &[Setting], own: Scope, all: bool, cluster: &[DescribedConfig]) -> String {
     let synonym = |it: &Synonym| {
         let source = match it.source {
             Some(Scope::Topic) => "DYNAMIC_TOPIC_CONFIG",
             Some(Scope::Group) => "DYNAMIC_GROUP_CONFIG",
+            Some(Scope::Cluster) if is_static(cluster, it.name) => "STATIC_BROKER_CONFIG",
             Some(Scope::Cluster) => "DYNAMIC_DEFAULT_BROKER_CONFIG",
             None => "DEFAULT_CONFIG",
         };
@@ -427,7 +439,8 @@ mod tests {
             lines(
                 &TopicConfig::describe(&own, &cluster, 3),
                 Scope::Topic,
-                false
+                false,
+                &[]
             ),
             "  segment.bytes=4096 sensitive=false synonyms={DYNAMIC_TOPIC_CONFIG:segment.bytes=4096, \
              DYNAMIC_DEFAULT_BROKER_CONFIG:log.segment.bytes=8192, \

@@ -1,4 +1,4 @@
-//! What each listener asks of its clients, and how the console reaches the brokers for its visitors.
+//! What each listener asks of its clients, and how its console reaches the brokers.
 
 use std::sync::Arc;
 

@@ -149,8 +149,10 @@ impl Security {
         if let Some(error) = self.certificate_error().or_else(|| self.console_error()) {
             tracing::warn!("{error}");
         }
+        let is_guarded =
+            self.policy.is_closed || self.listeners.iter().any(|it| it.login.is_required);
         match &self.closed {
-            None if self.listeners.iter().any(|it| it.login.is_required) => tracing::warn!(
+            None if is_guarded => tracing::warn!(
                 "this node has no [security] section: everybody who reaches its internal port may \
                  do everything"
             ),

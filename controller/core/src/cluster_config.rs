@@ -37,9 +37,32 @@ pub(crate) fn alter_cluster(
     Ok(Reply::Done)
 }
 
-/// Takes over the settings in the configuration of a broker that registers. A setting counts as
-/// long as a registered broker has it. Where brokers differ, the one whose configuration changed
-/// last wins.
+/// The value that most brokers have for a setting; the current one wins a tie. Brokers without the
+/// setting count against introducing it, but do not remove it.
+fn elect<'a>(
+    current: Option<&'a String>,
+    values: impl Iterator<Item = Option<&'a String>>,
+) -> Option<&'a String> {
+    let mut votes = BTreeMap::new();
+    for value in values.filter(|it| it.is_some() || current.is_none()) {
+        *votes.entry(value).or_insert(0) += 1;
+    }
+    let votes = votes.into_iter();
+    let most = votes.max_by_key(|(value, count)| (*count, *value == current));
+    most.and_then(|(value, _)| value)
+}
+
+/// The settings of a broker's configuration for which the cluster has another value, or none.
+pub(crate) fn outvoted(image: &MetadataImage, own: &BTreeMap<String, String>) -> Vec<String> {
+    let has_effect = |name: &str| Scope::Cluster.key(name).is_ok_and(|it| it.has_effect);
+    let own = own.iter().filter(|(name, _)| has_effect(name));
+    own.filter(|(name, value)| image.static_configs.get(*name) != Some(*value))
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect()
+}
+
+/// Takes over the settings in the configuration of a broker that registers. They hold for all
+/// partitions, so one misconfigured broker must not decide them.
 pub(crate) fn register_static(
     draft: &mut Draft,
     gone: &BTreeSet<NodeId>,
@@ -60,16 +83,15 @@ pub(crate) fn register_static(
             "settings of the cluster in a broker's configuration",
         )?;
     }
-    let mut others: Vec<_> = image
-        .brokers
-        .values()
-        .filter(|it| it.broker != broker)
-        .collect();
-    others.sort_by_key(|it| it.epoch);
-    let all = others.iter().flat_map(|it| &*it.static_configs).chain(own);
-    let all: BTreeMap<_, _> = all
-        .map(|(name, value)| (name.clone(), value.clone()))
-        .collect();
+    let others = image.brokers.values().filter(|it| it.broker != broker);
+    let brokers: Vec<_> = others.map(|it| &*it.static_configs).chain([own]).collect();
+    let names: BTreeSet<_> = brokers.iter().flat_map(|it| it.keys()).collect();
+    let elected = names.into_iter().filter_map(|name| {
+        let values = brokers.iter().map(|it| it.get(name));
+        let value = elect(image.static_configs.get(name), values)?;
+        Some((name.clone(), value.clone()))
+    });
+    let all: BTreeMap<_, _> = elected.collect();
     let unset = image
         .static_configs
         .keys()

@@ -409,6 +409,7 @@ impl Active {
             broker_epoch: admitted.epoch,
             outdated: admitted.outdated,
             same_address_as: admitted.same_address_as,
+            outvoted: admitted.outvoted,
         };
         let note = Note::Registered(broker, admitted.epoch);
         Ok(Answer { reply, note })

@@ -10,7 +10,7 @@ use ottla_metadata::{
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, ClusterId, ErrorCode, Instant, NodeId};
 
-use crate::cluster_config::register_static;
+use crate::cluster_config::{outvoted, register_static};
 use crate::damage::forget_all_replicas;
 use crate::draft::Draft;
 use crate::fencing::fence;
@@ -82,13 +82,14 @@ pub(crate) fn register_controller(
 const ADDRESS_KEPT: Duration = Duration::from_secs(60);
 
 /// What a registration comes to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Admitted {
     pub epoch: BrokerEpoch,
     /// The epoch under which the broker served last, if its directory knows nothing of that.
     pub outdated: Option<BrokerEpoch>,
     /// Another broker with the same client address, which both had before.
     pub same_address_as: Option<NodeId>,
+    pub outvoted: Vec<String>,
 }
 
 /// Registers a broker process, or amends the registration of the same process.
@@ -107,10 +108,12 @@ pub(crate) fn register_broker(
     }
     register_static(draft, gone, request.broker, &request.static_configs)?;
     let same_address_as = check_client_address(draft.image(), sessions, now, &request)?;
+    let outvoted = outvoted(draft.image(), &request.static_configs);
     let admitted = |epoch, outdated| Admitted {
         epoch,
         outdated,
         same_address_as,
+        outvoted,
     };
     let broker = request.broker;
     let existing = draft.image().broker(broker).cloned();

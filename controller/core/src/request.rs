@@ -155,6 +155,8 @@ pub enum Reply {
         /// Another broker that advertises the same address to clients. Both did so before this
         /// registration.
         same_address_as: Option<NodeId>,
+        /// Its static settings that are not in effect because most brokers differ: `name=value`.
+        outvoted: Vec<String>,
     },
     /// With `validate_only`, what would have been created.
     TopicCreated {

@@ -125,6 +125,7 @@ async fn register(
                 broker_epoch,
                 outdated,
                 same_address_as,
+                outvoted,
             } => {
                 if let Some(served) = outdated {
                     tracing::warn!(broker = %broker, served_epoch = %served,
@@ -136,6 +137,7 @@ async fn register(
                         replicas leave every ISR and are copied again from their leaders");
                 }
                 let warning = address_warning(broker, same_address_as, &client_endpoint);
+                let warning = with_outvoted(warning, &outvoted);
                 Ok(Registered {
                     broker,
                     epoch: broker_epoch,
@@ -172,6 +174,18 @@ fn address_warning(broker: NodeId, other: Option<NodeId>, address: &Endpoint) ->
     );
     tracing::warn!("{warning}");
     warning
+}
+
+/// Adds a warning about static settings that are not in effect.
+fn with_outvoted(warning: String, outvoted: &[String]) -> String {
+    if outvoted.is_empty() {
+        return warning;
+    }
+    let separator = if warning.is_empty() { "" } else { ". " };
+    format!(
+        "{warning}{separator}not in effect until most brokers are configured alike: {}",
+        outvoted.join(", ")
+    )
 }
 
 /// Sends the broker its epoch, then responds to its heartbeats until the stream closes or this

@@ -51,7 +51,8 @@ registry! {
              the brokers. Drained brokers are emptied in any case.")
             .at_any_level();
 
-        idle_timeout: Duration = |value| optional(value).map_or(Duration::MAX, Duration::from_millis),
+        idle_timeout: Duration =
+            |value| optional(value).map_or(Duration::MAX, Duration::from_millis),
         key("connections.max.idle.ms", "600000", Kind::Timeout,
             "A Kafka connection is closed after this time without a request; -1 keeps it open.");
 
@@ -105,7 +106,7 @@ registry! {
         key("group.max.size", "10000", int_from(1), "The most members of a classic group.");
 
         session_timeout_min: Duration = millis,
-        key("group.min.session.timeout.ms", "6000", int_from(1),
+        key("group.min.session.timeout.ms", "6000", int_from(0),
             "The shortest `session.timeout.ms` of a classic member.");
 
         /// `None`: no limit.
@@ -154,7 +155,7 @@ registry! {
             .at_any_level();
 
         request_bytes_max: usize = |value| number::<usize>(value).min(PRODUCE_MESSAGE_BYTES_MAX),
-        key("socket.request.max.bytes", "104857600", int_from(1 << 20),
+        key("socket.request.max.bytes", "104857600", int_from(1),
             "The largest Kafka request; a larger one closes the connection. A value above 101 MiB \
              counts as that, and for other requests than Produce one above 16 MiB.");
 
@@ -183,7 +184,22 @@ registry! {
         key("transactional.id.expiration.ms", "604800000", int_from(1),
             "How long an unused transactional id is kept. Coordinators look every ten minutes.");
     }
-    without effect {}
+    without effect {
+        key("background.threads", "10", int_from(1),
+            "Ottla sizes its threads and buffers itself.");
+        key("log.cleaner.io.buffer.size", "524288", int_from(0),
+            "Ottla sizes its threads and buffers itself.");
+        key("log.cleaner.threads", "1", int_from(0),
+            "Ottla sizes its threads and buffers itself.");
+        key("num.io.threads", "8", int_from(1),
+            "Ottla sizes its threads and buffers itself.");
+        key("num.network.threads", "3", int_from(1),
+            "Ottla sizes its threads and buffers itself.");
+        key("num.recovery.threads.per.data.dir", "2", int_from(1),
+            "Ottla sizes its threads and buffers itself.");
+        key("num.replica.fetchers", "1", int_from(1),
+            "Ottla sizes its threads and buffers itself.");
+    }
 }
 
 impl ClusterConfig {

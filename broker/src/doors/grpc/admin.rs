@@ -142,8 +142,15 @@ impl AdminService for AdminRpc {
         let broker = self.broker()?;
         let caller = caller(&request, Listener::Client);
         let configs = settings::of_cluster(broker, &caller).map_err(|error| to_status(&error))?;
+        let (image, mut configs) = (
+            broker.image.current(),
+            described_configs(configs, Scope::Cluster),
+        );
+        for config in &mut configs {
+            config.is_static = config.is_set && !image.configs.contains_key(&config.name);
+        }
         Ok(Response::new(v1::DescribeClusterConfigsResponse {
-            configs: described_configs(configs, Scope::Cluster),
+            configs,
         }))
     }
 
@@ -374,6 +381,7 @@ fn described_configs(settings: Vec<Setting>, of: Scope) -> Vec<v1::DescribedConf
         },
         is_set: setting.source == Some(of),
         documentation: setting.key.documentation(),
+        is_static: false,
     });
     described.collect()
 }

@@ -1,6 +1,7 @@
 //! A node with Kafka's configuration: where that is found, what is said of it, and what users of
 //! Kafka's images expect once the node serves.
 
+use std::net::{Ipv6Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ pub fn sources(file: Option<&Path>, in_image: bool, overrides: &[String]) -> Sou
         file: file.map(Path::to_owned).or_else(|| mounted.next()),
         variables: variables.collect(),
         overrides: overrides.to_vec(),
+        has_ipv6: UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok(),
     }
 }
 

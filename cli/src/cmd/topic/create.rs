@@ -233,6 +233,7 @@ mod tests {
                 ..TopicView::default()
             }),
             configs: vec![DescribedConfig {
+                is_static: false,
                 name: "retention.ms".to_owned(),
                 value: "1000".to_owned(),
                 ..DescribedConfig::default()

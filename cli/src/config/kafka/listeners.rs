@@ -57,7 +57,7 @@ fn joined(host: &str, port: u16) -> String {
     }
 }
 
-fn host_name() -> String {
+pub(super) fn host_name() -> String {
     rustix::system::uname()
         .nodename()
         .to_string_lossy()
@@ -71,9 +71,16 @@ impl Translation {
             self.settings
                 .refuse(name, format!("'{text}' is not NAME://host:port"))
         };
-        list(&given)
-            .map(|text| Address::parse(text).ok_or_else(|| wrong(text)))
-            .collect()
+        let mut all: Vec<Address> = Vec::new();
+        for text in list(&given) {
+            let address = Address::parse(text).ok_or_else(|| wrong(text))?;
+            if all.iter().any(|it| it.name == address.name) {
+                let message = format!("has the listener {} twice", address.name);
+                return Err(self.settings.refuse(name, message));
+            }
+            all.push(address);
+        }
+        Ok(all)
     }
 
     fn port(&mut self, name: &str) -> Result<Option<u16>, Refusal> {
@@ -160,10 +167,11 @@ impl Translation {
     }
 
     fn bound(&self, address: &Address) -> Result<SocketAddr, Refusal> {
-        let host = if address.host.is_empty() {
-            "0.0.0.0"
-        } else {
-            &address.host
+        // As in Java, any wildcard stands for both IPv4 and IPv6.
+        let host = match (address.is_wildcard(), self.has_ipv6) {
+            (true, true) => "::",
+            (true, false) => "0.0.0.0",
+            (false, _) => &address.host,
         };
         let found = (host, address.port).to_socket_addrs().into_iter().flatten();
         // As Java does, prefer IPv4.
@@ -303,6 +311,9 @@ impl Translation {
                     .refuse(LISTENERS, "has no listener for the controller"));
             }
         };
+        if let Some(voter) = &voter {
+            self.check_own_address(voter, listen)?;
+        }
         if is_alone && listen.ip().is_unspecified() {
             listen.set_ip(Ipv4Addr::LOCALHOST.into());
         }

@@ -104,6 +104,9 @@ struct Translation {
     /// The setting of Kafka's that a key of the file comes from, for errors.
     origins: BTreeMap<String, String>,
     warnings: Vec<String>,
+    has_ipv6: bool,
+    /// The only controller is known from `controller.quorum.bootstrap.servers`, without its id.
+    is_bootstrapped: bool,
 }
 
 impl NodeConfig {
@@ -128,6 +131,8 @@ fn translate(sources: &Sources, overrides: Overrides) -> Result<NodeConfig, Refu
         file: ConfigFile::for_node(node),
         origins: BTreeMap::new(),
         warnings: Vec::new(),
+        has_ipv6: sources.has_ipv6,
+        is_bootstrapped: false,
     };
     it.identity()?;
     it.data_dir(overrides)?;
@@ -139,6 +144,7 @@ fn translate(sources: &Sources, overrides: Overrides) -> Result<NodeConfig, Refu
     it.cluster_settings()?;
     it.file_keys()?;
     it.secure_nodes(&listeners)?;
+    it.warnings.extend(it.settings.warnings());
     let report = it.settings.finish(&it.file)?;
     let mut config = check::check(&it.file).map_err(|problem| {
         let origin = it
@@ -256,13 +262,17 @@ impl Translation {
             let Some(value) = self.settings.take(key.name, "a setting of the cluster") else {
                 continue;
             };
+            // Any negative retention keeps everything.
+            let keeps_all = key.name.starts_with("log.retention.")
+                && value.parse::<i64>().is_ok_and(i64::is_negative);
+            let value = if keeps_all { "-1".to_owned() } else { value };
             let value = Scope::Cluster.check(key.name, &value).map_err(|_| {
                 self.settings.refuse(
                     key.name,
                     format!("cannot be '{value}': expected {}", key.expected()),
                 )
             })?;
-            set.insert(key.name, value.to_owned());
+            set.extend(key.has_effect.then(|| (key.name, value.to_owned())));
             if !is_broker {
                 self.settings
                     .ignore(key.name, "it counts where brokers have it");

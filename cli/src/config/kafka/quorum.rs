@@ -1,9 +1,13 @@
 //! The node's identity and the controllers.
 
+use std::net::{SocketAddr, ToSocketAddrs as _, UdpSocket};
+
 use ottla_model::admin::CreateTopic;
 
 use super::Translation;
+use super::listeners::host_name;
 use super::settings::{Refusal, list};
+use crate::config::Endpoint;
 use crate::config::file::{ControllerEntry, RoleName};
 
 pub(super) const VOTERS: &str = "controller.quorum.voters";
@@ -14,6 +18,19 @@ const REPLICATION_FACTORS: [&str; 3] = [
     "offsets.topic.replication.factor",
     "transaction.state.log.replication.factor",
 ];
+
+/// Whether connections to an address arrive at a socket that listens at `listen`.
+fn leads_to(address: &Endpoint, listen: SocketAddr) -> bool {
+    let found = (address.host(), address.port()).to_socket_addrs();
+    let mut found = found.into_iter().flatten().map(|it| it.ip());
+    address.port() == listen.port()
+        && match listen.ip().is_unspecified() {
+            true => {
+                address.host() == host_name() || found.any(|ip| UdpSocket::bind((ip, 0)).is_ok())
+            }
+            false => found.any(|ip| ip == listen.ip()),
+        }
+}
 
 impl Translation {
     pub(super) fn has_broker(&self) -> bool {
@@ -83,7 +100,39 @@ impl Translation {
         };
         let voters = list(&voters).map(|text| voter(text).ok_or_else(|| wrong(text)));
         self.file.controllers = voters.collect::<Result<_, _>>()?;
+        let id = self.file.node.id;
+        if self.has_controller() && self.file.controllers.iter().all(|it| it.id != id) {
+            let message = format!(
+                "{id} is a controller, but not in {}",
+                self.settings.origin(name)
+            );
+            return Err(self.settings.refuse("node.id", message));
+        }
         self.settings.ignore(BOOTSTRAP, "the voters are listed");
+        Ok(())
+    }
+
+    /// A controller that bootstraps from another one would start a second cluster.
+    pub(super) fn check_own_address(
+        &mut self,
+        own: &Endpoint,
+        listen: SocketAddr,
+    ) -> Result<(), Refusal> {
+        if self.is_bootstrapped && !leads_to(own, listen) {
+            let message = format!(
+                "{own} is not this node's controller listener; to join other nodes, list all \
+                 controllers with their ids in {}",
+                self.settings.origin(VOTERS)
+            );
+            return Err(self.settings.refuse(BOOTSTRAP, message));
+        }
+        if own.port() != listen.port() {
+            self.warnings.push(format!(
+                "{} has this node at {own}, but its controller listener has the port {}",
+                self.settings.origin(VOTERS),
+                listen.port()
+            ));
+        }
         Ok(())
     }
 
@@ -107,6 +156,7 @@ impl Translation {
             address: (*it).to_owned(),
         });
         self.file.controllers = own.collect();
+        self.is_bootstrapped = !bootstrap.is_empty();
         if self.settings.peek(ZOOKEEPER).is_none() {
             return Ok(());
         }

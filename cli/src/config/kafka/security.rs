@@ -152,8 +152,16 @@ impl Translation {
             .collect();
         self.origins
             .insert(key.to_owned(), self.settings.origin(&name));
+        if mechanisms.iter().any(|it| it == "GSSAPI") {
+            let message = "GSSAPI is not supported; use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512";
+            return Err(self.settings.refuse(&name, message));
+        }
         let mut modules = Vec::new();
         let listener = entry.name.to_lowercase();
+        self.settings.ignore(
+            "sasl.jaas.config",
+            "as in Kafka, it needs the listener's prefix",
+        );
         for mechanism in &mechanisms {
             let name = format!(
                 "listener.name.{listener}.{}.sasl.jaas.config",
@@ -178,9 +186,10 @@ impl Translation {
         );
         if passwords.is_empty() && mechanisms == ["PLAIN"] {
             let name = format!("listener.name.{listener}.plain.sasl.jaas.config");
-            return Err(self
-                .settings
-                .refuse(&name, "names no user, as user_NAME=\"PASSWORD\""));
+            return Err(self.settings.refuse(
+                &name,
+                "PLAIN needs users, as user_NAME=\"PASSWORD\", here or in the JAAS file of KAFKA_OPTS",
+            ));
         }
         entry.sasl_mechanisms = Some(mechanisms);
         let user = |(name, password): (String, String)| {
@@ -220,21 +229,19 @@ impl Translation {
 
     /// The login modules of a listener in the file that `KAFKA_OPTS` names.
     fn jaas_file(&mut self, listener: &str) -> Result<Vec<BTreeMap<String, String>>, Refusal> {
-        let options = self
-            .settings
-            .peek("opts")
-            .unwrap_or_default()
-            .split_whitespace();
-        let path = options
-            .filter_map(|it| it.trim_matches(['"', '\'']).strip_prefix(JAAS_FILE_OPTION))
-            .next_back();
-        let Some(path) = path.map(str::to_owned) else {
+        let path_in = |variable: &'static str| {
+            let options = self.settings.peek(variable)?.split_whitespace();
+            let mut paths = options
+                .filter_map(|it| it.trim_matches(['"', '\'']).strip_prefix(JAAS_FILE_OPTION));
+            Some((variable, paths.next_back()?.to_owned()))
+        };
+        let Some((variable, path)) = path_in("opts").or_else(|| path_in("extra.args")) else {
             return Ok(Vec::new());
         };
-        self.settings.take("opts", "only its JAAS file");
+        self.settings.take(variable, "only its JAAS file");
         let sections =
             text_of(&path).and_then(|it| jaas::sections(&it).map_err(|it| format!("{path}: {it}")));
-        let mut sections = sections.map_err(|it| self.settings.refuse("opts", it))?;
+        let mut sections = sections.map_err(|it| self.settings.refuse(variable, it))?;
         let own = sections.remove(&format!("{listener}.KafkaServer"));
         Ok(own
             .or_else(|| sections.remove("KafkaServer"))

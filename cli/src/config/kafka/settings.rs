@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use ottla_model::config::Scope;
 use serde::Serialize;
 
 use crate::config::file::ConfigFile;
 use crate::kafka::properties;
+use crate::nearest::nearest;
 
 /// Where Kafka's settings come from. Later sources take precedence.
 #[derive(Debug, Default)]
@@ -17,6 +19,8 @@ pub struct Sources {
     pub variables: BTreeMap<String, String>,
     /// `name=value`.
     pub overrides: Vec<String>,
+    /// Whether this machine can listen on IPv6.
+    pub has_ipv6: bool,
 }
 
 /// What became of a setting.
@@ -58,15 +62,18 @@ pub(super) struct Settings {
     given: BTreeMap<String, Given>,
     /// The beginning of the variables that the user writes; empty for a file.
     prefix: &'static str,
+    /// Where empty values were given, and which value each one removed.
+    empty: BTreeMap<String, Option<String>>,
 }
 
 /// Variables without a prefix that Kafka's images read.
-const UNPREFIXED: [&str; 2] = ["CLUSTER_ID", "STORAGE_FORMAT_ARGS"];
+const UNPREFIXED: [&str; 3] = ["CLUSTER_ID", "EXTRA_ARGS", "STORAGE_FORMAT_ARGS"];
 
 /// Why settings that begin so have no effect. The first that fits counts.
-const NO_EFFECT: [(&[&str], &str); 7] = [
+const NO_EFFECT: [(&[&str], &str); 9] = [
     (
         &[
+            "extra.args",
             "jmx.",
             "heap.opts",
             "opts",
@@ -85,6 +92,11 @@ const NO_EFFECT: [(&[&str], &str); 7] = [
         &["cluster.id", "kraft.cluster.id"],
         "the controllers choose the cluster id, so that brokers never mistake a new cluster for theirs",
     ),
+    (&["log.cleaner.enable"], "compaction always runs"),
+    (
+        &["replica.selector.class"],
+        "consumers with client.rack always read from a replica in their rack",
+    ),
     (&["zookeeper."], "there is no ZooKeeper"),
     (
         &["share.", "group.share.", "group.streams."],
@@ -99,7 +111,7 @@ const NO_EFFECT: [(&[&str], &str); 7] = [
             "background.",
             "log.cleaner.",
         ],
-        "Ottla sizes its threads and buffers itself",
+        "Ottla has no such setting; it sizes its threads and buffers itself",
     ),
     (&[""], "Ottla has no such setting"),
 ];
@@ -146,6 +158,13 @@ fn normalized(name: &str) -> String {
     parts.collect::<Vec<_>>().join(".").to_lowercase()
 }
 
+/// Kafka's names often differ by a whole word; a typo leaves a word similar.
+fn is_typo(name: &str, known: &str) -> bool {
+    let mut words = name.split('.').zip(known.split('.'));
+    name.split('.').count() == known.split('.').count()
+        && words.all(|(word, known)| nearest(word, [known]).is_some())
+}
+
 /// Kubernetes tells pods of a service named `kafka` by such variables.
 fn is_service_link(name: &str, value: &str) -> bool {
     value.starts_with("tcp://")
@@ -166,6 +185,7 @@ impl Settings {
         let mut settings = Settings {
             given: BTreeMap::new(),
             prefix: "",
+            empty: BTreeMap::new(),
         };
         values
             .iter()
@@ -192,17 +212,35 @@ impl Settings {
         Ok(settings)
     }
 
-    /// An empty value is none.
+    /// An empty value is none, but for the cleanup policy that keeps everything.
     fn put(&mut self, name: &str, origin: &str, value: &str) {
         let given = Given {
             origin: origin.to_owned(),
             value: value.trim().to_owned(),
             outcome: None,
         };
-        match given.value.is_empty() {
-            true => self.given.remove(&normalized(name)),
-            false => self.given.insert(normalized(name), given),
-        };
+        let name = normalized(name);
+        if given.value.is_empty() && name != "log.cleanup.policy" {
+            let removed = self.given.remove(&name).map(|it| it.origin);
+            self.empty.insert(given.origin, removed);
+        } else {
+            self.given.insert(name, given);
+        }
+    }
+
+    /// Settings that an empty value removed, and names that look misspelt. Call it last.
+    pub fn warnings(&self) -> Vec<String> {
+        let removed = self.empty.iter().filter_map(|(origin, removed)| {
+            let removed = removed.as_ref()?;
+            Some(format!("{origin} is empty, and so removes {removed}"))
+        });
+        let unknown = self.given.iter().filter(|(_, it)| it.outcome.is_none());
+        let misspelt = unknown.filter_map(|(name, it)| {
+            let known = Scope::Cluster.keys().iter().map(|key| key.name);
+            let meant = nearest(name, known).filter(|it| is_typo(name, it))?;
+            Some(format!("{} has no effect; is {meant} meant?", it.origin))
+        });
+        removed.chain(misspelt).collect()
     }
 
     /// The value of a setting, which does not count as taken.
@@ -294,7 +332,8 @@ impl Settings {
             protocols().any(|it| it.has_tls()),
             protocols().any(|it| it.has_sasl()),
         );
-        let mut report = BTreeMap::new();
+        let empty = |origin: &String| (origin.clone(), Outcome::NoEffect("it is empty".to_owned()));
+        let mut report: BTreeMap<_, _> = self.empty.keys().map(empty).collect();
         for (name, given) in std::mem::take(&mut self.given) {
             // After `listener.name.`, the name of the setting may begin at any dot.
             let is_own = name.starts_with("listener.name.");

@@ -232,6 +232,10 @@ fn what_cannot_be_honoured_stops_the_start_and_is_named() {
             "KAFKA_NUM_PARTITIONS=many",
             "KAFKA_NUM_PARTITIONS: cannot be 'many'",
         ),
+        (
+            "KAFKA_ADVERTISED_LISTENERS=HOST://a:1,host://b:1",
+            "HOST twice",
+        ),
         ("KAFKA_NODE_ID=9", "KAFKA_NODE_ID: 9"),
         ("KAFKA_OTTLA_LOG_SIZE=1", "unknown field `size`"),
     ] {
@@ -241,4 +245,58 @@ fn what_cannot_be_honoured_stops_the_start_and_is_named() {
             "{refused}"
         );
     }
+}
+
+#[test]
+fn a_controller_does_not_bootstrap_from_another_node() {
+    let with = |host: &str, bootstrap: &str| {
+        format!(
+            "KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://{host}:9093 \
+             KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS={bootstrap}"
+        )
+    };
+    for host in ["", "127.0.0.1"] {
+        assert_eq!(of(&with(host, "localhost:9093")).controllers.len(), 1);
+    }
+    for (host, other) in [
+        ("127.0.0.1", "127.0.0.2:9093"),
+        ("", "localhost:9094"),
+        ("", "192.0.2.1:9093"),
+    ] {
+        let refused = refusal(&with(host, other));
+        assert!(refused.contains("QUORUM_VOTERS"), "{refused}");
+    }
+}
+
+#[test]
+fn values_that_keep_all_records_are_not_dropped() {
+    let config = of("KAFKA_LOG_CLEANUP_POLICY= KAFKA_LOG_RETENTION_MS=-2");
+    assert_eq!(config.cluster["log.cleanup.policy"], "");
+    assert_eq!(config.cluster["log.retention.ms"], "-1");
+}
+
+#[test]
+fn a_typo_and_an_empty_value_that_removes_another_are_warned_of() {
+    let config = of(
+        "KAFKA_NUM_PARTITONS=3 KAFKA_BROKER_RACK=a KAFKA_CFG_BROKER_RACK= \
+                     KAFKA_LOG_FLUSH_SCHEDULER_INTERVAL_MS=1 KAFKA_GROUP_SHARE_MAX_SIZE=5",
+    );
+    assert_eq!(
+        config.kafka.unwrap().warnings,
+        [
+            "KAFKA_CFG_BROKER_RACK is empty, and so removes KAFKA_BROKER_RACK",
+            "KAFKA_NUM_PARTITONS has no effect; is num.partitions meant?"
+        ]
+    );
+}
+
+#[test]
+fn a_wildcard_includes_ipv6_where_the_machine_has_it() {
+    let sources = Sources {
+        has_ipv6: true,
+        ..sources(COMBINED)
+    };
+    let config = NodeConfig::from_kafka(&sources, Overrides::default()).unwrap();
+    assert_eq!(listeners(&config)[0], "INNER [::]:19092 b:19092");
+    assert_eq!(config.listen.internal.to_string(), "[::]:9093");
 }

@@ -151,6 +151,7 @@ mod tests {
             ..PartitionView::default()
         };
         let config = |name: &str, is_set| DescribedConfig {
+            is_static: false,
             name: name.to_owned(),
             value: "1".to_owned(),
             is_set,

@@ -96,30 +96,43 @@ fn a_default_has_the_consequences_of_a_topics_own_value() {
     assert!(fixture.partition(topic).elr.is_empty());
 }
 
-/// Registers a broker whose configuration has these settings.
-fn configure(fixture: &mut Fixture, broker: i32, settings: &[(&str, &str)]) {
-    let own = |(name, value): &(&str, &str)| (String::from(*name), String::from(*value));
-    fixture.must(Request::RegisterBroker(crate::RegisterBroker {
-        static_configs: settings.iter().map(own).collect(),
-        ..crate::fixture::registration(broker, 1)
-    }));
+/// Registers a broker whose configuration has this retention. Returns whether it is outvoted.
+fn configure(fixture: &mut Fixture, broker: i32, retention: Option<&str>) -> bool {
+    let own = retention.map(|it| ("log.retention.ms".to_owned(), it.to_owned()));
+    let request = Request::RegisterBroker(crate::RegisterBroker {
+        static_configs: own.into_iter().collect(),
+        ..crate::fixture::registration(broker, broker as u8)
+    });
+    match fixture.decide(request).unwrap().0 {
+        Reply::BrokerRegistered { outvoted, .. } => !outvoted.is_empty(),
+        other => panic!("{other:?}"),
+    }
 }
 
 #[test]
-fn a_setting_of_a_configuration_holds_while_a_broker_has_it_and_none_is_set() {
-    let mut fixture = Fixture::with_brokers(2);
+fn most_brokers_decide_a_static_setting_unless_a_command_has_set_it() {
+    const WEEK: Option<i64> = Some(604_800_000);
+    let mut fixture = Fixture::with_brokers(3);
     fixture.must(Request::CreateTopic(create("t")));
     let retention = |it: &Fixture| it.image().topic_by_name("t").unwrap().config.retention_ms;
-    configure(&mut fixture, 1, &[("log.retention.ms", "-1")]);
-    configure(&mut fixture, 3, &[]);
-    assert_eq!(retention(&fixture), None);
-    configure(&mut fixture, 2, &[("log.retention.ms", "7")]);
-    assert_eq!(retention(&fixture), Some(7));
+    for (broker, own, is_outvoted, expected) in [
+        (1, Some("-1"), true, WEEK),
+        (2, Some("-1"), false, None),
+        (3, Some("7"), true, None),
+        (2, None, false, None),
+        (4, None, false, None),
+        (5, None, false, None),
+        (1, Some("7"), false, Some(7)),
+        (1, None, false, Some(7)),
+    ] {
+        assert_eq!(configure(&mut fixture, broker, own), is_outvoted);
+        assert_eq!(retention(&fixture), expected, "{broker} with {own:?}");
+    }
     fixture.must(alter(&[("log.retention.ms", "9")], &[]));
-    configure(&mut fixture, 2, &[]);
+    configure(&mut fixture, 3, Some("8"));
     assert_eq!(retention(&fixture), Some(9));
     fixture.must(alter(&[], &["log.retention.ms"]));
-    assert_eq!(retention(&fixture), None);
-    configure(&mut fixture, 1, &[]);
-    assert_eq!(retention(&fixture), Some(604_800_000));
+    assert_eq!(retention(&fixture), Some(8));
+    configure(&mut fixture, 3, None);
+    assert_eq!(retention(&fixture), WEEK);
 }

@@ -66,6 +66,7 @@ fn a_new_broker_starts_fenced_with_its_records_offset_as_epoch() {
             broker_epoch,
             outdated: None,
             same_address_as: None,
+            outvoted: Vec::new(),
         }
     );
     assert_eq!(kinds(&records), ["BrokerRegistered"]);
@@ -85,6 +86,7 @@ fn the_same_process_amends_its_registration_and_keeps_its_epoch() {
                 broker_epoch,
                 outdated: None,
                 same_address_as: None,
+                outvoted: Vec::new(),
             },
             0
         )

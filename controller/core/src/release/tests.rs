@@ -4,7 +4,7 @@ use ottla_model::admin::DrainBroker;
 
 use super::*;
 use crate::Request;
-use crate::fixture::{Fixture, register};
+use crate::fixture::{Fixture, register, registration};
 
 fn drain() -> Request {
     Request::Drain(DrainBroker {
@@ -119,6 +119,28 @@ fn settings_and_names_that_version_0_2_would_misread_wait_for_the_upgrade() {
         "old",
         &[("max.message.bytes", "8388608"), ("flush.ms", "1")],
     ));
+    fixture.must(Request::Upgrade {
+        validate_only: false,
+    });
+    for request in new() {
+        fixture.must(request);
+    }
+}
+
+#[test]
+fn listeners_and_static_settings_wait_for_the_upgrade() {
+    let new = || {
+        let (mut listens, mut configured) = (registration(7, 1), registration(8, 1));
+        let endpoint = ottla_metadata::Endpoint::new("host", 19092);
+        listens.listeners.insert("DOCKER".to_owned(), endpoint);
+        let (name, value) = ("num.partitions".to_owned(), "3".to_owned());
+        configured.static_configs.insert(name, value);
+        [listens, configured].map(Request::RegisterBroker)
+    };
+    let mut fixture = Fixture::at_first_level(2);
+    for request in new() {
+        assert_eq!(fixture.refused(request).code, ErrorCode::UnsupportedVersion);
+    }
     fixture.must(Request::Upgrade {
         validate_only: false,
     });
