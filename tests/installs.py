@@ -86,6 +86,16 @@ def test_a_wrong_setting_is_named():
         ottla.Server({"num.partitions": "many"})
 
 
+def test_mistakes_do_not_pass_silently():
+    with pytest.raises(ValueError, match="listeners"):
+        ottla.Server({"listeners": "PLAINTEXT://127.0.0.1:9092"})
+    with pytest.warns(UserWarning, match="num.partitions"):
+        server = ottla.Server({"num.partitons": 3, "log.cleanup.policy": ["compact", "delete"]})
+    server.stop()
+    with pytest.raises(ottla.StartError, match="stopped"), server:
+        pass
+
+
 def test_a_broker_that_never_serves_times_out():
     with socket.create_server(("127.0.0.1", 0)) as silent:
         voters = f"2@127.0.0.1:{silent.getsockname()[1]}"

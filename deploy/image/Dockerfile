@@ -31,7 +31,7 @@ RUN apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates netcat-openbsd \
     && rm -rf /var/lib/apt/lists/*
 COPY --from=files /files/rootfs/ottla /usr/bin/ottla
-COPY --from=files /files/kafka-layout.sh /files/cub /tmp/layout/
+COPY --from=files /files/kafka-layout.sh /files/cub /files/start-kafka.sh /tmp/layout/
 RUN OTTLA_IN_IMAGE=true /tmp/layout/kafka-layout.sh && rm -r /tmp/layout
 USER 1000:1000
 WORKDIR /home/appuser

@@ -35,4 +35,4 @@ install -D -m 644 "$bundle" "$rootfs/etc/ssl/certs/ca-certificates.crt"
 # Host names are looked up in files first, then by DNS.
 printf 'hosts: files dns\n' > "$rootfs/etc/nsswitch.conf"
 printf 'ottla:x:65532:65532::/:/ottla\n' > "$rootfs/etc/passwd"
-install -m 755 -t "$2" "$here/kafka-layout.sh" "$here/cub"
+install -m 755 -t "$2" "$here/kafka-layout.sh" "$here/cub" "$here/start-kafka.sh"

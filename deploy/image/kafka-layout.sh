@@ -23,8 +23,8 @@ done
 install -m 755 "$here/cub" /usr/bin/cub
 
 start='exec /usr/bin/ottla server'
-script /etc/kafka/docker/run "$start"
-script /usr/bin/start-kafka.sh "$start"
+script /etc/kafka/docker/run 'exec /usr/bin/start-kafka.sh'
+install -m 755 "$here/start-kafka.sh" /usr/bin/start-kafka.sh
 script /opt/bitnami/scripts/kafka/run.sh "$start"
 script /opt/bitnami/scripts/kafka/entrypoint.sh 'exec "$@"'
 ln -s opt/bitnami/scripts/kafka/{entrypoint,run}.sh /

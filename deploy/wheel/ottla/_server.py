@@ -1,12 +1,14 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import socket
 import subprocess
 import sys
 import tempfile
 import threading
+import warnings
 from collections.abc import Mapping
 from concurrent import futures
 from contextlib import ExitStack
@@ -16,6 +18,7 @@ from pathlib import Path
 _READY = b"Kafka Server started"
 _STOP_TIMEOUT_S = 10
 _LOG_TAIL_CHARS = 4_000
+_RESERVED = {"listeners", "advertised.listeners"}
 # One node, groups that start at once, and little disk space.
 _DEFAULTS = {
     "group.initial.rebalance.delay.ms": 0,
@@ -50,6 +53,8 @@ class Server:
     """The value for `bootstrap.servers`."""
 
     def __init__(self, settings: Mapping[str, object] | None = None, *, timeout: float = 30) -> None:
+        if reserved := _RESERVED & set(settings or {}):
+            raise ValueError(f"Server sets {', '.join(sorted(reserved))} itself; use its bootstrap")
         with ExitStack() as cleanup, ExitStack() as reservations:
             self._directory = Path(tempfile.mkdtemp(prefix="ottla-"))
             cleanup.callback(shutil.rmtree, self._directory, ignore_errors=True)
@@ -72,6 +77,8 @@ class Server:
                 raise self._start_error(f"did not serve within {timeout} s")
             if not ready.result():
                 raise self._start_error(f"exited with status {self._process.wait()}")
+            for typo in re.findall(r"KAFKA_\w+ has no effect; is \S+ meant\?", self.log()):
+                warnings.warn(typo, stacklevel=2)
             self._cleanup = cleanup.pop_all()
 
     def log(self) -> str:
@@ -83,6 +90,8 @@ class Server:
         self._cleanup.close()
 
     def __enter__(self) -> Server:  # noqa: PYI034 (typing.Self needs Python 3.11)
+        if self._process.poll() is not None:
+            raise StartError("this server has stopped; make a new one")
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -138,5 +147,6 @@ def _environment(settings: Mapping[str, object]) -> dict[str, str]:
     environment = {name: it for name, it in os.environ.items() if not name.startswith(foreign)}
     for name, value in settings.items():
         variable = "KAFKA_" + name.upper().replace(".", "_").replace("-", "_")
-        environment[variable] = str(value).lower() if isinstance(value, bool) else str(value)
+        text = ",".join(map(str, value)) if isinstance(value, (list, tuple)) else str(value)
+        environment[variable] = text.lower() if isinstance(value, bool) else text
     return environment
