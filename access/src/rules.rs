@@ -1,11 +1,13 @@
 //! All rules of the cluster, found by the resource that they are about without a scan.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::resource::{Pattern, PatternKind, Resource, ResourceKind};
 use crate::rule::{Rule, RuleFilter};
 
-type ByName = BTreeMap<String, BTreeSet<Rule>>;
+/// Every change makes a new metadata image, which shares names and ACLs with the last.
+type ByName = BTreeMap<Arc<str>, Arc<BTreeSet<Rule>>>;
 
 /// The rules of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -37,14 +39,14 @@ impl Rules {
             PatternKind::Literal => &it.literal,
             PatternKind::Prefixed => &it.prefixed,
         });
-        let rules = names.and_then(|names| names.get(&rule.pattern.name));
+        let rules = names.and_then(|names| names.get(rule.pattern.name.as_str()));
         rules.is_some_and(|rules| rules.contains(rule))
     }
 
     /// Adds a rule. Returns whether it is new.
     pub fn insert(&mut self, rule: Rule) -> bool {
         let of_kind = self.by_kind.entry(rule.pattern.resource).or_default();
-        let name = rule.pattern.name.clone();
+        let name = Arc::<str>::from(rule.pattern.name.as_str());
         let names = match rule.pattern.kind {
             PatternKind::Literal => &mut of_kind.literal,
             PatternKind::Prefixed => &mut of_kind.prefixed,
@@ -55,14 +57,14 @@ impl Rules {
         if is_prefixed && rules.is_empty() {
             *of_kind.lengths.entry(length).or_default() += 1;
         }
-        let is_new = rules.insert(rule);
+        let is_new = Arc::make_mut(rules).insert(rule);
         self.count += usize::from(is_new);
         is_new
     }
 
     /// Removes a rule. Returns whether it was there.
     pub fn remove(&mut self, rule: &Rule) -> bool {
-        let name = &rule.pattern.name;
+        let name = rule.pattern.name.as_str();
         let Some(of_kind) = self.by_kind.get_mut(&rule.pattern.resource) else {
             return false;
         };
@@ -73,7 +75,7 @@ impl Rules {
         let Some(rules) = names.get_mut(name) else {
             return false;
         };
-        if !rules.remove(rule) {
+        if !Arc::make_mut(rules).remove(rule) {
             return false;
         }
         self.count -= 1;
@@ -124,7 +126,7 @@ impl OfKind {
         self.literal
             .values()
             .chain(self.prefixed.values())
-            .flatten()
+            .flat_map(|rules| rules.iter())
     }
 
     fn about<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Rule> {
@@ -132,7 +134,8 @@ impl OfKind {
         let itself = self.literal.get(name).filter(|_| name != Pattern::ANY);
         let lengths = self.lengths.range(..=name.len());
         let prefixes = lengths.filter_map(|(length, _)| self.prefixed.get(name.get(..*length)?));
-        any.into_iter().chain(itself).chain(prefixes).flatten()
+        let all = any.into_iter().chain(itself).chain(prefixes);
+        all.flat_map(|rules| rules.iter())
     }
 }
 

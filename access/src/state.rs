@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use crate::credential::{Credential, Mechanism};
 use crate::quota::{Entity, EntityName, Limit, LimitKey, Quotas};
@@ -142,7 +143,7 @@ pub struct Access {
     /// Random bytes from which the answers for users without a credential are made, so that nobody
     /// learns who has one. Empty before the first credential.
     pub secret: Vec<u8>,
-    credentials: BTreeMap<String, BTreeMap<Mechanism, Credential>>,
+    credentials: BTreeMap<Arc<str>, Arc<BTreeMap<Mechanism, Credential>>>,
 }
 
 impl Access {
@@ -157,7 +158,7 @@ impl Access {
 
     /// The users with credentials, ordered by name.
     pub fn users(&self) -> impl Iterator<Item = (&str, &BTreeMap<Mechanism, Credential>)> {
-        self.credentials.iter().map(|(user, all)| (&**user, all))
+        self.credentials.iter().map(|(user, all)| (&**user, &**all))
     }
 
     /// Whether a change is made already.
@@ -199,7 +200,7 @@ impl Access {
         mechanism: Mechanism,
         credential: Option<&Credential>,
     ) {
-        let all = self.credentials.entry(user.to_owned()).or_default();
+        let all = Arc::make_mut(self.credentials.entry(user.into()).or_default());
         match credential {
             Some(credential) => _ = all.insert(mechanism, credential.clone()),
             None => _ = all.remove(&mechanism),
@@ -215,7 +216,7 @@ impl Access {
         let credentials = self.credentials.iter().flat_map(|(user, all)| {
             all.iter()
                 .map(|(mechanism, credential)| AccessChange::SetCredential {
-                    user: user.clone(),
+                    user: user.to_string(),
                     mechanism: *mechanism,
                     credential: Some(credential.clone()),
                 })
@@ -246,6 +247,34 @@ mod tests {
                 server_key: vec![3; 32],
             }),
         }
+    }
+
+    #[test]
+    fn a_change_does_not_copy_other_acls_and_users() {
+        let acl = |name: &str| {
+            AccessChange::AddRule(Rule {
+                pattern: Pattern {
+                    resource: ResourceKind::Topic,
+                    kind: PatternKind::Literal,
+                    name: name.to_owned(),
+                },
+                who: Who::Everybody,
+                host: Host::Any,
+                operation: Operation::Read,
+                permission: Permission::Allow,
+            })
+        };
+        let mut before = Access::default();
+        before.apply(&acl("a"));
+        before.apply(&credential(4_096));
+        let mut after = before.clone();
+        after.apply(&acl("b"));
+        assert_eq!((before.rules.len(), after.rules.len()), (1, 2));
+        let addresses = |it: &Access| {
+            let (acl, user) = (it.rules.iter().next(), it.users().next());
+            (&raw const *acl.unwrap(), &raw const *user.unwrap().1)
+        };
+        assert_eq!(addresses(&before), addresses(&after));
     }
 
     #[test]
