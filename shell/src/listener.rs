@@ -20,7 +20,7 @@ use tonic::transport::Server;
 use crate::door::{Door, OPENING_BYTES_MAX, door};
 use crate::held_stream::HeldStream;
 use crate::places::{Exceeded, ListenerName, Place, Places};
-use crate::transport::{Transport, Unserved};
+use crate::transport::{Transport, Unserved, canonical};
 
 /// How long a new connection may take to send enough to identify its protocol; for gRPC, that
 /// includes its settings.
@@ -153,7 +153,7 @@ pub async fn accept(
             _ = stop.wait_for(|stop| *stop) => return,
         };
         let (stream, peer) = match accepted {
-            Ok(accepted) => accepted,
+            Ok((stream, peer)) => (stream, canonical(peer)),
             Err(error) => {
                 // The process is probably out of file descriptors. Open connections continue.
                 tracing::warn!(%error, "cannot accept a connection");
@@ -188,7 +188,7 @@ pub async fn accept(
 }
 
 fn admit(purpose: &PortPurpose, peer: SocketAddr, most: usize) -> Option<Place> {
-    let (address, kafka) = (peer.ip().to_canonical(), purpose.kafka.as_ref());
+    let (address, kafka) = (peer.ip(), purpose.kafka.as_ref());
     let of_address = kafka.map_or(usize::MAX, |kafka| (kafka.connections_max)(address));
     let listener = purpose.listener.clone();
     match purpose.places.take(listener, address, most, of_address) {

@@ -23,6 +23,12 @@ pub enum Transport {
     Encrypted(Box<TlsStream<TcpStream>>, Identity),
 }
 
+/// A socket for both IP versions reports an IPv4 peer as `::ffff:a.b.c.d`.
+pub(crate) fn canonical(mut peer: SocketAddr) -> SocketAddr {
+    peer.set_ip(peer.ip().to_canonical());
+    peer
+}
+
 impl Transport {
     /// Encrypts a connection whose client has begun to.
     pub async fn encrypt(stream: TcpStream, tls: &ServerTls) -> io::Result<Transport> {
@@ -47,7 +53,7 @@ impl Transport {
 
     /// The peer's address; `None` if it has disconnected.
     pub fn peer(&self) -> Option<SocketAddr> {
-        self.tcp().peer_addr().ok()
+        self.tcp().peer_addr().ok().map(canonical)
     }
 
     /// Who the peer's certificate stands for. `None` if the connection is not encrypted.
@@ -158,5 +164,17 @@ impl AsyncWrite for Transport {
             Transport::Plain(stream) => Pin::new(stream).poll_shutdown(context),
             Transport::Encrypted(stream, _) => Pin::new(stream).poll_shutdown(context),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ipv4_peer_has_its_ipv4_address_at_any_socket() {
+        let of = |peer: &str| canonical(peer.parse().unwrap()).to_string();
+        assert_eq!(of("[::ffff:192.0.2.1]:7"), "192.0.2.1:7");
+        assert_eq!(of("[2001:db8::1]:7"), "[2001:db8::1]:7");
     }
 }

@@ -69,6 +69,14 @@ pub(super) struct Settings {
 /// Variables without a prefix that Kafka's images read.
 const UNPREFIXED: [&str; 3] = ["CLUSTER_ID", "EXTRA_ARGS", "STORAGE_FORMAT_ARGS"];
 
+/// Settings of a node whose misspelling changes much.
+const OF_NODES: [&str; 4] = [
+    "advertised.listeners",
+    "authorizer.class.name",
+    "log.dirs",
+    "ssl.client.auth",
+];
+
 /// Why settings that begin so have no effect. The first that fits counts.
 const NO_EFFECT: [(&[&str], &str); 9] = [
     (
@@ -237,7 +245,7 @@ impl Settings {
         let unknown = self.given.iter().filter(|(_, it)| it.outcome.is_none());
         let misspelt = unknown.filter_map(|(name, it)| {
             let known = Scope::Cluster.keys().iter().map(|key| key.name);
-            let meant = nearest(name, known).filter(|it| is_typo(name, it))?;
+            let meant = nearest(name, known.chain(OF_NODES)).filter(|it| is_typo(name, it))?;
             Some(format!("{} has no effect; is {meant} meant?", it.origin))
         });
         removed.chain(misspelt).collect()
