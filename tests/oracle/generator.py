@@ -66,7 +66,8 @@ class Sequence:
                                 MaxBytes=self.choice((1, 1 << 20))),
                 lambda: c.list_offsets(s, topic, self.choice((-1, -2, batch["time"])), (n,),
                                        IsolationLevel=isolation),
-                lambda: c.delete_records(s, topic, self.choice((offset, -1)), n)]
+                # Not within a batch of an open transaction: see the scenario transaction_trimmed.
+                lambda: c.delete_records(s, topic, self.choice((0 if self.in_transaction else offset, -1)), n)]
 
     def offsets(self, s, topic, n):
         group = s / "g"

@@ -156,6 +156,13 @@ def acl_rules(s):
 
 
 @scenario
+def acl_create_only(s):
+    s.send("CreateAcls", Creations=[c.acl("topic", s / "t", "create")])
+    s.who = "user"
+    c.create(s, s / "t")
+
+
+@scenario
 def acl_denied(s):
     """A user without rights, then with those to describe."""
     t, g, producer = c.create(s, s / "t"), s / "g", c.Producer(s, s / "x")

@@ -144,6 +144,16 @@ def transactions(s):
 
 
 @scenario
+def transaction_trimmed(s):
+    t, producer = c.create(s, s / "t"), c.Producer(s, s / "x")
+    producer.init()
+    producer.add(t)
+    producer.write(t)
+    c.delete_records(s, t, 1)
+    c.fetch(s, t, 1, tag="within a batch", IsolationLevel=1)
+
+
+@scenario
 def transactions_out_of_order(s):
     t = c.create(s, s / "t")
     for n, act in enumerate((lambda it: it.end(True, "commit"), lambda it: it.end(False, "abort"),

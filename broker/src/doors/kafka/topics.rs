@@ -201,8 +201,11 @@ fn described(call: &Call, wanted: &CreatableTopic, created: &TopicCreated) -> Cr
     CreatedTopic {
         name: wanted.name.clone(),
         topic_id: id(created.topic),
-        num_partitions: created.partitions,
-        replication_factor: i16::try_from(created.replication_factor).unwrap_or(i16::MAX),
+        num_partitions: if is_shown { created.partitions } else { -1 },
+        replication_factor: match is_shown {
+            true => i16::try_from(created.replication_factor).unwrap_or(i16::MAX),
+            false => -1,
+        },
         configs: Some(configs.collect()),
         topic_config_error_code: match is_shown {
             true => errors::NONE,
