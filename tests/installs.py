@@ -192,9 +192,9 @@ def deb(directory, ottla):
 
 def git(directory, _):
     revision = run("git", "-C", ROOT, "rev-parse", "HEAD").strip()
-    target = ["--target-dir", TARGET] if "CARGO_TARGET_DIR" in os.environ else []
+    # In a used target directory, cargo would take the binary of the checkout without compiling.
     run("cargo", "install", "--locked", "--git", ROOT.as_uri(), "--rev", revision, "--root", directory,
-        *target, "ottla-cli", cwd=directory, timeout=3600)
+        "--target-dir", directory / "target", "ottla-cli", cwd=directory, timeout=3600)
     serves(directory, ["ottla", "dev", "--output", "json"], path=directory / "bin")
 
 
