@@ -109,6 +109,7 @@ class Container:
     def with_address(self, text):
         """All pods share this machine's ports, so that each listens only at its own address."""
         if "[node]" in text:
+            text = text.replace('listen = "0.0.0.0:', f'listen = "{self.address}:')
             text += (f'\n[listen]\nclient = "{self.address}:9092"\n'
                      f'internal = "{self.address}:9093"\n')
         return text.encode()
