@@ -78,6 +78,10 @@ impl Translation {
                 let message = format!("has the listener {} twice", address.name);
                 return Err(self.settings.refuse(name, message));
             }
+            if address.port == 0 {
+                let message = format!("'{text}' has the port 0; choose a fixed port");
+                return Err(self.settings.refuse(name, message));
+            }
             all.push(address);
         }
         Ok(all)

@@ -236,6 +236,7 @@ fn what_cannot_be_honoured_stops_the_start_and_is_named() {
             "KAFKA_ADVERTISED_LISTENERS=HOST://a:1,host://b:1",
             "HOST twice",
         ),
+        ("KAFKA_LISTENERS=HOST://:0", "choose a fixed port"),
         ("KAFKA_NODE_ID=9", "KAFKA_NODE_ID: 9"),
         ("KAFKA_OTTLA_LOG_SIZE=1", "unknown field `size`"),
     ] {
