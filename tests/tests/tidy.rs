@@ -106,9 +106,9 @@ fn cores_know_neither_clock_nor_thread_nor_file() {
         "controller/core/src",
         "broker/core/src",
         "model/src",
-        "access/src",
-        "auth/src",
-        "kafka/src",
+        "security/access/src",
+        "security/auth/src",
+        "proto/kafka/src",
     ];
     let banned = [
         ("Instant::now", "take `now` as an input"),
@@ -148,7 +148,7 @@ fn cores_know_neither_clock_nor_thread_nor_file() {
 fn only_the_platform_crate_names_a_platform() {
     for (path, text) in sources() {
         let file = name(&path);
-        if is_test(&path) || file.starts_with("platform/") || file.contains("/examples/") {
+        if is_test(&path) || file.starts_with("shell/platform/") || file.contains("/examples/") {
             continue;
         }
         for (number, line) in production(&text) {

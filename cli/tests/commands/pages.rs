@@ -17,7 +17,7 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::cluster::Cluster;
 
-const ROUTER: &str = include_str!("../../../http/src/router.rs");
+const ROUTER: &str = include_str!("../../../node/http/src/router.rs");
 const PASSWORD: &str = "correct horse";
 
 /// What somebody without a right finds.
