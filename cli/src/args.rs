@@ -10,6 +10,7 @@ use clap::error::ErrorKind;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use ottla_model::config::typed_value;
 use ottla_model::units;
+use ottla_views::nearest::nearest;
 
 use crate::cmd::{
     acl, bench, broker, certs, client, cluster, completion, consume, dev, drill, explain, group,
@@ -18,7 +19,6 @@ use crate::cmd::{
 use crate::duration;
 use crate::kafka;
 use crate::logging::LogFormat;
-use crate::nearest::nearest;
 use crate::output::OutputFormat;
 
 /// The levels of `--log-level`.

@@ -4,8 +4,10 @@ use std::borrow::Cow;
 use std::fmt;
 
 use ottla_client::{ClientError, CommitError, ConsumeError, ProduceError};
+use ottla_java::InvalidSetting;
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
+use ottla_tls::issue::FolderError;
 
 use crate::output::{self, StdoutClosed};
 
@@ -173,6 +175,9 @@ fn exit_for(error: &anyhow::Error) -> Exit {
     for cause in error.chain() {
         if let Some(code) = error_code(cause) {
             return exit_for_code(code);
+        }
+        if cause.is::<InvalidSetting>() || cause.is::<FolderError>() {
+            return Exit::Usage;
         }
         match cause.downcast_ref::<ClientError>() {
             Some(ClientError::Config(_)) => return Exit::Usage,

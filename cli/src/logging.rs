@@ -38,7 +38,7 @@ pub enum LogFormat {
 static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 
 /// What is logged now.
-pub fn filter() -> String {
+fn filter() -> String {
     let current = FILTER
         .get()
         .and_then(|filter| filter.with_current(ToString::to_string).ok());
@@ -46,7 +46,7 @@ pub fn filter() -> String {
 }
 
 /// Logs according to another filter from now on.
-pub fn set_filter(text: &str) -> Result<(), String> {
+fn set_filter(text: &str) -> Result<(), String> {
     let text = crate::args::log_filter(text)?;
     let filter = EnvFilter::try_new(text).map_err(|error| error.to_string())?;
     let handle = FILTER.get().ok_or("this process has no log")?;
@@ -57,7 +57,7 @@ pub fn set_filter(text: &str) -> Result<(), String> {
 #[derive(Debug)]
 pub struct ProcessFilter;
 
-impl ottla_broker::LogFilter for ProcessFilter {
+impl ottla_node::LogFilter for ProcessFilter {
     fn get(&self) -> String {
         filter()
     }

@@ -9,7 +9,7 @@ use ottla_model::ErrorCode;
 use ottla_proto::convert::endpoint_text;
 
 use crate::args::{ConnectArgs, RequestArgs};
-use crate::config::ClientSettings;
+use crate::client_file::ClientSettings;
 use crate::exit::{CommandError, CommandResult, Exit};
 
 /// The environment variable with the password of the client configuration's user.

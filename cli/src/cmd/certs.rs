@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use ottla_tls::issue::{Folder, Host, Made, Validity, is_user_name};
 
 use crate::args::OutputArgs;
-use crate::certs::{Folder, Host, Made, Validity, is_user_name};
 use crate::exit::CommandResult;
 use crate::output::{self, shell_word};
 

@@ -85,6 +85,7 @@ impl DevArgs {
             processes: self.processes,
             secure: self.secure,
             relays: BTreeMap::new(),
+            hooks: super::server::hooks(),
         }
     }
 }
@@ -283,8 +284,9 @@ fn table(manifest: &Manifest) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ottla_node::config::{Endpoint, RoleName};
+
     use super::*;
-    use crate::config::{Endpoint, RoleName};
     use crate::dev::ManifestNode;
 
     #[test]

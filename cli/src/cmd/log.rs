@@ -15,12 +15,12 @@ use ottla_log::dump::{DumpedBatch, SegmentSummary, dump_segment, is_segment as i
 use ottla_log::verify::{self, Finding, verify_dir};
 use ottla_model::batch::decode_records;
 use ottla_model::limits::BATCH_BYTES_MAX;
+use ottla_node::directory;
 use ottla_views::record::RecordView;
 use serde::Serialize;
 
 use crate::args::OutputArgs;
 use crate::exit::{CommandError, CommandResult, Exit};
-use crate::node;
 use crate::output::{self, OutputFormat, counted, stdout_error};
 
 /// The most bytes that the records of one batch may decompress to.
@@ -363,7 +363,7 @@ fn is_of_a_controller(named: &Path) -> bool {
 /// directory, at most two levels up.
 fn running(log: &Path) -> Option<u32> {
     let log = log.canonicalize().ok()?;
-    log.ancestors().take(3).find_map(node::holder)
+    log.ancestors().take(3).find_map(directory::holder)
 }
 
 /// Checks the batches of every segment file on disk.
@@ -632,7 +632,7 @@ mod tests {
         batch[last] ^= 1;
         std::fs::write(&file, &batch).unwrap();
         assert_eq!(verified().unwrap_err().exit, Exit::Condition);
-        let _lock = node::DirectoryLock::take(directory.path()).unwrap();
+        let _lock = directory::DirectoryLock::take(directory.path()).unwrap();
         let log = directory.path().join("broker/log");
         assert_eq!(running(&log), Some(std::process::id()));
     }

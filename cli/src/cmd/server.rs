@@ -6,18 +6,21 @@ mod kafka;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::{Args, Subcommand};
+use ottla_node::config::{
+    LogSettings, NodeConfig, Outcome, Overrides, SecuritySettings, TraceSettings,
+};
+use ottla_node::{Departure, Hooks, Node, check_files, described_listeners};
 use serde::Serialize;
 use serde_json::{Value, json};
 use tracing::info;
 
 use crate::args::OutputArgs;
-use crate::config::{LogSettings, NodeConfig, Outcome, Overrides, SecuritySettings, TraceSettings};
 use crate::exit::{CommandError, CommandResult, Exit};
-use crate::node::{Departure, Node, Security, collector_tls, described_listeners};
 use crate::output::{self, OutputFormat};
-use crate::{logging, parent, signals};
+use crate::{drill, logging, parent, signals};
 
 /// Where the image looks for a file.
 const IMAGE_FILE: &str = "/etc/ottla/ottla.toml";
@@ -116,12 +119,23 @@ pub async fn run(args: ServerArgs) -> CommandResult {
     serve(args.node.load()?).await
 }
 
+/// What this program offers the nodes that run in it.
+pub fn hooks() -> Hooks {
+    Hooks {
+        log_filter: Some(Arc::new(logging::ProcessFilter)),
+        follow_full_disk: Some(|cluster, node, tell| {
+            Box::pin(drill::follow_full_disk(cluster, node, tell))
+        }),
+        console_drills: Some(drill::of_cluster),
+    }
+}
+
 async fn serve(config: NodeConfig) -> CommandResult {
     let mut stop = signals::stop_or_quit()?;
     let (id, from_kafka) = (config.id, config.kafka.clone());
     from_kafka.iter().for_each(kafka::log);
     let node = tokio::select! {
-        started = Node::start(config) => started?,
+        started = Node::start(config, hooks()) => started?,
         signal = stop.wait() => {
             info!(%id, signal, "stopped before the node had started");
             return Ok(());
@@ -359,15 +373,8 @@ fn value_text(value: &Value) -> String {
 }
 
 fn check_config(config: &NodeConfig, format: OutputFormat) -> CommandResult {
-    // Certificates and keys are read as at the start of the node.
-    let security = Security::load(config).map_err(CommandError::usage)?;
-    if let Some(error) = security.certificate_error() {
-        return Err(CommandError::usage(error));
-    }
-    if let Some(error) = security.console_error() {
-        output::note(format_args!("warning: {error}"));
-    }
-    collector_tls(config).map_err(CommandError::usage)?;
+    let warn = |warning| output::note(format_args!("warning: {warning}"));
+    check_files(config, warn).map_err(CommandError::usage)?;
     let settings = settings(config);
     let checked = Checked {
         ok: true,

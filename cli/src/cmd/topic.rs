@@ -12,12 +12,12 @@ use ottla_client::v1::TopicSummary;
 use ottla_client::{Client, ClientError};
 use ottla_model::ErrorCode;
 use ottla_model::config::Scope;
+use ottla_views::nearest::nearest;
 use ottla_views::topics::id_text;
 use serde::Serialize;
 
 use crate::args::{KeyValue, RequestArgs};
 use crate::exit::{CommandError, CommandResult, Several};
-use crate::nearest::nearest;
 use crate::output::{self, Table};
 use crate::session;
 pub use create::replica_assignment;

@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_node::config::SecuritySection;
+use ottla_tls::issue::{Folder, Host, Validity};
+
 use super::manifest::{Manifest, ManifestNode, node_home};
-use crate::certs::{Folder, Host, Validity};
-use crate::config::SecuritySection;
 use crate::exit::CommandResult;
 
 /// The directory of the certificates in that of the cluster.

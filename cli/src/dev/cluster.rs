@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use futures::future::{BoxFuture, FutureExt as _, join_all, select_all};
+use ottla_node::config::{Endpoint, NodeConfig, Overrides};
+use ottla_node::{Departure, Hooks, Node, directory};
 use ottla_views::observe::Expected;
 
 use super::certificates;
@@ -16,10 +18,8 @@ use super::place::{Place, lock, open_place, remove_abandoned};
 use super::ready::{self, Ready};
 use super::shape::{Shape, config_file, describe};
 use super::{ports, process};
-use crate::config::{Endpoint, NodeConfig, Overrides};
 use crate::exit::{CommandError, CommandResult};
 use crate::logging;
-use crate::node::{self, Departure, Node};
 
 /// How long a node's process may take to stop before it is killed.
 const STOP_PATIENCE: Duration = Duration::from_secs(10);
@@ -38,6 +38,8 @@ pub struct DevOptions {
     /// The addresses at which the nodes of a new cluster reach each other, by node id, if these are
     /// not the ones on which they listen.
     pub relays: BTreeMap<i32, Endpoint>,
+    /// For nodes that run in this process.
+    pub hooks: Hooks,
 }
 
 /// A node that ended without being stopped.
@@ -55,6 +57,7 @@ pub struct DevCluster {
     /// Why the cluster does not use the default ports, if it does not.
     elsewhere: Option<String>,
     running: Running,
+    hooks: Hooks,
     /// Keeps others from starting the same cluster. Released when dropped.
     _lock: File,
     /// Declared last, so that the directory is removed after all files in it are closed.
@@ -84,6 +87,7 @@ impl DevCluster {
             manifest,
             elsewhere,
             running,
+            hooks: options.hooks,
             _lock: lock,
             _temporary: temporary,
         };
@@ -117,7 +121,7 @@ impl DevCluster {
 
     /// The process of a drill that works on this cluster.
     pub fn drill(&self) -> Option<u32> {
-        let process = node::holder(&drills_home(&self.directory));
+        let process = directory::holder(&drills_home(&self.directory));
         process.filter(|pid| *pid != std::process::id())
     }
 
@@ -130,7 +134,7 @@ impl DevCluster {
         let pid = match &mut self.running {
             Running::Threads(nodes) => {
                 let config = NodeConfig::load(&node.config, Overrides::default())?;
-                nodes.insert(id, Node::start(config).await?);
+                nodes.insert(id, Node::start(config, self.hooks.clone()).await?);
                 Some(std::process::id())
             }
             Running::Processes(children) => {
@@ -284,7 +288,7 @@ fn store(manifest: &Manifest, directory: &Path) -> anyhow::Result<()> {
     let stored = manifest.store(directory);
     let is_full = |error: &anyhow::Error| {
         let cause = error.downcast_ref::<std::io::Error>();
-        cause.is_some_and(node::is_disk_full)
+        cause.is_some_and(directory::is_disk_full)
     };
     match stored {
         Err(error) if is_full(&error) && Manifest::path(directory).exists() => {
@@ -325,7 +329,7 @@ fn prepare(options: &DevOptions, directory: &Path) -> CommandResult<(Manifest, O
         }
         let home = node.config.parent().unwrap_or(directory);
         let text = toml::to_string(&config_file(&manifest, node)).context("cannot write TOML")?;
-        node::make_private(&home.join(DATA))
+        directory::make_private(&home.join(DATA))
             .and_then(|()| fs::write(&node.config, text))
             .with_context(|| format!("cannot write {}", node.config.display()))?;
     }
@@ -370,7 +374,7 @@ fn reuse(manifest: &Manifest, options: &DevOptions, directory: &Path) -> Command
         )));
     }
     for node in &manifest.nodes {
-        if let Some(process) = node::holder(&node.data_dir) {
+        if let Some(process) = directory::holder(&node.data_dir) {
             let reason = anyhow::anyhow!(
                 "node {} of this cluster already runs as process {process}: stop it, or run \
                  another cluster in another --data-dir",
@@ -401,6 +405,7 @@ mod tests {
             processes: false,
             secure: false,
             relays: BTreeMap::new(),
+            hooks: Hooks::default(),
         }
     }
 
@@ -513,7 +518,7 @@ mod tests {
         let node = &manifest.nodes[0];
         let port = node.client.as_ref().unwrap().port();
         let _listener = std::net::TcpListener::bind(("127.0.0.1", port)).unwrap();
-        let _lock = node::DirectoryLock::take(&node.data_dir).unwrap();
+        let _lock = directory::DirectoryLock::take(&node.data_dir).unwrap();
         let refused = prepare(&one, directory.path()).unwrap_err().to_string();
         let process = std::process::id();
         let said = format!("node 1 of this cluster already runs as process {process}");

@@ -12,12 +12,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use ottla_client::ClientConfig;
+use ottla_node::config::{Endpoint, NodeConfig, Overrides, RoleName, with_data_dir};
+use ottla_node::directory;
 use serde::{Deserialize, Serialize};
 
 use super::process;
-use crate::config::{Endpoint, NodeConfig, Overrides, RoleName, with_data_dir};
 use crate::exit::CommandResult;
-use crate::node;
 use crate::session::client_settings;
 
 /// The name of a node's data directory beside its configuration file.
@@ -87,7 +87,7 @@ impl ManifestNode {
     /// The process that runs the node now, whoever started it.
     pub fn running(&self) -> Option<u32> {
         // The lock of a killed process is released only when its last thread has ended.
-        node::holder(&self.data_dir).filter(|pid| !process::is_gone(*pid))
+        directory::holder(&self.data_dir).filter(|pid| !process::is_gone(*pid))
     }
 
     /// The cluster's directory, if the file has the node's absolute path.

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use ottla_node::directory;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use rustix::process::geteuid;
@@ -13,7 +14,6 @@ use rustix::process::geteuid;
 use super::certificates::CERTIFICATES;
 use super::manifest::{Manifest, ManifestNode};
 use crate::exit::{CommandError, CommandResult};
-use crate::node;
 
 /// The prefix of the names of temporary directories.
 const TEMPORARY_PREFIX: &str = "ottla-dev-";
@@ -118,7 +118,7 @@ pub fn try_lock(directory: &Path) -> anyhow::Result<Option<File>> {
         Err(Errno::WOULDBLOCK) => return Ok(None),
         taken => taken.with_context(|| format!("cannot lock {}", path.display()))?,
     }
-    node::note_holder(&file).with_context(|| format!("cannot write {}", path.display()))?;
+    directory::note_holder(&file).with_context(|| format!("cannot write {}", path.display()))?;
     Ok(Some(file))
 }
 
@@ -167,7 +167,7 @@ fn abandoned(directory: &Path) -> Option<(Manifest, File)> {
         return None;
     }
     let lock = lock(directory).ok()?;
-    let is_held = |node: &ManifestNode| node::is_held(&node.data_dir);
+    let is_held = |node: &ManifestNode| directory::is_held(&node.data_dir);
     (!manifest.nodes.iter().any(is_held)).then_some((manifest, lock))
 }
 
@@ -238,7 +238,7 @@ mod tests {
         let node_runs = cluster("ottla-dev-4", true);
         let other = cluster("mine", true);
         let _lock = lock(&running).unwrap();
-        let _node = node::DirectoryLock::take(&node_runs.join("node-1/data")).unwrap();
+        let _node = directory::DirectoryLock::take(&node_runs.join("node-1/data")).unwrap();
         remove_abandoned(temporary.path());
         assert!(!killed.exists());
         for directory in [kept, running, node_runs, other] {

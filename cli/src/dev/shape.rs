@@ -3,10 +3,11 @@
 use std::fmt;
 use std::path::Path;
 
+use ottla_node::config::{ConfigFile, Endpoint};
+use ottla_node::config::{ControllerEntry, NodeSection, RoleName};
+
 use super::certificates;
 use super::manifest::{DATA, Manifest, ManifestNode, node_home};
-use crate::config::{ConfigFile, Endpoint};
-use crate::config::{ControllerEntry, NodeSection, RoleName};
 use crate::output::counted;
 
 /// Which nodes there are.
@@ -140,8 +141,9 @@ pub fn config_file(manifest: &Manifest, node: &ManifestNode) -> ConfigFile {
 
 #[cfg(test)]
 mod tests {
+    use ottla_node::config::{NodeConfig, Overrides};
+
     use super::*;
-    use crate::config::{NodeConfig, Overrides};
 
     #[test]
     fn every_node_of_every_shape_gets_a_valid_configuration() {

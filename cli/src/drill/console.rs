@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
-use ottla_http::Drills;
+use ottla_node::Drills;
 use ottla_views::drills::{Drill, Target};
 
 use super::{journal, kill};

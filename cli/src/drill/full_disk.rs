@@ -7,10 +7,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ottla_node::directory::holder;
 use tokio::time::sleep;
 
 use crate::dev::drills_home;
-use crate::node::holder;
 
 /// How often a node looks whether its disk counts as full.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);

@@ -10,6 +10,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use ottla_node::directory::holder;
 use ottla_views::clock::now_ms;
 use ottla_views::drills::{AuditReport, Drill, Round, State, Target};
 use serde::{Deserialize, Serialize};
@@ -18,7 +19,6 @@ use tokio::time::{Instant, sleep};
 use super::Report;
 use crate::dev::{drills_home, try_lock};
 use crate::exit::{CommandError, CommandResult};
-use crate::node::holder;
 
 /// How many drills of a cluster are kept.
 const KEPT_MAX: usize = 50;

@@ -8,6 +8,9 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use ottla_client::Client;
 use ottla_client::v1::DescribeQuorumResponse;
+use ottla_node::Hooks;
+use ottla_node::config::{NodeConfig, Overrides};
+use ottla_node::directory::holder;
 use ottla_views::observe::{self, Expected};
 use rustix::process::Signal;
 use tokio::time::{Instant, sleep};
@@ -15,10 +18,8 @@ use tokio::time::{Instant, sleep};
 use super::full_disk;
 use super::paused::Paused;
 use super::relay::Relays;
-use crate::config::{NodeConfig, Overrides};
 use crate::dev::{self, DevCluster, DevOptions, Manifest, ManifestNode, Place, Shape};
 use crate::exit::{CommandError, CommandResult, Exit};
-use crate::node::holder;
 use crate::output::joined;
 
 /// How often the nodes' processes are checked.
@@ -109,6 +110,7 @@ impl Victims {
             processes: true,
             secure: false,
             relays: addresses.context("cannot open relays")?.unwrap_or_default(),
+            hooks: Hooks::default(),
         };
         let cluster = DevCluster::start(options).await?;
         if let Some(relays) = &mut relays {
@@ -488,7 +490,7 @@ mod tests {
             roles: Vec::new(),
             pid: None,
             client: None,
-            internal: crate::config::Endpoint::loopback(9093),
+            internal: ottla_node::config::Endpoint::loopback(9093),
             relay: None,
             config: format!("d/node-{id}/ottla.toml").into(),
             data_dir: "d".into(),

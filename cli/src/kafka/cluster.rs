@@ -86,11 +86,10 @@ pub async fn api_versions(arguments: &[String]) -> CommandResult {
         return Ok(());
     };
     let client = Client::connect(connection::of_admin(&given)?).await?;
-    let apis =
-        ottla_broker::kafka_apis().map(|(key, name, versions)| match versions.into_inner() {
-            (first, last) if first == last => format!("\t{name}({key}): {last} [usable: {last}]"),
-            (first, last) => format!("\t{name}({key}): {first} to {last} [usable: {last}]"),
-        });
+    let apis = ottla_node::kafka_apis().map(|(key, name, versions)| match versions.into_inner() {
+        (first, last) if first == last => format!("\t{name}({key}): {last} [usable: {last}]"),
+        (first, last) => format!("\t{name}({key}): {first} to {last} [usable: {last}]"),
+    });
     let apis = apis.collect::<Vec<_>>().join(",\n");
     let mut text = String::new();
     for broker in client.cluster().brokers.values().filter(|it| !it.fenced) {

@@ -4,8 +4,9 @@
 use std::fmt::Write as _;
 use std::str::FromStr;
 
+use ottla_views::nearest::nearest;
+
 use crate::exit::{CommandError, CommandResult};
-use crate::nearest::nearest;
 
 /// What may follow a flag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

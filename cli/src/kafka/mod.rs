@@ -18,9 +18,9 @@ mod install;
 mod leader_election;
 mod metadata_quorum;
 mod names;
-pub mod properties;
+mod properties;
 mod reassign_partitions;
-pub mod security;
+mod security;
 mod storage;
 mod topics;
 

@@ -5,6 +5,8 @@ mod client;
 mod files;
 mod hello;
 mod identity;
+#[cfg(feature = "issue")]
+pub mod issue;
 mod loaded;
 mod mapping;
 mod node;

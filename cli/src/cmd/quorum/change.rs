@@ -10,12 +10,12 @@ use ottla_client::v1::{
     DescribeQuorumResponse, RemoveController, StepDown,
 };
 use ottla_client::{Admin, Client, ClientError};
+use ottla_node::config::Endpoint;
 use ottla_views::observe;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use crate::args::RequestArgs;
-use crate::config::Endpoint;
 use crate::exit::{CommandError, CommandResult, Exit};
 use crate::output;
 use crate::session;

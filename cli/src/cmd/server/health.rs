@@ -10,6 +10,8 @@ use std::time::Duration;
 use clap::Args;
 use hyper_util::rt::TokioIo;
 use ottla_model::NodeId;
+use ottla_node::config::{ClientTlsMode, NodeConfig};
+use ottla_node::local_address;
 use ottla_proto::status::from_status;
 use ottla_proto::v1::cluster_service_client::ClusterServiceClient;
 use ottla_proto::v1::controller_service_client::ControllerServiceClient;
@@ -26,10 +28,8 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::NodeArgs;
 use crate::args::OutputArgs;
-use crate::config::{ClientTlsMode, NodeConfig};
 use crate::duration;
 use crate::exit::{CommandError, CommandResult};
-use crate::node::local_address;
 use crate::output;
 
 #[derive(Debug, Args)]

@@ -5,11 +5,11 @@ use std::net::{Ipv6Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ottla_node::Node;
+use ottla_node::config::{FromKafka, Outcome, Sources};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use crate::config::{FromKafka, Outcome, Sources};
-use crate::node::Node;
 use crate::output;
 
 /// Where Kafka's images look for a mounted file.
@@ -39,6 +39,7 @@ pub fn sources(file: Option<&Path>, in_image: bool, overrides: &[String]) -> Sou
         variables: variables.collect(),
         overrides: overrides.to_vec(),
         has_ipv6: UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok(),
+        warn: Some(|warning| output::note(warning)),
     }
 }
 

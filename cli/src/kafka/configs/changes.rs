@@ -1,8 +1,9 @@
 //! The changes that `kafka-configs --alter` makes. Pure, except for reading a file.
 
+use ottla_java::properties;
+
 use crate::exit::{CommandError, CommandResult};
 use crate::kafka::flags::Given;
-use crate::kafka::properties;
 
 /// Settings to set, and settings to return to their defaults.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -1,8 +1,0 @@
-//! A certificate authority for a cluster, and the certificates that it issues to nodes and users.
-
-mod authority;
-mod client_files;
-mod folder;
-
-pub use authority::{Host, Validity};
-pub use folder::{Folder, Made, is_user_name};

@@ -1,0 +1,339 @@
+//! Translates Kafka's configuration, from `server.properties` and the variables of its images, into
+//! that of a node. The result is checked like a file.
+
+mod listeners;
+mod quorum;
+mod security;
+mod settings;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use ottla_access::Policy;
+use ottla_model::TopicName;
+use ottla_model::admin::CreateTopic;
+use ottla_model::config::Scope;
+use toml::Value;
+
+pub use self::settings::{Outcome, Sources};
+use self::settings::{Refusal, Settings};
+use super::file::{ConfigFile, NodeSection};
+use super::{ConfigError, NodeConfig, Overrides, check};
+
+/// What a node has only from Kafka's configuration.
+#[derive(Debug, Clone, PartialEq)]
+pub struct FromKafka {
+    /// What became of each setting, under the name by which it was given.
+    pub report: BTreeMap<String, Outcome>,
+    pub warnings: Vec<String>,
+    pub policy: Policy,
+    /// Topics to create once the broker serves.
+    pub topics: Vec<CreateTopic>,
+}
+
+/// Kafka's numbers that a key of the file has in the same unit, with the range of that key.
+const NUMBERS: [(&str, &str, i64, i64); 9] = [
+    (
+        "broker.heartbeat.interval.ms",
+        "broker.beat_interval_ms",
+        10,
+        1_500,
+    ),
+    (
+        "broker.session.timeout.ms",
+        "controller.session_timeout_ms",
+        3_000,
+        600_000,
+    ),
+    (
+        "log.cleaner.backoff.ms",
+        "broker.compaction_check_interval_ms",
+        100,
+        86_400_000,
+    ),
+    (
+        "log.cleaner.dedupe.buffer.size",
+        "log.compaction_memory_bytes",
+        64 << 10,
+        16 << 30,
+    ),
+    (
+        "log.retention.check.interval.ms",
+        "broker.retention_check_interval_ms",
+        100,
+        86_400_000,
+    ),
+    ("max.connections", "limits.connections", 1, 1_000_000),
+    (
+        "producer.id.expiration.ms",
+        "broker.producer_expiration_ms",
+        1_000,
+        i32::MAX as i64,
+    ),
+    (
+        "replica.lag.time.max.ms",
+        "broker.replica_lag_time_max_ms",
+        500,
+        600_000,
+    ),
+    (
+        "sasl.server.max.receive.size",
+        "limits.sasl_max_receive_bytes",
+        1_024,
+        16 << 20,
+    ),
+];
+
+/// Kafka's defaults where Ottla's differ and an application would notice.
+const DEFAULTS: [(&str, &str); 4] = [
+    ("auto.create.topics.enable", "true"),
+    ("default.replication.factor", "1"),
+    ("min.insync.replicas", "1"),
+    ("transaction.state.log.min.isr", "2"),
+];
+
+/// A century.
+const NEVER_MS: &str = "3153600000000";
+
+/// The translation in progress.
+struct Translation {
+    settings: Settings,
+    file: ConfigFile,
+    /// The setting of Kafka's that a key of the file comes from, for errors.
+    origins: BTreeMap<String, String>,
+    warnings: Vec<String>,
+    has_ipv6: bool,
+    warn: fn(&str),
+    /// The only controller is known from `controller.quorum.bootstrap.servers`, without its id.
+    is_bootstrapped: bool,
+}
+
+impl NodeConfig {
+    /// The configuration that Kafka's settings stand for. Without any, it is a single node.
+    pub fn from_kafka(sources: &Sources, overrides: Overrides) -> Result<NodeConfig, ConfigError> {
+        translate(sources, overrides).map_err(|it| ConfigError::Kafka {
+            name: it.name,
+            message: it.message,
+        })
+    }
+}
+
+fn translate(sources: &Sources, overrides: Overrides) -> Result<NodeConfig, Refusal> {
+    let node = NodeSection {
+        id: 1,
+        roles: Vec::new(),
+        data_dir: None,
+        rack: None,
+    };
+    let mut it = Translation {
+        settings: Settings::read(sources)?,
+        file: ConfigFile::for_node(node),
+        origins: BTreeMap::new(),
+        warnings: Vec::new(),
+        has_ipv6: sources.has_ipv6,
+        warn: sources.warn.unwrap_or(|_| {}),
+        is_bootstrapped: false,
+    };
+    it.identity()?;
+    it.data_dir(overrides)?;
+    let topics = it.topics()?;
+    it.quorum(&topics)?;
+    let listeners = it.listeners()?;
+    let users = it.secure_listeners()?;
+    let policy = it.authorizer()?;
+    it.cluster_settings()?;
+    it.file_keys()?;
+    it.secure_nodes(&listeners)?;
+    it.warnings.extend(it.settings.warnings());
+    let report = it.settings.finish(&it.file)?;
+    let mut config = check::check(&it.file).map_err(|problem| {
+        let origin = it
+            .origins
+            .iter()
+            .rev()
+            .find(|(key, _)| problem.key.starts_with(*key));
+        Refusal::new(
+            origin.map_or(&problem.key, |(_, origin)| origin),
+            problem.message,
+        )
+    })?;
+    for listener in &mut config.listeners {
+        if let (Some(security), Some(users)) = (&mut listener.security, users.get(&listener.name)) {
+            security.users.clone_from(users);
+        }
+    }
+    config.kafka = Some(FromKafka {
+        report,
+        warnings: it.warnings,
+        policy,
+        topics,
+    });
+    Ok(config)
+}
+
+impl Translation {
+    /// Takes a setting for a key of the file.
+    fn take(&mut self, name: &str, key: &str) -> Option<String> {
+        let value = self.settings.take(name, key)?;
+        self.origins
+            .insert(key.to_owned(), self.settings.origin(name));
+        Some(value)
+    }
+
+    fn data_dir(&mut self, overrides: Overrides) -> Result<(), Refusal> {
+        const KEY: &str = "node.data_dir";
+        if let Some(dir) = overrides.data_dir {
+            self.file.node.data_dir = Some(dir);
+            return Ok(());
+        }
+        let name = self
+            .settings
+            .first_of(&["log.dirs", "log.dir", "metadata.log.dir"]);
+        let given = self.take(name, KEY).unwrap_or_default();
+        let mut dirs = settings::list(&given).map(PathBuf::from);
+        let dir = dirs
+            .next()
+            .unwrap_or_else(|| self.settings.image_data_dir());
+        if dirs.next().is_some() {
+            let origin = self.settings.origin(name);
+            self.warnings.push(format!(
+                "{origin}: a node has one data directory; all data goes to {}",
+                dir.display()
+            ));
+        }
+        if Path::new(&dir).join("meta.properties").exists() {
+            return Err(self.settings.refuse(name, format!(
+                "{} has the data of Apache Kafka, which Ottla cannot read; use an empty directory or volume",
+                dir.display()
+            )));
+        }
+        self.file.node.data_dir = Some(dir);
+        Ok(())
+    }
+
+    /// `name:partitions:replicas[:cleanup.policy]`, as `KAFKA_CREATE_TOPICS` has them.
+    fn topics(&mut self) -> Result<Vec<CreateTopic>, Refusal> {
+        const USE: &str = "topics that are created at the start";
+        let given = self.settings.take("create.topics", USE).unwrap_or_default();
+        self.settings.take("create.topics.separator", USE);
+        let topic = |entry: &str| {
+            let parts: Vec<_> = entry.split(':').collect();
+            let policy = parts
+                .get(3)
+                .map(|it| ("cleanup.policy".to_owned(), (*it).to_owned()));
+            let is_valid = policy
+                .iter()
+                .all(|(name, it)| Scope::Topic.check(name, it).is_ok());
+            Some(CreateTopic {
+                name: TopicName::new(parts[0])
+                    .ok()
+                    .filter(|_| is_valid && parts.len() <= 4)?,
+                partitions: parts.get(1).map(|it| it.parse()).transpose().ok()?,
+                replication_factor: parts.get(2).map(|it| it.parse()).transpose().ok()?,
+                assignments: Vec::new(),
+                configs: Vec::from_iter(policy),
+                validate_only: false,
+                request_id: None,
+            })
+        };
+        let entries = given.split(|it: char| it == ',' || it == ';' || it.is_whitespace());
+        let wrong = |entry| {
+            self.settings.refuse(
+                "create.topics",
+                format!("'{entry}' is not name:partitions:replicas[:cleanup.policy]"),
+            )
+        };
+        let entries = entries.filter(|it| !it.is_empty());
+        entries
+            .map(|entry| topic(entry).ok_or_else(|| wrong(entry)))
+            .collect()
+    }
+
+    fn cluster_settings(&mut self) -> Result<(), Refusal> {
+        let is_broker = self.has_broker();
+        let mut set: BTreeMap<_, _> = DEFAULTS.map(|(name, it)| (name, it.to_owned())).into();
+        if let Some(enabled) = self.settings.flag(
+            "auto.leader.rebalance.enable",
+            "auto.leader.rebalance.delay.ms",
+        )? {
+            set.extend((!enabled).then(|| ("auto.leader.rebalance.delay.ms", NEVER_MS.to_owned())));
+        }
+        for key in Scope::Cluster.keys() {
+            let Some(value) = self.settings.take(key.name, "a setting of the cluster") else {
+                continue;
+            };
+            // Any negative retention keeps everything.
+            let keeps_all = key.name.starts_with("log.retention.")
+                && value.parse::<i64>().is_ok_and(i64::is_negative);
+            let value = if keeps_all { "-1".to_owned() } else { value };
+            let value = Scope::Cluster.check(key.name, &value).map_err(|_| {
+                self.settings.refuse(
+                    key.name,
+                    format!("cannot be '{value}': expected {}", key.expected()),
+                )
+            })?;
+            set.extend(key.has_effect.then(|| (key.name, value.to_owned())));
+            if !is_broker {
+                self.settings
+                    .ignore(key.name, "it counts where brokers have it");
+            } else if !key.has_effect {
+                self.settings.ignore(key.name, key.why_no_effect());
+            }
+        }
+        let set = set.into_iter().filter(|_| is_broker);
+        self.file.cluster = set
+            .map(|(name, value)| (name.to_owned(), value.into()))
+            .collect();
+        Ok(())
+    }
+
+    /// Kafka's numbers with a key in the file, and any key as `ottla.SECTION.KEY`.
+    fn file_keys(&mut self) -> Result<(), Refusal> {
+        let mut values = Vec::new();
+        for (name, key, least, most) in NUMBERS {
+            let Some(value) = self.take(name, key) else {
+                continue;
+            };
+            let number: i64 = value.parse().map_err(|_| {
+                self.settings
+                    .refuse(name, format!("'{value}' is no whole number"))
+            })?;
+            let nearest = number.clamp(least, most);
+            if nearest != number {
+                self.settings.take(name, &format!("{key}, as {nearest}"));
+            }
+            values.push((key.to_owned(), Value::from(nearest)));
+        }
+        for name in self.settings.names_below("ottla.") {
+            let path = name.trim_start_matches("ottla.");
+            let sections = if path.starts_with("security.tokens.") {
+                2
+            } else {
+                1
+            };
+            let parts: Vec<_> = path
+                .splitn(sections + 1, '.')
+                .map(|it| it.replace('.', "_"))
+                .collect();
+            let key = parts.join(".");
+            let text = self.take(&name, &key).unwrap_or_default();
+            values.push((key, text.parse().unwrap_or(Value::String(text))));
+        }
+        let invalid = |error: &dyn ToString| {
+            Refusal::new("ottla.*", error.to_string().trim().replace('\n', " "))
+        };
+        let mut file = Value::try_from(&self.file).map_err(|it| invalid(&it))?;
+        for (key, value) in values {
+            let mut place = Some(&mut file);
+            for part in key.split('.') {
+                let table = place.and_then(Value::as_table_mut);
+                place = table.map(|it| it.entry(part).or_insert(Value::Table(toml::Table::new())));
+            }
+            *place.ok_or_else(|| invalid(&format!("{key} is no key of a section")))? = value;
+        }
+        self.file = file.try_into().map_err(|it| invalid(&it))?;
+        Ok(())
+    }
+}

@@ -1,0 +1,392 @@
+//! Kafka's settings from all their sources, and what becomes of each.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use ottla_java::properties;
+use ottla_model::config::Scope;
+use ottla_views::nearest::nearest;
+use serde::Serialize;
+
+use crate::config::file::ConfigFile;
+
+/// Where Kafka's settings come from. Later sources take precedence.
+#[derive(Debug, Default)]
+pub struct Sources {
+    /// `server.properties`.
+    pub file: Option<PathBuf>,
+    /// The environment.
+    pub variables: BTreeMap<String, String>,
+    /// `name=value`.
+    pub overrides: Vec<String>,
+    /// Whether this machine can listen on IPv6.
+    pub has_ipv6: bool,
+    /// Gets warnings about keystores while they are read.
+    pub warn: Option<fn(&str)>,
+}
+
+/// What became of a setting.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Outcome {
+    /// What it stands for.
+    Taken(String),
+    /// Why.
+    NoEffect(String),
+}
+
+/// A setting that stops the start.
+#[derive(Debug)]
+pub(super) struct Refusal {
+    pub name: String,
+    pub message: String,
+}
+
+impl Refusal {
+    pub fn new(name: &str, message: impl Into<String>) -> Refusal {
+        Refusal {
+            name: name.to_owned(),
+            message: message.into(),
+        }
+    }
+}
+
+struct Given {
+    /// The variable or the key.
+    origin: String,
+    value: String,
+    outcome: Option<Outcome>,
+}
+
+/// By their names, in which any run of `.`, `_` and `-` is one dot: variables cannot tell them
+/// apart.
+pub(super) struct Settings {
+    given: BTreeMap<String, Given>,
+    /// The beginning of the variables that the user writes; empty for a file.
+    prefix: &'static str,
+    /// Where empty values were given, and which value each one removed.
+    empty: BTreeMap<String, Option<String>>,
+}
+
+/// Variables without a prefix that Kafka's images read.
+const UNPREFIXED: [&str; 3] = ["CLUSTER_ID", "EXTRA_ARGS", "STORAGE_FORMAT_ARGS"];
+
+/// Settings of a node whose misspelling changes much.
+const OF_NODES: [&str; 4] = [
+    "advertised.listeners",
+    "authorizer.class.name",
+    "log.dirs",
+    "ssl.client.auth",
+];
+
+/// Why settings that begin so have no effect. The first that fits counts.
+const NO_EFFECT: [(&[&str], &str); 9] = [
+    (
+        &[
+            "extra.args",
+            "jmx.",
+            "heap.opts",
+            "opts",
+            "jvm.",
+            "gc.",
+            "metric.reporters",
+            "metrics.",
+        ],
+        "there is no JVM; /metrics serves Prometheus",
+    ),
+    (
+        &["log4j", "tools.log4j"],
+        "set levels with --log-level or RUST_LOG",
+    ),
+    (
+        &["cluster.id", "kraft.cluster.id"],
+        "the controllers choose the cluster id, so that brokers never mistake a new cluster for theirs",
+    ),
+    (&["log.cleaner.enable"], "compaction always runs"),
+    (
+        &["replica.selector.class"],
+        "consumers with client.rack always read from a replica in their rack",
+    ),
+    (&["zookeeper."], "there is no ZooKeeper"),
+    (
+        &["share.", "group.share.", "group.streams."],
+        "there are no share groups and streams groups",
+    ),
+    (
+        &[
+            "num.",
+            "socket.",
+            "replica.",
+            "queued.",
+            "background.",
+            "log.cleaner.",
+        ],
+        "Ottla has no such setting; it sizes its threads and buffers itself",
+    ),
+    (&[""], "Ottla has no such setting"),
+];
+
+/// Settings of TLS and SASL that protect nothing.
+const HARMLESS: [&str; 13] = [
+    "sasl.client.",
+    "sasl.kerberos.",
+    "sasl.login.",
+    "sasl.mechanism",
+    "ssl.allow.",
+    "ssl.endpoint.",
+    "ssl.keymanager.",
+    "ssl.keystore.",
+    "ssl.key.",
+    "ssl.protocol",
+    "ssl.secure.random.",
+    "ssl.trustmanager.",
+    "ssl.truststore.",
+];
+
+/// Settings that promise a protection or a feature that Ottla does not have, with the values that
+/// promise nothing.
+const UNSUPPORTED: [(&str, &[&str]); 8] = [
+    ("alter.config.policy.class.name", &[]),
+    ("connections.max.reauth.ms", &["0"]),
+    ("create.topic.policy.class.name", &[]),
+    ("delegation.token.master.key", &[]),
+    ("delegation.token.secret.key", &[]),
+    (
+        "principal.builder.class",
+        &["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"],
+    ),
+    ("remote.log.storage.system.enable", &["false"]),
+    ("security.providers", &[]),
+];
+
+pub(super) fn list(value: &str) -> impl Iterator<Item = &str> {
+    value.split(',').map(str::trim).filter(|it| !it.is_empty())
+}
+
+fn normalized(name: &str) -> String {
+    let parts = name.split(['.', '_', '-']).filter(|it| !it.is_empty());
+    parts.collect::<Vec<_>>().join(".").to_lowercase()
+}
+
+/// Kafka's names often differ by a whole word; a typo leaves a word similar.
+fn is_typo(name: &str, known: &str) -> bool {
+    let mut words = name.split('.').zip(known.split('.'));
+    name.split('.').count() == known.split('.').count()
+        && words.all(|(word, known)| nearest(word, [known]).is_some())
+}
+
+/// Kubernetes tells pods of a service named `kafka` by such variables.
+fn is_service_link(name: &str, value: &str) -> bool {
+    value.starts_with("tcp://")
+        || name.contains("_SERVICE_HOST")
+        || name.contains("_SERVICE_PORT")
+        || name.contains("_TCP")
+}
+
+impl Settings {
+    pub fn read(sources: &Sources) -> Result<Settings, Refusal> {
+        let mut values = match &sources.file {
+            Some(file) => properties::read_file(&file.to_string_lossy())
+                .map_err(|error| Refusal::new("--config", format!("{error:#}")))?,
+            None => BTreeMap::new(),
+        };
+        properties::resolve_providers(&mut values)
+            .map_err(|it| Refusal::new("config.providers", format!("{it:#}")))?;
+        let mut settings = Settings {
+            given: BTreeMap::new(),
+            prefix: "",
+            empty: BTreeMap::new(),
+        };
+        values
+            .iter()
+            .for_each(|(name, value)| settings.put(name, name, value));
+        for prefix in ["KAFKA_", "KAFKA_CFG_"] {
+            for (variable, value) in &sources.variables {
+                let name = variable
+                    .strip_prefix(prefix)
+                    .filter(|it| !it.starts_with("CFG_"));
+                if let Some(name) = name.filter(|_| !is_service_link(variable, value)) {
+                    settings.put(name, variable, value);
+                    settings.prefix = if sources.file.is_none() { prefix } else { "" };
+                } else if UNPREFIXED.contains(&variable.as_str()) {
+                    settings.put(variable, variable, value);
+                }
+            }
+        }
+        for pair in &sources.overrides {
+            let (name, value) = pair
+                .split_once('=')
+                .ok_or_else(|| Refusal::new("--override", "write name=value"))?;
+            settings.put(name, name, value);
+        }
+        Ok(settings)
+    }
+
+    /// An empty value is none, but for the cleanup policy that keeps everything.
+    fn put(&mut self, name: &str, origin: &str, value: &str) {
+        let given = Given {
+            origin: origin.to_owned(),
+            value: value.trim().to_owned(),
+            outcome: None,
+        };
+        let name = normalized(name);
+        if given.value.is_empty() && name != "log.cleanup.policy" {
+            let removed = self.given.remove(&name).map(|it| it.origin);
+            self.empty.insert(given.origin, removed);
+        } else {
+            self.given.insert(name, given);
+        }
+    }
+
+    /// Settings that an empty value removed, and names that look misspelt. Call it last.
+    pub fn warnings(&self) -> Vec<String> {
+        let removed = self.empty.iter().filter_map(|(origin, removed)| {
+            let removed = removed.as_ref()?;
+            Some(format!("{origin} is empty, and so removes {removed}"))
+        });
+        let unknown = self.given.iter().filter(|(_, it)| it.outcome.is_none());
+        let misspelt = unknown.filter_map(|(name, it)| {
+            let known = Scope::Cluster.keys().iter().map(|key| key.name);
+            let meant = nearest(name, known.chain(OF_NODES)).filter(|it| is_typo(name, it))?;
+            Some(format!("{} has no effect; is {meant} meant?", it.origin))
+        });
+        removed.chain(misspelt).collect()
+    }
+
+    /// The value of a setting, which does not count as taken.
+    pub fn peek(&self, name: &str) -> Option<&str> {
+        self.given
+            .get(&normalized(name))
+            .map(|it| it.value.as_str())
+    }
+
+    pub fn take(&mut self, name: &str, used_as: &str) -> Option<String> {
+        let given = self.given.get_mut(&normalized(name))?;
+        given.outcome = Some(Outcome::Taken(used_as.to_owned()));
+        Some(given.value.clone())
+    }
+
+    pub fn flag(&mut self, name: &str, used_as: &str) -> Result<Option<bool>, Refusal> {
+        let value = self.take(name, used_as).map(|it| it.to_lowercase().parse());
+        value
+            .transpose()
+            .map_err(|_| self.refuse(name, "must be true or false"))
+    }
+
+    pub fn ignore(&mut self, name: &str, why: &str) {
+        if let Some(given) = self.given.get_mut(&normalized(name)) {
+            given.outcome = Some(Outcome::NoEffect(why.to_owned()));
+        }
+    }
+
+    /// The first of these names that is given, or else the first. The others have no effect.
+    pub fn first_of<'n>(&mut self, names: &[&'n str]) -> &'n str {
+        let given = names.iter().find(|it| self.peek(it).is_some());
+        let first = given.unwrap_or(&names[0]);
+        let why = format!("{} takes precedence", self.origin(first));
+        for name in names.iter().filter(|it| *it != first) {
+            if self
+                .given
+                .get(&normalized(name))
+                .is_some_and(|it| it.outcome.is_none())
+            {
+                self.ignore(name, &why);
+            }
+        }
+        first
+    }
+
+    pub fn names_below(&self, prefix: &str) -> Vec<String> {
+        self.given
+            .keys()
+            .filter(|it| it.starts_with(prefix))
+            .cloned()
+            .collect()
+    }
+
+    /// The name by which a setting was given, or would be.
+    pub fn origin(&self, name: &str) -> String {
+        match (self.given.get(&normalized(name)), self.prefix) {
+            (Some(given), _) => given.origin.clone(),
+            (None, "") => name.to_owned(),
+            (None, prefix) => format!("{prefix}{}", name.replace(['.', '-'], "_").to_uppercase()),
+        }
+    }
+
+    pub fn refuse(&self, name: &str, message: impl Into<String>) -> Refusal {
+        Refusal::new(&self.origin(name), message)
+    }
+
+    /// Where the image whose variables these are has its volume. Outside an image, Kafka's default.
+    pub fn image_data_dir(&self) -> PathBuf {
+        let is_wurstmeister = ["advertised.host.name", "create.topics"]
+            .iter()
+            .any(|it| self.peek(it).is_some());
+        let (volume, dir) = match self.prefix {
+            "KAFKA_CFG_" => ("/bitnami/kafka", "/bitnami/kafka/data"),
+            _ if self.given.is_empty() => ("/var/lib/ottla", "/var/lib/ottla"),
+            _ if is_wurstmeister => ("/kafka", "/kafka/ottla"),
+            _ => ("/var/lib/kafka/data", "/var/lib/kafka/data"),
+        };
+        PathBuf::from(if Path::new(volume).is_dir() {
+            dir
+        } else {
+            "/tmp/kafka-logs"
+        })
+    }
+
+    /// Accounts for the settings that were not taken. One that would protect something is refused.
+    pub fn finish(&mut self, file: &ConfigFile) -> Result<BTreeMap<String, Outcome>, Refusal> {
+        let protocols = || file.listeners.iter().filter_map(|it| it.protocol);
+        let (has_tls, has_sasl) = (
+            protocols().any(|it| it.has_tls()),
+            protocols().any(|it| it.has_sasl()),
+        );
+        let empty = |origin: &String| (origin.clone(), Outcome::NoEffect("it is empty".to_owned()));
+        let mut report: BTreeMap<_, _> = self.empty.keys().map(empty).collect();
+        for (name, given) in std::mem::take(&mut self.given) {
+            // After `listener.name.`, the name of the setting may begin at any dot.
+            let is_own = name.starts_with("listener.name.");
+            let tails = || {
+                name.match_indices('.')
+                    .filter(|_| is_own)
+                    .map(|(at, _)| &name[at + 1..])
+            };
+            let is = |test: &dyn Fn(&str) -> bool| test(&name) || tails().any(test);
+            let promises = |it: &str| {
+                UNSUPPORTED.iter().any(|(name, idle)| {
+                    it == *name
+                        && !idle
+                            .iter()
+                            .any(|idle| idle.eq_ignore_ascii_case(&given.value))
+                })
+            };
+            let protects = |it: &str| {
+                has_tls && (it.starts_with("ssl.") || it.starts_with("tls."))
+                    || has_sasl && it.starts_with("sasl.")
+            };
+            let is_harmless = |it: &str| HARMLESS.iter().any(|start| it.starts_with(start));
+            let is_refused = is(&promises) || is(&protects) && !is(&is_harmless);
+            if given.outcome.is_none() && is_refused {
+                return Err(Refusal::new(
+                    &given.origin,
+                    "Ottla cannot honour this setting, and does not start without what it promises; remove it",
+                ));
+            }
+            let why = NO_EFFECT
+                .iter()
+                .find(|(starts, _)| starts.iter().any(|it| name.starts_with(it)));
+            let why = match name.starts_with("ssl.") || name.starts_with("sasl.") || is_own {
+                true => "no listener needs it",
+                false => why.map_or("", |it| it.1),
+            };
+            report.insert(
+                given.origin,
+                given
+                    .outcome
+                    .unwrap_or_else(|| Outcome::NoEffect(why.to_owned())),
+            );
+        }
+        Ok(report)
+    }
+}

@@ -1,0 +1,100 @@
+//! The configuration of a node: reads one TOML file, refuses unknown keys, and checks all values
+//! into a [`NodeConfig`]. A node may have Kafka's configuration instead. Changes no files.
+
+mod check;
+mod data_dir;
+mod endpoint;
+mod error;
+mod file;
+mod kafka;
+mod listener;
+pub mod node_config;
+
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+
+use serde::de::DeserializeOwned;
+
+pub use check::Problem;
+pub use data_dir::renamed as with_data_dir;
+pub use endpoint::Endpoint;
+pub use error::ConfigError;
+pub use file::{
+    ClientTlsMode, ConfigFile, ControllerEntry, NodeSection, RoleName, SecurityMode,
+    SecuritySection, TokensSection,
+};
+pub use kafka::{FromKafka, Outcome, Sources};
+pub use listener::{ClientAuth, Listener, ListenerSecurity, Protocol};
+pub use node_config::{LogSettings, NodeConfig, SecuritySettings, TraceSettings};
+
+/// Values from the command line or the environment, which override the file's.
+#[derive(Debug, Clone, Default)]
+pub struct Overrides {
+    pub data_dir: Option<PathBuf>,
+}
+
+impl NodeConfig {
+    /// Reads and checks the file at `path`.
+    pub fn load(path: &Path, overrides: Overrides) -> Result<NodeConfig, ConfigError> {
+        let bytes = std::fs::read(path).map_err(|source| ConfigError::Read {
+            path: path.to_owned(),
+            source,
+        })?;
+        let text = std::str::from_utf8(&bytes)
+            .map_err(|error| ConfigError::not_text(path, &bytes[..error.valid_up_to()]))?;
+        let is_the_files = overrides.data_dir.is_none();
+        let mut config = NodeConfig::parse(path, text, overrides)?;
+        if is_the_files {
+            config.data_dir = data_dir::resolve(path, config.data_dir);
+        }
+        if let (Some(cluster), Some(home)) = (&mut config.console.drills, path.parent()) {
+            *cluster = home.join(&*cluster);
+        }
+        if let (Some(tls), Some(home)) = (&mut config.traces.tls, path.parent()) {
+            let files = [&mut tls.certificate, &mut tls.key, &mut tls.authorities];
+            for file in files.into_iter().flatten() {
+                *file = home.join(&*file);
+            }
+        }
+        if let (Some(security), Some(home)) = (&mut config.security, path.parent()) {
+            security.for_each_file(|file| *file = home.join(&*file));
+        }
+        let own = config
+            .listeners
+            .iter_mut()
+            .filter_map(|it| it.security.as_mut()?.tls.as_mut());
+        for (tls, home) in own.filter_map(|it| Some((it, path.parent()?))) {
+            let files = [&mut tls.certificate, &mut tls.key, &mut tls.authorities];
+            files
+                .into_iter()
+                .flatten()
+                .for_each(|file| *file = home.join(&*file));
+        }
+        Ok(config)
+    }
+
+    /// Checks the text of a file. `path` is used in errors only.
+    pub fn parse(path: &Path, text: &str, overrides: Overrides) -> Result<NodeConfig, ConfigError> {
+        let mut file: ConfigFile =
+            toml::from_str(text).map_err(|error| ConfigError::syntax(path, text, &error))?;
+        if let Some(data_dir) = overrides.data_dir {
+            file.node.data_dir = Some(data_dir);
+        }
+        check::check(&file).map_err(|problem| ConfigError::key(path, text, problem))
+    }
+}
+
+/// Parses and checks another kind of TOML file, with errors in the form that a node's file has.
+/// `path` is used in errors only.
+pub fn parse_toml<F: DeserializeOwned, T>(
+    path: &Path,
+    bytes: &[u8],
+    check: impl FnOnce(F) -> Result<T, Problem>,
+) -> Result<T, ConfigError> {
+    let text = std::str::from_utf8(bytes)
+        .map_err(|error| ConfigError::not_text(path, &bytes[..error.valid_up_to()]))?;
+    let file = toml::from_str(text).map_err(|error| ConfigError::syntax(path, text, &error))?;
+    check(file).map_err(|problem| ConfigError::key(path, text, problem))
+}

@@ -1,0 +1,536 @@
+//! A running node: its data directory, ports and threads, and the broker and the controller that
+//! use them. The only file that knows the parts of both.
+
+pub mod directory;
+mod files;
+mod listeners;
+mod refusal;
+mod security;
+mod site;
+mod threads;
+mod tokens;
+mod traces;
+
+use std::future::Future;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_broker::identity::BrokerIdentity;
+use ottla_broker::traces::Traces;
+use ottla_broker::{BrokerConfig, BrokerNode, ClientListener, ScrubPace};
+use ottla_controller::{ControllerNode, ControllerNodeConfig, Voter};
+use ottla_http::Site;
+use ottla_metadata::Endpoint;
+use ottla_model::admin::CreateTopic;
+use ottla_model::error::ApiError;
+use ottla_model::{IncarnationId, limits};
+use ottla_shell::listener::{self, PortLimits, PortPurpose};
+use ottla_shell::metrics::Metrics;
+use ottla_shell::told;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tonic::service::RoutesBuilder;
+use uuid::Uuid;
+
+use crate::config::NodeConfig;
+use crate::hooks::Hooks;
+use directory::DirectoryLock;
+use files::OpenFiles;
+pub use listeners::described as described_listeners;
+use refusal::{Refusal, patiently};
+use security::Security;
+use threads::IoThread;
+use traces::{TraceSender, collector_tls};
+
+/// Why a node could not start, in one line: the file, key or address that caused it, and the
+/// remedy.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct NodeError(String);
+
+/// The state of a running node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NodeState {
+    Starting,
+    Serving,
+    Stopping,
+}
+
+/// How a node stops.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Departure {
+    /// The other nodes keep running, so leadership moves to them first.
+    FromTheCluster,
+    /// The whole cluster stops, so no leadership moves.
+    WithTheCluster,
+}
+
+/// A running node.
+pub struct Node {
+    controller: Option<ControllerNode>,
+    broker: Option<Arc<BrokerNode>>,
+    stop: watch::Sender<bool>,
+    failed: watch::Sender<Option<String>>,
+    threads: Vec<IoThread>,
+    traces: Option<TraceSender>,
+    files: OpenFiles,
+    metrics: Metrics,
+    hooks: Hooks,
+    /// Held as long as the node runs.
+    lock: DirectoryLock,
+}
+
+impl std::fmt::Debug for Node {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Node")
+            .field("state", &self.state())
+            .finish_non_exhaustive()
+    }
+}
+
+/// A port that is bound but not yet served.
+struct Port {
+    listener: std::net::TcpListener,
+    purpose: PortPurpose,
+}
+
+impl Node {
+    /// Starts a node. Its ports are open when this returns, but it may still recover its logs.
+    pub async fn start(config: NodeConfig, hooks: Hooks) -> Result<Node, NodeError> {
+        let files = files::divide_open_files(config.limits.connections).map_err(NodeError)?;
+        let lock = patiently(|| DirectoryLock::take(&config.data_dir))
+            .await
+            .map_err(NodeError)?;
+        let security = Arc::new(Security::load(&config).map_err(NodeError)?);
+        let listen = config.listen;
+        let internal = || bind(listen.internal, "listen.internal", internal_purpose());
+        let internal = patiently(internal).await.map_err(NodeError)?;
+        let clients = bind_clients(&config, &security).await?;
+        let internal = security.of_nodes(internal);
+        let failed = watch::channel(None).0;
+        let stop = watch::channel(false).0;
+        let internal_thread = IoThread::start("internal").map_err(NodeError)?;
+        let following = Arc::clone(&security).follow_files();
+        internal_thread.handle().spawn(following);
+        let refreshing = Arc::clone(&security).follow_issuer();
+        internal_thread.handle().spawn(refreshing);
+        let mut node = Node {
+            controller: None,
+            broker: None,
+            stop,
+            failed,
+            threads: vec![internal_thread],
+            traces: None,
+            files,
+            metrics: Metrics::new(),
+            hooks,
+            lock,
+        };
+        if config.roles.broker {
+            let (traces, sender) = TraceSender::start(&config).map_err(NodeError)?.unzip();
+            node.traces = sender;
+            node.broker = Some(Arc::new(node.start_broker(&config, &security, traces)?));
+        }
+        if config.roles.controller {
+            let controller = node.start_controller(&config, &security).await?;
+            node.check_clusters(&controller, &config)?;
+            node.controller = Some(controller);
+        }
+        if let (Some(cluster), Some(broker)) = (&config.console.drills, &node.broker)
+            && let Some(follow) = node.hooks.follow_full_disk
+        {
+            let (broker, id) = (Arc::clone(broker), config.id.0);
+            let tell = move |is_full| broker.drill_full_disk(is_full);
+            let following = follow(cluster.clone(), id, Box::new(tell));
+            node.threads[0].handle().spawn(following);
+        }
+        let state: Arc<dyn ottla_http::Node> = Arc::new(site::NodeState::new(&node, &security));
+        let site = Arc::new(site::of_node(Arc::clone(&state), &config));
+        let internal = node.with_http(internal, site);
+        node.serve_internal(internal);
+        node.serve_clients(clients, &state, &config)?;
+        security.warn();
+        Ok(node)
+    }
+
+    fn fatal(&self) -> impl Fn(String) + Send + Sync + 'static {
+        let failed = self.failed.clone();
+        move |reason: String| {
+            // The first failure is the cause of the later ones.
+            failed.send_if_modified(|first| {
+                let is_first = first.is_none();
+                if is_first {
+                    *first = Some(reason);
+                }
+                is_first
+            });
+        }
+    }
+
+    fn start_broker(
+        &self,
+        config: &NodeConfig,
+        security: &Security,
+        traces: Option<Traces>,
+    ) -> Result<BrokerNode, NodeError> {
+        let dir = config.data_dir.join("broker");
+        let random = || Uuid::new_v4().as_u128();
+        let identity = BrokerIdentity::open(&dir, config.id, random())
+            .map_err(|error| NodeError(told(&error)))?;
+        let further = config.listeners.iter().zip(&security.listeners).skip(1);
+        let further = further.map(|(it, own)| {
+            let (endpoint, login) = (endpoint(&it.advertise), own.login.clone());
+            (it.name.clone(), ClientListener { endpoint, login })
+        });
+        let broker = BrokerConfig {
+            node_id: config.id,
+            data_dir: dir,
+            identity,
+            incarnation: IncarnationId::from_random(random()),
+            client_endpoint: endpoint(&config.advertise.client),
+            internal_endpoint: endpoint(&config.advertise.internal),
+            rack: config.rack.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            roles: config
+                .roles
+                .to_string()
+                .split(',')
+                .map(str::to_owned)
+                .collect(),
+            controllers: config
+                .controllers
+                .iter()
+                .map(|voter| (voter.id, endpoint(&voter.address)))
+                .collect(),
+            replica_lag_time_max: config.broker.replica_lag_time_max,
+            producer_expiration_ms: millis(config.broker.producer_expiration),
+            retention_check_interval: config.broker.retention_check_interval,
+            compaction_check_interval: config.broker.compaction_check_interval,
+            compaction_bytes_per_second: config.log.compaction_bytes_per_second,
+            compaction_memory_bytes: usize::try_from(config.log.compaction_memory_bytes)
+                .unwrap_or(usize::MAX),
+            journal_file_bytes: config.log.journal_file_bytes,
+            checkpoint_bytes: config.log.checkpoint_bytes,
+            open_segments_max: self.files.segments,
+            tail_cache_bytes: usize::try_from(config.log.tail_cache_bytes).unwrap_or(usize::MAX),
+            disk_reserve_bytes: config.log.disk_reserve_bytes,
+            scrub: ScrubPace {
+                bytes_per_second: config.log.scrub_bytes_per_second,
+                interval: config.log.scrub_interval,
+            },
+            shutdown_timeout: config.controller.session_timeout,
+            traces,
+            dialer: security.dialer.clone(),
+            access: security.policy.clone(),
+            login: security.listeners[0].login.clone(),
+            listeners: further.collect(),
+            static_configs: config.cluster.clone(),
+            described_listeners: listeners::described(config),
+            log_filter: self.hooks.log_filter.clone(),
+        };
+        let runtime = self.threads[0].handle();
+        let fatal = Arc::new(self.fatal());
+        Ok(BrokerNode::start(broker, runtime, &self.metrics, fatal))
+    }
+
+    async fn start_controller(
+        &self,
+        config: &NodeConfig,
+        security: &Security,
+    ) -> Result<ControllerNode, NodeError> {
+        let voters = config.controllers.iter().map(|voter| Voter {
+            node_id: voter.id,
+            internal_endpoint: endpoint(&voter.address),
+        });
+        let version = env!("CARGO_PKG_VERSION").to_owned();
+        let settings = &config.controller;
+        let mut controller = ControllerNodeConfig::new(
+            config.id,
+            config.data_dir.clone(),
+            voters.collect(),
+            version,
+        );
+        controller.dialer = security.dialer.clone();
+        controller.beat_interval = config.broker.beat_interval;
+        controller.controller.session_timeout = settings.session_timeout;
+        controller.quorum.heartbeat_interval = settings.heartbeat;
+        controller.quorum.election_timeout_min = *settings.election_timeout.start();
+        controller.quorum.election_timeout_max = *settings.election_timeout.end();
+        controller.quorum.snapshot_entries = settings.snapshot_interval_entries;
+        let fatal = self.fatal();
+        ControllerNode::start(controller, &self.metrics, move |error| {
+            fatal(error.to_string())
+        })
+        .await
+        .map_err(|error| NodeError(told(&error)))
+    }
+
+    /// Refuses a data directory whose broker and controller belong to different clusters.
+    fn check_clusters(
+        &self,
+        controller: &ControllerNode,
+        config: &NodeConfig,
+    ) -> Result<(), NodeError> {
+        let broker = self.broker.as_ref().and_then(|broker| broker.cluster_id());
+        let controller = controller.status().borrow().cluster_id;
+        match (broker, controller) {
+            (Some(broker), Some(controller)) if broker != controller => {
+                let dir = config.data_dir.display();
+                Err(NodeError(format!(
+                    "the data directory {dir} (node.data_dir) has data of two clusters: \
+                     {dir}/broker belongs to cluster {broker}, {dir}/controller to \
+                     cluster {controller}; restore the directory, or give this node another one"
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Adds HTTP to what a port serves.
+    fn with_http(&self, port: Port, site: Arc<Site>) -> Port {
+        let runtime = self.threads[0].handle().clone();
+        let purpose = PortPurpose {
+            http: Some(ottla_http::door(site, runtime)),
+            ..port.purpose
+        };
+        Port { purpose, ..port }
+    }
+
+    fn serve_internal(&mut self, port: Port) {
+        let mut routes = RoutesBuilder::default();
+        if let Some(controller) = &self.controller {
+            controller.add_services(&mut routes);
+        }
+        if let Some(broker) = &self.broker {
+            broker.add_internal_services(&mut routes);
+        }
+        let runtime = self.threads[0].handle().clone();
+        // For the other nodes of the cluster.
+        let limits = PortLimits {
+            connections: self.files.internal,
+            streams_per_connection: limits::STREAMS_PER_CONNECTION_MAX,
+        };
+        let server = listener::serve_grpc(&runtime, routes.routes(), limits, self.stop.subscribe());
+        runtime.spawn(listener::accept(
+            port.listener,
+            vec![server],
+            vec![runtime.clone()],
+            port.purpose,
+            limits,
+            self.stop.subscribe(),
+        ));
+    }
+
+    fn serve_clients(
+        &mut self,
+        ports: Vec<Port>,
+        state: &Arc<dyn ottla_http::Node>,
+        config: &NodeConfig,
+    ) -> Result<(), NodeError> {
+        let limits = PortLimits {
+            connections: self.files.clients,
+            streams_per_connection: config.limits.streams_per_connection,
+        };
+        let Some(broker) = self.broker.clone() else {
+            return Ok(());
+        };
+        let mut runtimes = Vec::new();
+        for index in 0..config.broker.threads.max(1) {
+            let thread = IoThread::start(&format!("client-{index}")).map_err(NodeError)?;
+            runtimes.push(thread.handle().clone());
+            self.threads.push(thread);
+        }
+        let (routes, kafka) = (broker.client_routes(), broker.kafka());
+        for (port, listener) in ports.into_iter().zip(&config.listeners) {
+            let site = Arc::new(site::of_clients(
+                Arc::clone(state),
+                config,
+                listener,
+                &self.hooks,
+            ));
+            let mut port = self.with_http(port, Arc::clone(&site));
+            port.purpose.kafka = Some(kafka.clone());
+            let http_runtime = self.threads[0].handle().clone();
+            let routes = ottla_http::with_http2(routes.clone(), site, http_runtime);
+            let serve =
+                |it| listener::serve_grpc(it, routes.clone(), limits, self.stop.subscribe());
+            runtimes[0].spawn(listener::accept(
+                port.listener,
+                runtimes.iter().map(serve).collect(),
+                runtimes.clone(),
+                port.purpose,
+                limits,
+                self.stop.subscribe(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Whether the node has joined its cluster, and serves.
+    pub fn is_ready(&self) -> bool {
+        let mut controller = self.controller.iter();
+        controller.all(|it| it.status().borrow().active_id.is_some())
+            && self.broker.as_ref().is_none_or(|it| it.ready().is_ok())
+    }
+
+    /// Creates a topic unless it exists. Only a broker does.
+    pub async fn create_topic(
+        &self,
+        topic: CreateTopic,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        match &self.broker {
+            Some(broker) => broker.create_topic(topic, deadline).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Waits for a failure that stops the node, and returns its reason.
+    pub fn wait_failed(&self) -> impl Future<Output = String> + Send + 'static {
+        let mut failed = self.failed.subscribe();
+        async move {
+            let reason = match failed.wait_for(Option::is_some).await {
+                Ok(reason) => reason.clone(),
+                Err(_) => None,
+            };
+            match reason {
+                Some(reason) => reason,
+                // The node was shut down.
+                None => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Stops the node. If others keep running, leadership moves to them first. Then all files are
+    /// synced and closed.
+    pub async fn shutdown(self, departure: Departure) {
+        match (&self.broker, departure) {
+            (Some(broker), Departure::FromTheCluster) => broker.shutdown().await,
+            (Some(broker), Departure::WithTheCluster) => broker.stop().await,
+            (None, _) => {}
+        }
+        if let (Some(controller), Departure::FromTheCluster) = (&self.controller, departure) {
+            // The successor reports on the internal port, so that port is still open.
+            controller.hand_over().await;
+        }
+        self.stop.send_replace(true);
+        if let Some(controller) = self.controller {
+            controller.stop().await;
+        }
+        for thread in self.threads {
+            thread.stop().await;
+        }
+        if let Some(traces) = self.traces {
+            traces.stop().await;
+        }
+        drop(self.lock);
+    }
+
+    /// The node's state.
+    pub fn state(&self) -> NodeState {
+        if *self.stop.borrow() {
+            return NodeState::Stopping;
+        }
+        match &self.broker {
+            Some(broker) if !*broker.recovered().borrow() => NodeState::Starting,
+            _ => NodeState::Serving,
+        }
+    }
+}
+
+/// Reads certificates and keys as the start of a node does, and starts nothing. `warn` is told if
+/// only the console would not work.
+pub fn check_files(config: &NodeConfig, warn: impl FnOnce(String)) -> Result<(), NodeError> {
+    let security = Security::load(config).map_err(NodeError)?;
+    if let Some(error) = security.certificate_error() {
+        return Err(NodeError(error));
+    }
+    if let Some(error) = security.console_error() {
+        warn(error);
+    }
+    collector_tls(config).map(drop).map_err(NodeError)
+}
+
+fn millis(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+}
+
+fn endpoint(endpoint: &crate::config::Endpoint) -> Endpoint {
+    Endpoint {
+        host: endpoint.host().to_owned(),
+        port: endpoint.port(),
+    }
+}
+
+/// The address to connect to from this machine. A port on every address is reached on loopback.
+pub fn local_address(mut listen: SocketAddr) -> SocketAddr {
+    match listen.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => listen.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(ip) if ip.is_unspecified() => listen.set_ip(Ipv6Addr::LOCALHOST.into()),
+        _ => {}
+    }
+    listen
+}
+
+/// Binds the listeners of a broker. They share one limit of connections.
+async fn bind_clients(config: &NodeConfig, security: &Security) -> Result<Vec<Port>, NodeError> {
+    let (shared, mut ports) = (client_purpose(), Vec::new());
+    let all = config.listeners.iter().zip(&security.listeners);
+    for (listener, protection) in all.filter(|_| config.roles.broker) {
+        let purpose = PortPurpose {
+            listener: (!ports.is_empty()).then(|| listener.name.as_str().into()),
+            tls: protection.tls.clone(),
+            needs_tls: protection.needs_tls,
+            ..shared.clone()
+        };
+        let key = match ports.is_empty() && listener.security.is_none() {
+            true => "listen.client".to_owned(),
+            false => format!("the listener {}", listener.name),
+        };
+        let port = patiently(|| bind(listener.listen, &key, purpose.clone())).await;
+        ports.push(port.map_err(NodeError)?);
+    }
+    Ok(ports)
+}
+
+fn client_purpose() -> PortPurpose {
+    PortPurpose {
+        name: "client",
+        hint: "It speaks gRPC (package ottla.v1), Apache Kafka's protocol and HTTP/1.".to_owned(),
+        ..PortPurpose::default()
+    }
+}
+
+fn internal_purpose() -> PortPurpose {
+    PortPurpose {
+        name: "internal",
+        hint: "It is for the nodes of the cluster; clients use the client port (9092 by default)."
+            .to_owned(),
+        ..PortPurpose::default()
+    }
+}
+
+fn bind(address: SocketAddr, key: &str, purpose: PortPurpose) -> Result<Port, Refusal> {
+    let listener = listener::bind(address).map_err(|error| {
+        let remedy = match error.kind() {
+            std::io::ErrorKind::AddrInUse => {
+                "another process uses it: stop that process, or choose another address"
+            }
+            std::io::ErrorKind::AddrNotAvailable => {
+                "this machine does not have that address: choose one that it has"
+            }
+            std::io::ErrorKind::PermissionDenied => "choose a port above 1023",
+            _ => "choose another address",
+        };
+        let reason = format!("cannot listen on {address} ({key}): {error}; {remedy}");
+        match error.kind() {
+            std::io::ErrorKind::AddrInUse => Refusal::passing(reason),
+            _ => Refusal::lasting(reason),
+        }
+    })?;
+    Ok(Port { listener, purpose })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,8 @@
+//! A certificate authority for a cluster, and the certificates that it issues to nodes and users.
+
+mod authority;
+mod client_files;
+mod folder;
+
+pub use authority::{Host, Validity};
+pub use folder::{Folder, FolderError, Made, is_user_name};
