@@ -9,7 +9,9 @@ use std::time::Duration;
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use ottla_model::config::typed_value;
+use ottla_model::limits::ORDINARY_BATCH_BYTES_MAX;
 use ottla_model::units;
+use ottla_model::units::{parse_bytes, show_bytes};
 use ottla_views::nearest::nearest;
 
 use crate::cmd::{
@@ -240,6 +242,17 @@ pub fn log_filter(text: &str) -> Result<String, String> {
     Err(format!("'{unknown}' is not a log level; {hint}"))
 }
 
+/// Parses the size of a batch, or of a value that must fit into one.
+pub fn batch_bytes(text: &str) -> Result<usize, String> {
+    let bytes = parse_bytes(text).map_err(|error| error.to_string())?;
+    let fitting = usize::try_from(bytes).ok();
+    let fitting = fitting.filter(|bytes| *bytes <= ORDINARY_BATCH_BYTES_MAX);
+    fitting.ok_or_else(|| {
+        let most = show_bytes(ORDINARY_BATCH_BYTES_MAX as u64);
+        format!("{} exceeds the largest batch, {most}", show_bytes(bytes))
+    })
+}
+
 /// The error for a command line in which a number is invalid, without the words of Rust's parser.
 pub fn number_refused(error: &clap::Error) -> Option<String> {
     let cause: &ParseIntError = error.source()?.downcast_ref()?;
@@ -303,6 +316,16 @@ mod tests {
         let own = own.map(|arg| (format!("{} {arg}", command.get_name()), arg.clone()));
         let below = command.get_subcommands().flat_map(all_options);
         own.chain(below).collect()
+    }
+
+    #[test]
+    fn a_batch_has_a_size_with_a_unit_and_a_limit() {
+        assert_eq!(batch_bytes("2MiB"), Ok(2 << 20));
+        assert_eq!(batch_bytes("2 mib"), Ok(2 << 20));
+        assert_eq!(batch_bytes("16384"), Ok(16_384));
+        let refused = batch_bytes("1GiB").unwrap_err();
+        assert_eq!(refused, "1 GiB exceeds the largest batch, 8 MiB");
+        assert!(batch_bytes("large").unwrap_err().contains("not a size"));
     }
 
     #[test]

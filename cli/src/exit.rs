@@ -5,9 +5,11 @@ use std::fmt;
 
 use ottla_client::{ClientError, CommitError, ConsumeError, ProduceError};
 use ottla_java::InvalidSetting;
+use ottla_lab::LabError;
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 use ottla_tls::issue::FolderError;
+use ottla_views::text::error_line;
 
 use crate::output::{self, StdoutClosed};
 
@@ -95,18 +97,7 @@ impl CommandError {
 impl fmt::Display for CommandError {
     /// The reason and its causes on one line. A cause that its parent already quotes is omitted.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut said = String::new();
-        for cause in self.reason.chain() {
-            let text = cause.to_string().replace('\n', " ");
-            if said.contains(&text) {
-                continue;
-            }
-            if !said.is_empty() {
-                said.push_str(": ");
-            }
-            said.push_str(&text);
-        }
-        f.write_str(&said)?;
+        f.write_str(&error_line(self.reason.as_ref()))?;
         match &self.advice {
             Some(advice) => write!(f, "; {advice}"),
             None => Ok(()),
@@ -178,6 +169,11 @@ fn exit_for(error: &anyhow::Error) -> Exit {
         }
         if cause.is::<InvalidSetting>() || cause.is::<FolderError>() {
             return Exit::Usage;
+        }
+        match cause.downcast_ref::<LabError>() {
+            Some(LabError::Usage(_)) => return Exit::Usage,
+            Some(LabError::TimedOut(_)) => return Exit::TimedOut,
+            None => {}
         }
         match cause.downcast_ref::<ClientError>() {
             Some(ClientError::Config(_)) => return Exit::Usage,

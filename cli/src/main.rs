@@ -3,11 +3,8 @@
 
 mod access;
 mod args;
-mod bench;
 mod client_file;
 mod cmd;
-mod dev;
-mod drill;
 mod duration;
 mod exit;
 mod format;

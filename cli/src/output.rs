@@ -6,8 +6,7 @@ use std::io::{self, BufWriter, Write};
 use std::os::fd::AsFd;
 
 use clap::ValueEnum;
-use comfy_table::{ContentArrangement, presets};
-pub use ottla_views::text::{counted, joined, or_dash};
+pub use ottla_views::text::{Table, counted, joined, or_dash};
 use serde::Serialize;
 use tokio::io::Interest;
 use tokio::net::unix::pipe::Sender;
@@ -68,42 +67,6 @@ pub fn stdout_error(error: io::Error) -> anyhow::Error {
 /// moment, so that a reader does not wait for a full buffer.
 pub fn stdout() -> BufWriter<io::Stdout> {
     BufWriter::with_capacity(256 * 1024, io::stdout())
-}
-
-/// A table under construction.
-#[derive(Debug)]
-pub struct Table {
-    table: comfy_table::Table,
-}
-
-impl Table {
-    /// A table with these column names.
-    pub fn new<'a>(columns: impl IntoIterator<Item = &'a str>) -> Table {
-        let mut table = comfy_table::Table::new();
-        table
-            .load_preset(presets::NOTHING)
-            .set_content_arrangement(ContentArrangement::Disabled)
-            .set_header(columns);
-        Table { table }
-    }
-
-    /// Adds a row.
-    pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        self.table.add_row(cells);
-    }
-
-    /// The table as lines without trailing spaces.
-    pub fn render(mut self) -> String {
-        for column in self.table.column_iter_mut() {
-            column.set_padding((0, 2));
-        }
-        let mut text = String::new();
-        for line in self.table.lines() {
-            text.push_str(line.trim_end());
-            text.push('\n');
-        }
-        text
-    }
 }
 
 /// Prints a result as JSON, or as the text that `table` returns.
@@ -170,17 +133,6 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-
-    #[test]
-    fn a_table_has_aligned_columns_and_no_trailing_blanks() {
-        let mut table = Table::new(["NAME", "PARTITIONS"]);
-        table.row(["orders".to_owned(), "3".to_owned()]);
-        table.row(["a".to_owned(), "12".to_owned()]);
-        assert_eq!(
-            table.render(),
-            "NAME    PARTITIONS\norders  3\na       12\n"
-        );
-    }
 
     #[tokio::test]
     async fn a_pipe_without_reader_is_noticed_without_writing_to_it() {

@@ -6,17 +6,16 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use ottla_client::{Acks, Client, Compression, ProducerConfig};
-
-use crate::args::{KeyValue, RequestArgs, many, topic_setting};
-use crate::bench::{
-    self, BenchTopic, Rate, Report, STAMP_BYTES, Scene, Settings, TopicShape, Writing, batch_bytes,
+use ottla_lab::bench::{
+    self, BenchTopic, Rate, Report, STAMP_BYTES, Scene, Settings, TopicShape, Writing,
 };
+
+use super::produce::AcksArg;
+use crate::args::{KeyValue, RequestArgs, batch_bytes, many, topic_setting};
 use crate::duration;
 use crate::exit::{CommandError, CommandResult};
 use crate::output::{self, counted};
 use crate::{session, signals};
-
-use super::produce::AcksArg;
 
 /// The default warm-up of a latency run.
 const WARMUP: Duration = Duration::from_secs(1);
@@ -356,6 +355,7 @@ impl Stage {
             settings,
             warmup,
             stop: Arc::new(AtomicBool::new(false)),
+            progress: super::LAB.progress,
         }
     }
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use clap::Args;
 use ottla_client::{Client, ClientError};
+use ottla_lab::dev::{DevCluster, DevOptions, Manifest, Place, Ready, Shape};
 use serde::Serialize;
 
 use crate::args::OutputArgs;
-use crate::dev::{DevCluster, DevOptions, Manifest, Place, Ready, Shape};
 use crate::duration;
 use crate::exit::{CommandError, CommandResult};
 use crate::output::{self, Table};
@@ -86,6 +86,7 @@ impl DevArgs {
             secure: self.secure,
             relays: BTreeMap::new(),
             hooks: super::server::hooks(),
+            callbacks: super::LAB,
         }
     }
 }
@@ -122,7 +123,7 @@ pub async fn run(args: DevArgs) -> CommandResult {
             }
         }
         Ok(None) => Ok(()),
-        Err(error) => Err(error),
+        Err(error) => Err(error.into()),
     };
     logging::nodes_stop();
     output::note("stopping");
@@ -284,10 +285,42 @@ fn table(manifest: &Manifest) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
+    use ottla_lab::dev::{ManifestNode, config_file, describe};
     use ottla_node::config::{Endpoint, RoleName};
 
     use super::*;
-    use crate::dev::ManifestNode;
+
+    #[test]
+    fn the_sizes_of_a_nodes_log_are_told_where_people_look() {
+        let manifest = describe(
+            Shape::Combined { nodes: 1 },
+            &[(9092, 9093)],
+            Path::new("d"),
+        );
+        let log = config_file(&manifest, &manifest.nodes[0]).log;
+        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/settings.md");
+        let page = std::fs::read_to_string(page).unwrap().replace('`', "");
+        let program = <crate::args::Cli as clap::CommandFactory>::command();
+        let dev = program.find_subcommand("dev").unwrap();
+        let help = dev
+            .get_long_about()
+            .unwrap()
+            .to_string()
+            .replace(" is ", " ");
+        for (key, bytes) in [
+            ("journal_file_bytes", log.journal_file_bytes),
+            ("checkpoint_bytes", log.checkpoint_bytes),
+            ("tail_cache_bytes", log.tail_cache_bytes),
+        ] {
+            let said = format!("log.{key} {} MiB", bytes >> 20);
+            assert!(
+                page.contains(&said) && help.contains(&said),
+                "{said}: {help}"
+            );
+        }
+    }
 
     #[test]
     fn two_controllers_are_worth_a_warning() {

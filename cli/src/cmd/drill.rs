@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use ottla_lab::dev::Shape;
+use ottla_lab::drill::{self, DrillOptions, Report};
 use ottla_views::drills::Target;
 
 use crate::args::OutputArgs;
-use crate::dev::Shape;
-use crate::drill::{self, DrillOptions, Report};
 use crate::exit::{CommandError, CommandResult};
 use crate::{output, signals};
 
@@ -109,6 +109,7 @@ pub async fn run(command: DrillCommand) -> CommandResult {
         client_config: args.client_config,
         shape,
         rate: args.rate,
+        callbacks: super::LAB,
     };
     let mut stop = signals::stop_or_quit()?;
     let mut running = ManuallyDrop::new(Box::pin(drill::run(&options)));

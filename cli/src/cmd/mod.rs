@@ -25,3 +25,17 @@ pub mod trim;
 pub mod txn;
 pub mod upgrade;
 pub mod user;
+
+use ottla_lab::{Callbacks, LabError};
+
+use crate::{logging, output, session};
+
+/// What this program does for development clusters, drills and benchmarks.
+const LAB: Callbacks = Callbacks {
+    progress: |line| output::note(line),
+    before_stop: logging::nodes_stop,
+    client_security: |file| match session::client_settings(file) {
+        Ok(settings) => Ok(settings.security),
+        Err(error) => Err(LabError::Usage(error.to_string()).into()),
+    },
+};

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
+use ottla_lab::drill;
 use ottla_node::config::{
     LogSettings, NodeConfig, Outcome, Overrides, SecuritySettings, TraceSettings,
 };
@@ -20,7 +21,7 @@ use tracing::info;
 use crate::args::OutputArgs;
 use crate::exit::{CommandError, CommandResult, Exit};
 use crate::output::{self, OutputFormat};
-use crate::{drill, logging, parent, signals};
+use crate::{logging, parent, signals};
 
 /// Where the image looks for a file.
 const IMAGE_FILE: &str = "/etc/ottla/ottla.toml";

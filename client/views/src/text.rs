@@ -1,4 +1,8 @@
-//! Counts and lists for sentences and tables.
+//! Counts, lists, tables and errors as text.
+
+use std::error::Error;
+
+use comfy_table::{ContentArrangement, presets};
 
 /// A count with its noun in singular or plural: `1 record`, `2 records`, `3 batches`.
 pub fn counted(count: impl TryInto<u64>, thing: &str) -> String {
@@ -26,6 +30,58 @@ pub fn or_dash<T: std::fmt::Display>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
+/// An error and its causes on one line. A cause that its parent already quotes is omitted.
+pub fn error_line(error: &dyn Error) -> String {
+    let mut said = String::new();
+    for cause in std::iter::successors(Some(error), |&it| it.source()) {
+        let text = cause.to_string().replace('\n', " ");
+        if said.contains(&text) {
+            continue;
+        }
+        if !said.is_empty() {
+            said.push_str(": ");
+        }
+        said.push_str(&text);
+    }
+    said
+}
+
+/// A table under construction.
+#[derive(Debug)]
+pub struct Table {
+    table: comfy_table::Table,
+}
+
+impl Table {
+    /// A table with these column names.
+    pub fn new<'a>(columns: impl IntoIterator<Item = &'a str>) -> Table {
+        let mut table = comfy_table::Table::new();
+        table
+            .load_preset(presets::NOTHING)
+            .set_content_arrangement(ContentArrangement::Disabled)
+            .set_header(columns);
+        Table { table }
+    }
+
+    /// Adds a row.
+    pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
+        self.table.add_row(cells);
+    }
+
+    /// The table as lines without trailing spaces.
+    pub fn render(mut self) -> String {
+        for column in self.table.column_iter_mut() {
+            column.set_padding((0, 2));
+        }
+        let mut text = String::new();
+        for line in self.table.lines() {
+            text.push_str(line.trim_end());
+            text.push('\n');
+        }
+        text
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -36,6 +92,17 @@ mod tests {
         assert_eq!(counted(0usize, "partition"), "0 partitions");
         assert_eq!(counted(1i32, "batch"), "1 batch");
         assert_eq!(counted(2u64, "batch"), "2 batches");
+    }
+
+    #[test]
+    fn a_table_has_aligned_columns_and_no_trailing_blanks() {
+        let mut table = Table::new(["NAME", "PARTITIONS"]);
+        table.row(["orders".to_owned(), "3".to_owned()]);
+        table.row(["a".to_owned(), "12".to_owned()]);
+        assert_eq!(
+            table.render(),
+            "NAME    PARTITIONS\norders  3\na       12\n"
+        );
     }
 
     #[test]

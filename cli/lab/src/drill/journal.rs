@@ -13,12 +13,13 @@ use anyhow::Context as _;
 use ottla_node::directory::holder;
 use ottla_views::clock::now_ms;
 use ottla_views::drills::{AuditReport, Drill, Round, State, Target};
+use ottla_views::text::error_line;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::Report;
 use crate::dev::{drills_home, try_lock};
-use crate::exit::{CommandError, CommandResult};
+use crate::error::usage;
 
 /// How many drills of a cluster are kept.
 const KEPT_MAX: usize = 50;
@@ -75,7 +76,7 @@ impl Journal {
         target: Target,
         times: u32,
         slo: Option<Duration>,
-    ) -> CommandResult<Journal> {
+    ) -> anyhow::Result<Journal> {
         let home = drills_home(cluster);
         let shown = home.display();
         fs::create_dir_all(&home).with_context(|| format!("cannot create {shown}"))?;
@@ -124,7 +125,7 @@ impl Journal {
     }
 
     /// Notes the result, and releases the cluster.
-    pub fn end(self, result: &CommandResult<Report>) {
+    pub fn end(self, result: &anyhow::Result<Report>) {
         let last = match result {
             Ok(report) => Entry::Finished {
                 passed: report.passed(),
@@ -132,7 +133,7 @@ impl Journal {
                 given_up: report.given_up,
             },
             Err(error) => Entry::Failed {
-                error: error.to_string(),
+                error: error_line(error.as_ref()),
             },
         };
         // The writer ends once the channel is closed and empty.
@@ -149,7 +150,7 @@ impl Journal {
     }
 }
 
-async fn take(cluster: &Path) -> CommandResult<File> {
+async fn take(cluster: &Path) -> anyhow::Result<File> {
     let home = drills_home(cluster);
     let deadline = Instant::now() + LOCK_PATIENCE;
     loop {
@@ -158,7 +159,7 @@ async fn take(cluster: &Path) -> CommandResult<File> {
         }
         if Instant::now() >= deadline {
             let process = holder(&home).map_or_else(String::new, |pid| format!(" (process {pid})"));
-            return Err(CommandError::usage(format_args!(
+            return Err(usage(format_args!(
                 "another drill runs on the cluster in {}{process}; wait until it has ended",
                 cluster.display()
             )));
@@ -299,7 +300,7 @@ fn apply(drill: &mut Drill, entry: Entry) {
 mod tests {
     use super::*;
 
-    async fn begin(cluster: &Path) -> CommandResult<Journal> {
+    async fn begin(cluster: &Path) -> anyhow::Result<Journal> {
         Journal::begin(cluster, Target::Broker, 2, None).await
     }
 
@@ -313,7 +314,7 @@ mod tests {
         }
     }
 
-    fn report(audit: AuditReport) -> CommandResult<Report> {
+    fn report(audit: AuditReport) -> anyhow::Result<Report> {
         Ok(Report::new(Target::Broker, Vec::new(), audit, 0, None))
     }
 

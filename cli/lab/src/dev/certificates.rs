@@ -6,7 +6,6 @@ use ottla_node::config::SecuritySection;
 use ottla_tls::issue::{Folder, Host, Validity};
 
 use super::manifest::{Manifest, ManifestNode, node_home};
-use crate::exit::CommandResult;
 
 /// The directory of the certificates in that of the cluster.
 pub const CERTIFICATES: &str = "certs";
@@ -18,7 +17,7 @@ const HOSTS: [&str; 3] = ["127.0.0.1", "localhost", "::1"];
 
 /// Makes an authority, a certificate for each node, and that of an administrator. Returns the
 /// administrator's client configuration.
-pub fn make(manifest: &Manifest, directory: &Path) -> CommandResult<PathBuf> {
+pub fn make(manifest: &Manifest, directory: &Path) -> anyhow::Result<PathBuf> {
     // Without a description there was no cluster, so nobody uses the files that a start has left.
     let folder = Folder::new(&directory.join(CERTIFICATES), true);
     let validity = Validity::from_now(DAYS);

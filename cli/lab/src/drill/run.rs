@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::Context as _;
 use ottla_client::{Client, ClientConfig, NewTopic};
 use ottla_views::drills::{AuditReport, Target};
+use ottla_views::text::counted;
 
 use super::audit::audit;
 use super::journal::{Journal, abandoned_topics};
@@ -17,8 +18,8 @@ use super::rounds::Rounds;
 use super::scene::Scene;
 use super::watch::Watchers;
 use crate::dev::Shape;
-use crate::exit::{CommandError, CommandResult};
-use crate::output::{counted, note};
+use crate::error::usage;
+use crate::{Callbacks, Progress};
 
 const PARTITIONS: usize = 12;
 
@@ -34,17 +35,20 @@ pub struct DrillOptions {
     pub client_config: Option<PathBuf>,
     pub shape: Shape,
     pub rate: u32,
+    pub callbacks: Callbacks,
 }
 
 /// Runs a drill.
-pub async fn run(options: &DrillOptions) -> CommandResult<Report> {
-    let target = options.target;
+pub async fn run(options: &DrillOptions) -> anyhow::Result<Report> {
+    let (target, callbacks) = (options.target, options.callbacks);
     let mut victims = match &options.data_dir {
         Some(_) if !target.works_on_running() => return Err(cannot_be_cut()),
-        Some(directory) => Victims::running(directory, options.client_config.as_deref())?,
+        Some(directory) => {
+            Victims::running(directory, options.client_config.as_deref(), callbacks)?
+        }
         None => {
-            note("starting a cluster for the drill");
-            Victims::own(options.shape, target == Target::Isolate).await?
+            (callbacks.progress)("starting a cluster for the drill");
+            Victims::own(options.shape, target == Target::Isolate, callbacks).await?
         }
     };
     let directory = victims.directory();
@@ -61,8 +65,8 @@ pub async fn run(options: &DrillOptions) -> CommandResult<Report> {
     report
 }
 
-fn cannot_be_cut() -> CommandError {
-    CommandError::usage(
+fn cannot_be_cut() -> anyhow::Error {
+    usage(
         "the nodes of a running cluster reach each other directly, so none can be cut off; omit \
          --data-dir, and the drill starts a cluster with relays between its nodes",
     )
@@ -72,7 +76,8 @@ async fn drill(
     options: &DrillOptions,
     victims: &mut Victims,
     journal: &mut Journal,
-) -> CommandResult<Report> {
+) -> anyhow::Result<Report> {
+    let progress = options.callbacks.progress;
     victims.wait_ready().await?;
     let client = connect(victims).await?;
     let run = SystemTime::now()
@@ -85,7 +90,7 @@ async fn drill(
         partitions: PARTITIONS,
         rate: options.rate,
     };
-    remove_abandoned(&client, victims.directory()).await;
+    remove_abandoned(&client, victims.directory(), progress).await;
     journal.writing(&load.topic);
     create_topic(&client, &load).await?;
     let scene = Scene::new(PARTITIONS);
@@ -110,14 +115,14 @@ async fn drill(
     };
     let rounds = rounds.run().await;
     journal.auditing();
-    note("reading all records back");
+    progress("reading all records back");
     writers.stop().await;
     let read = read_all(&client, &load).await;
     drop(follower);
     let (ledger, live) = scene.books();
     let (given_up, reason) = scene.refusals();
     if let Some(reason) = reason {
-        note(format_args!(
+        progress(&format!(
             "given up: {}; the last reason: {reason}",
             counted(given_up, "record")
         ));
@@ -126,7 +131,7 @@ async fn drill(
     let mut found = audit(&ledger, &read.load, &live);
     let (ledger, live) = scene.direct_books();
     found.add(audit(&ledger, &read.direct, &live));
-    clean_up(&client, &load.topic, &found).await;
+    clean_up(&client, &load.topic, &found, progress).await;
     Ok(Report::new(
         options.target,
         rounds?,
@@ -137,44 +142,42 @@ async fn drill(
 }
 
 /// Deletes the drill's topic. After a violation it is kept for examination.
-async fn clean_up(client: &Client, topic: &str, audit: &AuditReport) {
+async fn clean_up(client: &Client, topic: &str, audit: &AuditReport, progress: Progress) {
     for example in &audit.examples {
-        note(format_args!("audit: {example}"));
+        progress(&format!("audit: {example}"));
     }
     if !audit.is_clean() {
         return;
     }
-    delete(client, topic).await;
+    delete(client, topic, progress).await;
 }
 
 /// Deletes the topics that interrupted drills left.
-async fn remove_abandoned(client: &Client, cluster: &Path) {
+async fn remove_abandoned(client: &Client, cluster: &Path, progress: Progress) {
     let known = client.cluster();
     for topic in abandoned_topics(cluster) {
         if known.topic(&topic).is_some() {
-            delete(client, &topic).await;
+            delete(client, &topic, progress).await;
         }
     }
 }
 
 /// A topic that cannot be deleted does not change the drill's result.
-async fn delete(client: &Client, topic: &str) {
+async fn delete(client: &Client, topic: &str, progress: Progress) {
     if let Err(error) = client.admin().delete_topic(topic).await {
-        note(format_args!(
-            "the topic {topic} could not be removed: {error}"
-        ));
+        progress(&format!("the topic {topic} could not be removed: {error}"));
     }
 }
 
-async fn connect(victims: &Victims) -> CommandResult<Client> {
+async fn connect(victims: &Victims) -> anyhow::Result<Client> {
     let config = ClientConfig {
         client_id: "ottla-drill".to_owned(),
-        ..victims.manifest().client()?
+        ..victims.client()?
     };
     Ok(Client::connect(config).await?)
 }
 
-async fn create_topic(client: &Client, load: &Load) -> CommandResult {
+async fn create_topic(client: &Client, load: &Load) -> anyhow::Result<()> {
     let topic = NewTopic {
         partitions: Some(i32::try_from(load.partitions).context("too many partitions")?),
         ..NewTopic::new(load.topic.clone())

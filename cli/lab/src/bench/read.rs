@@ -12,6 +12,7 @@ use ottla_client::{
     Client, ClientConfig, ConsumedRecord, Consumer, ConsumerConfig, OffsetSpec, StartPosition,
 };
 use ottla_model::{Offset, PartitionIndex};
+use ottla_views::text::counted;
 use parking_lot::Mutex;
 
 use super::clock::Clock;
@@ -19,7 +20,6 @@ use super::meter::Meter;
 use super::payload::stamp;
 use super::topic::partitions;
 use super::worker::Gate;
-use crate::output::counted;
 
 /// How long a poll waits, and so how soon a request to stop is noticed.
 pub(super) const POLL: Duration = Duration::from_millis(100);

@@ -198,7 +198,7 @@ impl RoundWatch {
         }
         if !self.awaited.is_empty() {
             let partitions: Vec<usize> = self.awaited.iter().copied().collect();
-            let partitions = crate::output::joined(&partitions);
+            let partitions = ottla_views::text::joined(&partitions);
             missing.push(format!("partitions {partitions} do not acknowledge writes"));
         }
         missing.join(", ")

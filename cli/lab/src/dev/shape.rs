@@ -5,10 +5,10 @@ use std::path::Path;
 
 use ottla_node::config::{ConfigFile, Endpoint};
 use ottla_node::config::{ControllerEntry, NodeSection, RoleName};
+use ottla_views::text::counted;
 
 use super::certificates;
 use super::manifest::{DATA, Manifest, ManifestNode, node_home};
-use crate::output::counted;
 
 /// Which nodes there are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -182,36 +182,6 @@ mod tests {
         assert_eq!(file.advertise.internal.as_deref(), Some("127.0.0.1:9"));
         let controllers = file.controllers.iter().map(|it| it.address.as_str());
         assert!(controllers.eq(["127.0.0.1:9093", "127.0.0.1:9"]));
-    }
-
-    #[test]
-    fn the_sizes_of_a_nodes_log_are_told_where_people_look() {
-        let manifest = describe(
-            Shape::Combined { nodes: 1 },
-            &[(9092, 9093)],
-            Path::new("d"),
-        );
-        let log = config_file(&manifest, &manifest.nodes[0]).log;
-        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/settings.md");
-        let page = std::fs::read_to_string(page).unwrap().replace('`', "");
-        let program = <crate::args::Cli as clap::CommandFactory>::command();
-        let dev = program.find_subcommand("dev").unwrap();
-        let help = dev
-            .get_long_about()
-            .unwrap()
-            .to_string()
-            .replace(" is ", " ");
-        for (key, bytes) in [
-            ("journal_file_bytes", log.journal_file_bytes),
-            ("checkpoint_bytes", log.checkpoint_bytes),
-            ("tail_cache_bytes", log.tail_cache_bytes),
-        ] {
-            let said = format!("log.{key} {} MiB", bytes >> 20);
-            assert!(
-                page.contains(&said) && help.contains(&said),
-                "{said}: {help}"
-            );
-        }
     }
 
     #[test]

@@ -17,8 +17,7 @@ use ottla_node::directory;
 use serde::{Deserialize, Serialize};
 
 use super::process;
-use crate::exit::CommandResult;
-use crate::session::client_settings;
+use crate::Callbacks;
 
 /// The name of a node's data directory beside its configuration file.
 pub const DATA: &str = "data";
@@ -203,10 +202,10 @@ impl Manifest {
     }
 
     /// How to reach the cluster, as an administrator if it is closed.
-    pub fn client(&self) -> CommandResult<ClientConfig> {
-        let settings = self.client_config.as_deref().map(client_settings);
+    pub fn client(&self, callbacks: Callbacks) -> anyhow::Result<ClientConfig> {
+        let security = self.client_config.as_deref().map(callbacks.client_security);
         Ok(ClientConfig {
-            security: settings.transpose()?.unwrap_or_default().security,
+            security: security.transpose()?.unwrap_or_default(),
             ..ClientConfig::new(self.bootstrap())
         })
     }

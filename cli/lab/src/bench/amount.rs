@@ -1,21 +1,8 @@
-//! Sizes of batches and rates of records or bytes. Pure; the units are those of
-//! [`ottla_model::units`].
+//! Rates of records or bytes. Pure; the units are those of [`ottla_model::units`].
 
 use std::str::FromStr;
 
-use ottla_model::limits::ORDINARY_BATCH_BYTES_MAX;
-use ottla_model::units::{Amount, AmountUnit, parse_bytes, show_bytes};
-
-/// Parses the size of a batch, or of a value that must fit into one.
-pub fn batch_bytes(text: &str) -> Result<usize, String> {
-    let bytes = parse_bytes(text).map_err(|error| error.to_string())?;
-    let fitting = usize::try_from(bytes).ok();
-    let fitting = fitting.filter(|bytes| *bytes <= ORDINARY_BATCH_BYTES_MAX);
-    fitting.ok_or_else(|| {
-        let most = show_bytes(ORDINARY_BATCH_BYTES_MAX as u64);
-        format!("{} exceeds the largest batch, {most}", show_bytes(bytes))
-    })
-}
+use ottla_model::units::{Amount, AmountUnit};
 
 /// How much is sent in a second.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,16 +55,6 @@ impl FromStr for Rate {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_batch_has_a_size_with_a_unit_and_a_limit() {
-        assert_eq!(batch_bytes("2MiB"), Ok(2 << 20));
-        assert_eq!(batch_bytes("2 mib"), Ok(2 << 20));
-        assert_eq!(batch_bytes("16384"), Ok(16_384));
-        let refused = batch_bytes("1GiB").unwrap_err();
-        assert_eq!(refused, "1 GiB exceeds the largest batch, 8 MiB");
-        assert!(batch_bytes("large").unwrap_err().contains("not a size"));
-    }
 
     #[test]
     fn a_rate_counts_records_unless_it_names_bytes() {

@@ -1,9 +1,9 @@
 //! The report of a run: its settings, its totals, and one interval per second. Pure.
 
+use ottla_views::text::{Table, or_dash};
 use serde::Serialize;
 
 use super::meter::{Latency, Stretch};
-use crate::output::{Table, or_dash};
 
 /// The settings of a run.
 #[derive(Debug, Clone, PartialEq, Serialize)]

@@ -1,4 +1,4 @@
-//! A benchmark run: starts the clients, prints intervals and builds the report.
+//! A benchmark run: starts the clients, reports intervals and builds the report.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,9 +15,9 @@ use super::read::{self, Tail};
 use super::report::{Interval, Report, Settings};
 use super::worker::Workers;
 use super::write::{self, Writing};
-use crate::output;
+use crate::Progress;
 
-/// How often an interval is printed.
+/// How often an interval is reported.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The cluster and the settings of a run.
@@ -28,6 +28,7 @@ pub struct Scene {
     pub warmup: Duration,
     /// Set to end the run early. The measurements so far are reported.
     pub stop: Arc<AtomicBool>,
+    pub progress: Progress,
 }
 
 /// The measurements that the clients of a run share.
@@ -96,7 +97,7 @@ pub async fn consume(scene: &Scene, in_group: bool) -> anyhow::Result<Report> {
     let (clock, running) = workers.start().await?;
     let intervals = watch(scene, clock, &meters, running.finish(&scene.stop)).await;
     if let Some(group) = group {
-        group.close().await;
+        group.close(scene.progress).await;
     }
     let intervals = intervals?;
     Ok(meters.report("consume", scene.settings.clone(), intervals))
@@ -154,6 +155,7 @@ fn add_writers(
             meter: Arc::clone(&meters.acknowledged),
             sent: Arc::clone(&meters.sent),
             stop: Arc::clone(&scene.stop),
+            progress: scene.progress,
         };
         let (client, writing) = (scene.client.clone(), writing.clone());
         workers.add("producer", move |gate| {
@@ -163,7 +165,7 @@ fn add_writers(
     Ok(())
 }
 
-/// Prints an interval each second until the work is done.
+/// Reports an interval each second until the work is done.
 async fn watch(
     scene: &Scene,
     clock: Clock,
@@ -189,7 +191,7 @@ async fn watch(
                     consumed: of(scene.settings.consumers, &meters.consumed),
                 };
                 if interval.acknowledged.is_some() || interval.consumed.is_some() {
-                    output::note(interval.text(&scene.settings));
+                    (scene.progress)(&interval.text(&scene.settings));
                     intervals.push(interval);
                 }
             }

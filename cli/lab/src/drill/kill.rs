@@ -6,21 +6,22 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use ottla_client::Client;
 use ottla_client::v1::DescribeQuorumResponse;
+use ottla_client::{Client, ClientConfig};
 use ottla_node::Hooks;
 use ottla_node::config::{NodeConfig, Overrides};
 use ottla_node::directory::holder;
 use ottla_views::observe::{self, Expected};
+use ottla_views::text::joined;
 use rustix::process::Signal;
 use tokio::time::{Instant, sleep};
 
 use super::full_disk;
 use super::paused::Paused;
 use super::relay::Relays;
+use crate::Callbacks;
 use crate::dev::{self, DevCluster, DevOptions, Manifest, ManifestNode, Place, Shape};
-use crate::exit::{CommandError, CommandResult, Exit};
-use crate::output::joined;
+use crate::error::{is_usage, timed_out, usage};
 
 /// How often the nodes' processes are checked.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -56,15 +57,17 @@ pub struct Running {
     cluster: Option<u32>,
     /// The nodes that are killed or stopped.
     down: BTreeSet<i32>,
+    callbacks: Callbacks,
 }
 
 impl Running {
-    fn new(directory: &Path, manifest: Manifest) -> Running {
+    fn new(directory: &Path, manifest: Manifest, callbacks: Callbacks) -> Running {
         Running {
             directory: directory.to_owned(),
             manifest,
             cluster: holder(directory),
             down: BTreeSet::new(),
+            callbacks,
         }
     }
 
@@ -96,7 +99,11 @@ impl Drop for Running {
 
 impl Victims {
     /// Starts a cluster for the drill, with relays between its nodes if one is to be cut off.
-    pub async fn own(shape: Shape, has_relays: bool) -> CommandResult<Victims> {
+    pub async fn own(
+        shape: Shape,
+        has_relays: bool,
+        callbacks: Callbacks,
+    ) -> anyhow::Result<Victims> {
         let mut relays = None;
         if has_relays {
             let ids = shape.nodes().into_iter().map(|(id, _)| id);
@@ -111,6 +118,7 @@ impl Victims {
             secure: false,
             relays: addresses.context("cannot open relays")?.unwrap_or_default(),
             hooks: Hooks::default(),
+            callbacks,
         };
         let cluster = DevCluster::start(options).await?;
         if let Some(relays) = &mut relays {
@@ -123,25 +131,31 @@ impl Victims {
 
     /// Uses a running cluster. `client_config` is for one that is closed and does not say how to
     /// connect.
-    pub fn running(directory: &Path, client_config: Option<&Path>) -> CommandResult<Victims> {
+    pub fn running(
+        directory: &Path,
+        client_config: Option<&Path>,
+        callbacks: Callbacks,
+    ) -> anyhow::Result<Victims> {
         // The description of a running cluster has absolute paths, and is written again.
         let resolved = std::fs::canonicalize(directory);
         let directory = resolved.as_deref().unwrap_or(directory);
         let mut manifest = Manifest::load(directory)?.ok_or_else(|| {
-            CommandError::usage(format_args!(
+            usage(format_args!(
                 "there is no cluster in {}; start one with: ottla dev --processes --data-dir {}",
                 directory.display(),
                 directory.display()
             ))
         })?;
         if let Some(obstacle) = obstacle_now(directory, &manifest) {
-            return Err(CommandError::usage(obstacle));
+            return Err(usage(obstacle));
         }
         manifest.make_movable()?;
         if manifest.client_config.is_none() && manifest.is_closed() {
             manifest.client_config = client_config.map(std::path::absolute).transpose()?;
         }
-        Ok(Victims::Running(Running::new(directory, manifest)))
+        Ok(Victims::Running(Running::new(
+            directory, manifest, callbacks,
+        )))
     }
 
     /// The cluster's directory.
@@ -159,6 +173,14 @@ impl Victims {
         }
     }
 
+    /// How to reach the cluster, as an administrator if it is secured.
+    pub fn client(&self) -> anyhow::Result<ClientConfig> {
+        match self {
+            Victims::Own(own) => own.cluster.client(),
+            Victims::Running(running) => running.manifest.client(running.callbacks),
+        }
+    }
+
     /// How many nodes a healthy cluster has.
     fn expected(&self) -> Expected {
         Expected {
@@ -168,21 +190,21 @@ impl Victims {
     }
 
     /// Waits until every node is there and every replica in sync.
-    pub async fn wait_healthy(&self) -> CommandResult<ottla_client::Client> {
-        let config = self.manifest().client()?;
+    pub async fn wait_healthy(&self) -> anyhow::Result<ottla_client::Client> {
+        let config = self.client()?;
         dev::wait_healthy(&config, self.expected(), HEALTHY_PATIENCE).await
     }
 
     /// Like [`Victims::wait_healthy`], before the first kill. A node that is not running ends the
     /// wait with an error, because nothing would start it.
-    pub async fn wait_ready(&self) -> CommandResult {
+    pub async fn wait_ready(&self) -> anyhow::Result<()> {
         let dead = async {
             let Victims::Running(running) = self else {
                 return std::future::pending().await;
             };
             loop {
                 if let Some(obstacle) = obstacle_now(&running.directory, &running.manifest) {
-                    return CommandError::usage(obstacle);
+                    return usage(obstacle);
                 }
                 sleep(LOOK_INTERVAL).await;
             }
@@ -195,25 +217,25 @@ impl Victims {
     }
 
     /// Ends if the cluster has other nodes. It would never count as healthy.
-    async fn changed(&self) -> CommandError {
+    async fn changed(&self) -> anyhow::Error {
         loop {
             // The nodes of a cluster that starts join one after the other.
             sleep(JOINING_PATIENCE).await;
-            let Ok(config) = self.manifest().client() else {
+            let Ok(config) = self.client() else {
                 continue;
             };
             let Ok(client) = Client::connect(config).await else {
                 continue;
             };
             match self.check_nodes(&client).await {
-                Err(error) if error.exit == Exit::Usage => return error,
+                Err(error) if is_usage(&error) => return error,
                 _ => {}
             }
         }
     }
 
     /// A drill starts what it kills, so it has to know all nodes.
-    async fn check_nodes(&self, client: &Client) -> CommandResult {
+    async fn check_nodes(&self, client: &Client) -> anyhow::Result<()> {
         let nodes = &self.manifest().nodes;
         let known = |is: fn(&ManifestNode) -> bool| -> BTreeSet<i32> {
             nodes.iter().filter(|it| is(it)).map(|it| it.id).collect()
@@ -226,7 +248,7 @@ impl Victims {
             && known(ManifestNode::is_controller) == voters;
         match is_same {
             true => Ok(()),
-            false => Err(CommandError::usage(
+            false => Err(usage(
                 "nodes were added or removed since `ottla dev` made this cluster, and a drill can \
                  start only those that it made; leave out --data-dir to drill a new cluster",
             )),
@@ -254,7 +276,12 @@ impl Victims {
 
     /// Waits until a node that was started at `since` votes, if it is a controller. Health tells
     /// only after a second that a controller is missing.
-    pub async fn wait_voting(&self, client: &Client, id: i32, since: Instant) -> CommandResult {
+    pub async fn wait_voting(
+        &self,
+        client: &Client,
+        id: i32,
+        since: Instant,
+    ) -> anyhow::Result<()> {
         let manifest = self.manifest();
         if !manifest.node(id).is_some_and(ManifestNode::is_controller) {
             return Ok(());
@@ -266,8 +293,9 @@ impl Victims {
                 return Ok(());
             }
             if Instant::now() >= deadline {
-                let reason = anyhow::anyhow!("controller {id} was started and does not vote");
-                return Err(CommandError::new(Exit::TimedOut, reason));
+                return Err(timed_out(format_args!(
+                    "controller {id} was started and does not vote"
+                )));
             }
             sleep(LOOK_INTERVAL).await;
         }
@@ -456,11 +484,12 @@ mod tests {
     #[tokio::test]
     async fn a_drill_does_not_wait_for_a_node_that_nobody_starts() {
         let manifest = Manifest::new(vec![node(1), node(2)]);
-        let victims = Victims::Running(Running::new(Path::new("d"), manifest));
+        let victims =
+            Victims::Running(Running::new(Path::new("d"), manifest, Callbacks::default()));
         // Far below the patience with a cluster that becomes healthy.
         let refused = tokio::time::timeout(Duration::from_secs(10), victims.wait_ready());
         let error = refused.await.unwrap().unwrap_err();
-        assert_eq!(error.exit, Exit::Usage);
+        assert!(is_usage(&error), "{error:#}");
         assert!(error.to_string().contains("is not running"), "{error}");
     }
 

@@ -7,8 +7,10 @@ use std::time::Duration;
 use anyhow::Context as _;
 use ottla_client::Client;
 use ottla_model::ErrorCode;
+use ottla_model::units::show_measured as show;
 use ottla_views::drills::{Round, Target};
 use ottla_views::observe::{self, Expected};
+use ottla_views::text::{counted, or_dash};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::direct::DirectWriters;
@@ -19,9 +21,7 @@ use super::plan::{Nodes, Plan};
 use super::readback::read_all;
 use super::run::DrillOptions;
 use super::scene::Scene;
-use crate::duration::show;
-use crate::exit::{CommandError, CommandResult, Exit};
-use crate::output::{counted, note, or_dash};
+use crate::error::timed_out;
 
 /// How often a condition is checked. Events carry their own times, so this does not affect the
 /// measurements.
@@ -44,7 +44,7 @@ pub struct Rounds<'a> {
 }
 
 impl Rounds<'_> {
-    pub async fn run(&mut self) -> CommandResult<Vec<Round>> {
+    pub async fn run(&mut self) -> anyhow::Result<Vec<Round>> {
         let scene = self.scene;
         wait_until(HEALTHY_PATIENCE, || scene.is_flowing())
             .await
@@ -54,7 +54,7 @@ impl Rounds<'_> {
             let round = self.round(number).await;
             let round = round.map_err(|error| error.context(format!("round {number}")))?;
             let shown = |duration: Option<Duration>| or_dash(duration.map(show));
-            note(format_args!(
+            (self.options.callbacks.progress)(&format!(
                 "round {number}: {}, back after {}, longest write pause {}, healthy after {}; {} \
                  acknowledged so far",
                 failed(self.options.target, round.victim),
@@ -68,7 +68,7 @@ impl Rounds<'_> {
         Ok(rounds)
     }
 
-    async fn round(&mut self, number: u32) -> CommandResult<Round> {
+    async fn round(&mut self, number: u32) -> anyhow::Result<Round> {
         let (scene, target) = (self.scene, self.options.target);
         self.victims.wait_healthy().await?;
         sleep(SETTLE).await;
@@ -95,7 +95,7 @@ impl Rounds<'_> {
     }
 
     /// Starts writers that keep to the victim, if it goes on while others count it as failed.
-    async fn direct_writers(&self, plan: &Plan) -> CommandResult<Option<DirectWriters>> {
+    async fn direct_writers(&self, plan: &Plan) -> anyhow::Result<Option<DirectWriters>> {
         let goes_on = matches!(
             self.options.target,
             Target::Pause | Target::Isolate | Target::FullDisk
@@ -107,13 +107,13 @@ impl Rounds<'_> {
             return Ok(None);
         };
         let partitions: BTreeSet<usize> = plan.affected.clone();
-        let config = manifest.client()?;
+        let config = self.victims.client()?;
         let started = DirectWriters::start(config, address, self.load, partitions, self.scene);
         Ok(Some(started.await?))
     }
 
     /// Has one node fail, and ends the failure even if the cluster did not recover from it.
-    async fn fail(&mut self, victim: i32, number: u32) -> CommandResult {
+    async fn fail(&mut self, victim: i32, number: u32) -> anyhow::Result<()> {
         let target = self.options.target;
         let recovered = match target {
             Target::Pause | Target::Isolate => {
@@ -160,7 +160,7 @@ impl Rounds<'_> {
     }
 
     /// Waits until writes are refused because the disk is full, and then reads everything.
-    async fn read_from_full_disk(&self) -> CommandResult {
+    async fn read_from_full_disk(&self) -> anyhow::Result<()> {
         let scene = self.scene;
         let refused = || scene.was_refused_with(ErrorCode::DiskFull.name());
         let refused = wait_until(HEALTHY_PATIENCE, refused).await;
@@ -172,7 +172,7 @@ impl Rounds<'_> {
     }
 
     /// Restarts the nodes one by one, each when all others are healthy.
-    async fn restart_each(&mut self, order: &[i32]) -> CommandResult {
+    async fn restart_each(&mut self, order: &[i32]) -> anyhow::Result<()> {
         for id in order {
             self.victims.wait_healthy().await?;
             self.victims.stop(*id).await?;
@@ -182,7 +182,7 @@ impl Rounds<'_> {
         Ok(())
     }
 
-    async fn kill_all(&mut self, order: &[i32], number: u32) -> CommandResult {
+    async fn kill_all(&mut self, order: &[i32], number: u32) -> anyhow::Result<()> {
         self.victims.kill_all().await?;
         self.scene.victim_failed();
         self.restart(order).await?;
@@ -193,7 +193,7 @@ impl Rounds<'_> {
     }
 
     /// Starts nodes again, and waits until those that are controllers vote.
-    async fn restart(&mut self, nodes: &[i32]) -> CommandResult {
+    async fn restart(&mut self, nodes: &[i32]) -> anyhow::Result<()> {
         let since = Instant::now();
         for id in nodes {
             self.victims.restart(*id).await?;
@@ -205,7 +205,7 @@ impl Rounds<'_> {
     }
 
     /// Waits until the round has only the cluster's health left to wait for.
-    async fn recovered(&mut self, number: u32) -> CommandResult {
+    async fn recovered(&mut self, number: u32) -> anyhow::Result<()> {
         let (scene, journal) = (self.scene, &mut *self.journal);
         wait_until(HEALTHY_PATIENCE, || {
             let is_complete = scene.round_misses().is_none();
@@ -236,12 +236,11 @@ fn failed(target: Target, victim: Option<i32>) -> String {
     }
 }
 
-async fn wait_until(at_most: Duration, mut holds: impl FnMut() -> bool) -> CommandResult {
+async fn wait_until(at_most: Duration, mut holds: impl FnMut() -> bool) -> anyhow::Result<()> {
     let deadline = Instant::now() + at_most;
     while !holds() {
         if Instant::now() >= deadline {
-            let reason = anyhow::anyhow!("timed out after {}", show(at_most));
-            return Err(CommandError::new(Exit::TimedOut, reason));
+            return Err(timed_out(format_args!("timed out after {}", show(at_most))));
         }
         sleep(LOOK_INTERVAL).await;
     }

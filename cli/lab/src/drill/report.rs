@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use ottla_model::units::show_measured as show;
 use ottla_views::drills::{AuditReport, DirectWrites, Round, Target};
+use ottla_views::text::{Table, counted, or_dash};
 use serde::Serialize;
 
 use super::measure::Spread;
-use crate::duration::show;
-use crate::output::{Table, counted, or_dash};
 
 /// The result of a drill.
 #[derive(Debug, Serialize)]

@@ -8,12 +8,13 @@ use std::sync::atomic::Ordering;
 use anyhow::bail;
 use ottla_client::{Client, ClientConfig, GroupConsumerConfig};
 use ottla_model::{Offset, PartitionIndex};
+use ottla_views::text::counted;
 use parking_lot::Mutex;
 
 use super::read::{PATIENCE, POLL, Shared, size, spans};
 use super::topic::partitions;
 use super::worker::Gate;
-use crate::output::{self, counted};
+use crate::Progress;
 
 /// A temporary group that reads all records which its topic has now.
 #[derive(Debug, Clone)]
@@ -44,12 +45,9 @@ impl Group {
     }
 
     /// Deletes the group after its members have left.
-    pub async fn close(self) {
+    pub async fn close(self, progress: Progress) {
         if let Err(error) = self.client.groups().delete(&self.name).await {
-            output::note(format_args!(
-                "could not delete group {}: {error}",
-                self.name
-            ));
+            progress(&format!("could not delete group {}: {error}", self.name));
         }
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use futures::future::{BoxFuture, FutureExt as _, join_all, select_all};
+use ottla_client::ClientConfig;
 use ottla_node::config::{Endpoint, NodeConfig, Overrides};
 use ottla_node::{Departure, Hooks, Node, directory};
 use ottla_views::observe::Expected;
@@ -18,8 +19,8 @@ use super::place::{Place, lock, open_place, remove_abandoned};
 use super::ready::{self, Ready};
 use super::shape::{Shape, config_file, describe};
 use super::{ports, process};
-use crate::exit::{CommandError, CommandResult};
-use crate::logging;
+use crate::Callbacks;
+use crate::error::usage;
 
 /// How long a node's process may take to stop before it is killed.
 const STOP_PATIENCE: Duration = Duration::from_secs(10);
@@ -40,6 +41,7 @@ pub struct DevOptions {
     pub relays: BTreeMap<i32, Endpoint>,
     /// For nodes that run in this process.
     pub hooks: Hooks,
+    pub callbacks: Callbacks,
 }
 
 /// A node that ended without being stopped.
@@ -58,6 +60,7 @@ pub struct DevCluster {
     elsewhere: Option<String>,
     running: Running,
     hooks: Hooks,
+    callbacks: Callbacks,
     /// Keeps others from starting the same cluster. Released when dropped.
     _lock: File,
     /// Declared last, so that the directory is removed after all files in it are closed.
@@ -72,7 +75,7 @@ enum Running {
 
 impl DevCluster {
     /// Starts every node. The nodes may not serve yet when this returns.
-    pub async fn start(options: DevOptions) -> CommandResult<DevCluster> {
+    pub async fn start(options: DevOptions) -> anyhow::Result<DevCluster> {
         let (directory, temporary) = open_place(&options.place)?;
         let lock = lock(&directory)?;
         remove_abandoned(&std::env::temp_dir());
@@ -88,6 +91,7 @@ impl DevCluster {
             elsewhere,
             running,
             hooks: options.hooks,
+            callbacks: options.callbacks,
             _lock: lock,
             _temporary: temporary,
         };
@@ -95,7 +99,7 @@ impl DevCluster {
         for id in ids {
             if let Err(error) = cluster.start_node(id).await {
                 cluster.stop().await;
-                return Err(error.into());
+                return Err(error);
             }
         }
         Ok(cluster)
@@ -103,6 +107,11 @@ impl DevCluster {
 
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
+    }
+
+    /// How to reach the cluster, as an administrator if it is secured.
+    pub fn client(&self) -> anyhow::Result<ClientConfig> {
+        self.manifest.client(self.callbacks)
     }
 
     pub fn directory(&self) -> &Path {
@@ -184,8 +193,8 @@ impl DevCluster {
     }
 
     /// Waits until every node serves, and says what keeps the cluster from being healthy.
-    pub async fn wait_ready(&mut self, at_most: Duration) -> CommandResult<Ready> {
-        let config = self.manifest.client()?;
+    pub async fn wait_ready(&mut self, at_most: Duration) -> anyhow::Result<Ready> {
+        let config = self.client()?;
         let expected = Expected {
             brokers: self.manifest.brokers(),
             controllers: self.manifest.controllers(),
@@ -193,7 +202,7 @@ impl DevCluster {
         tokio::select! {
             ready = ready::wait_ready(&config, expected, at_most) => ready,
             ended = self.wait_ended() => {
-                Err(anyhow::anyhow!("node {} ended ({})", ended.id, ended.reason).into())
+                Err(anyhow::anyhow!("node {} ended ({})", ended.id, ended.reason))
             }
         }
     }
@@ -201,7 +210,7 @@ impl DevCluster {
     /// Stops all nodes at the same time and waits until they have ended. This includes nodes that
     /// were restarted by another process, such as a drill, which is stopped first.
     pub async fn stop(mut self) {
-        logging::nodes_stop();
+        (self.callbacks.before_stop)();
         let drill = self.drill();
         match std::mem::replace(&mut self.running, Running::Threads(BTreeMap::new())) {
             Running::Threads(nodes) => {
@@ -301,7 +310,7 @@ fn store(manifest: &Manifest, directory: &Path) -> anyhow::Result<()> {
 
 /// Loads the description of the cluster in the directory, or makes a new one. Writes the nodes'
 /// configuration files that do not exist; existing ones may have been edited and stay.
-fn prepare(options: &DevOptions, directory: &Path) -> CommandResult<(Manifest, Option<String>)> {
+fn prepare(options: &DevOptions, directory: &Path) -> anyhow::Result<(Manifest, Option<String>)> {
     let mut elsewhere = None;
     let mut manifest = match Manifest::load(directory)? {
         Some(mut manifest) => {
@@ -348,17 +357,17 @@ fn moved_text(taken: u16, manifest: &Manifest) -> String {
 }
 
 /// Checks that an existing cluster matches the options and that none of its nodes is running.
-fn reuse(manifest: &Manifest, options: &DevOptions, directory: &Path) -> CommandResult {
+fn reuse(manifest: &Manifest, options: &DevOptions, directory: &Path) -> anyhow::Result<()> {
     let shape = Shape::of(manifest);
     if options.shape.is_some_and(|asked| asked != shape) {
-        return Err(CommandError::usage(format_args!(
+        return Err(usage(format_args!(
             "the cluster in {} has other nodes ({shape}); omit the number of nodes, or use another \
              --data-dir",
             directory.display()
         )));
     }
     if options.secure && manifest.client_config.is_none() {
-        return Err(CommandError::usage(format_args!(
+        return Err(usage(format_args!(
             "the cluster in {} is open; omit --secure, or use another --data-dir",
             directory.display()
         )));
@@ -367,7 +376,7 @@ fn reuse(manifest: &Manifest, options: &DevOptions, directory: &Path) -> Command
     if let (Some(asked), Some(first)) = (options.base_port, first.map(Endpoint::port))
         && asked != first
     {
-        return Err(CommandError::usage(format_args!(
+        return Err(usage(format_args!(
             "the first port of the cluster in {} is {first}, not {asked}; omit --base-port, or use \
              another --data-dir",
             directory.display()
@@ -380,7 +389,7 @@ fn reuse(manifest: &Manifest, options: &DevOptions, directory: &Path) -> Command
                  another cluster in another --data-dir",
                 node.id
             );
-            return Err(reason.into());
+            return Err(reason);
         }
         if let Some(client) = &node.client {
             ports::require_free(client.port())?;
@@ -395,7 +404,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::exit::Exit;
+    use crate::error::is_usage;
 
     fn options(shape: Option<Shape>, directory: &Path) -> DevOptions {
         DevOptions {
@@ -406,6 +415,7 @@ mod tests {
             secure: false,
             relays: BTreeMap::new(),
             hooks: Hooks::default(),
+            callbacks: Callbacks::default(),
         }
     }
 
@@ -424,7 +434,7 @@ mod tests {
         assert_eq!(fs::read_to_string(&again.nodes[0].config).unwrap(), edited);
         let three = options(Some(Shape::Combined { nodes: 3 }), directory.path());
         let refused = prepare(&three, directory.path()).unwrap_err();
-        assert_eq!(refused.exit, Exit::Usage);
+        assert!(is_usage(&refused), "{refused:#}");
         let refused = refused.to_string();
         assert!(refused.contains("has other nodes (2 nodes)"), "{refused}");
     }
@@ -502,7 +512,7 @@ mod tests {
         let (again, _) = prepare(&at(port), directory.path()).unwrap();
         assert_eq!(again, first);
         let refused = prepare(&at(port - 1), directory.path()).unwrap_err();
-        assert_eq!(refused.exit, Exit::Usage);
+        assert!(is_usage(&refused), "{refused:#}");
         let refused = refused.to_string();
         assert!(
             refused.contains(&format!("{port}, not {}", port - 1)),

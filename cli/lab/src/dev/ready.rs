@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use ottla_client::{Client, ClientConfig};
+use ottla_model::units::show_measured;
 use ottla_views::health::{Finding, FindingKind, Verdict};
 use ottla_views::observe::{self, Expected};
 use tokio::time::{Instant, sleep};
 
-use crate::exit::{CommandError, CommandResult, Exit};
+use crate::error::timed_out;
 
 /// How often a starting cluster is checked.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
@@ -25,7 +26,7 @@ pub async fn wait_healthy(
     config: &ClientConfig,
     expected: Expected,
     at_most: Duration,
-) -> CommandResult<Client> {
+) -> anyhow::Result<Client> {
     let ready = wait(config, expected, at_most, |verdict, _| verdict.healthy);
     Ok(ready.await?.client)
 }
@@ -36,7 +37,7 @@ pub async fn wait_ready(
     config: &ClientConfig,
     expected: Expected,
     at_most: Duration,
-) -> CommandResult<Ready> {
+) -> anyhow::Result<Ready> {
     wait(config, expected, at_most, is_ready).await
 }
 
@@ -52,7 +53,7 @@ async fn wait(
     expected: Expected,
     at_most: Duration,
     accepts: fn(&Verdict, bool) -> bool,
-) -> CommandResult<Ready> {
+) -> anyhow::Result<Ready> {
     let text = |finding: Finding| finding.text;
     let deadline = Instant::now() + at_most;
     let mut client = None;
@@ -88,11 +89,10 @@ async fn wait(
             },
         };
         if is_late {
-            let waited = crate::duration::show(at_most);
-            return Err(CommandError::new(
-                Exit::TimedOut,
-                anyhow::anyhow!("the cluster did not become healthy within {waited}: {problem}"),
-            ));
+            let waited = show_measured(at_most);
+            return Err(timed_out(format_args!(
+                "the cluster did not become healthy within {waited}: {problem}"
+            )));
         }
         sleep(LOOK_INTERVAL).await;
     }
@@ -101,9 +101,9 @@ async fn wait(
 #[cfg(test)]
 mod tests {
     use ottla_client::v1::ClusterView;
+    use ottla_views::health::{Observed, verdict};
 
     use super::*;
-    use ottla_views::health::{Observed, verdict};
 
     #[test]
     fn a_cluster_that_needs_a_person_is_ready_and_one_that_lacks_a_node_is_not() {

@@ -17,7 +17,7 @@ use super::meter::Meter;
 use super::payload::{Keys, Payload};
 use super::schedule::Schedule;
 use super::worker::Gate;
-use crate::output;
+use crate::Progress;
 
 /// The number of records whose outcome one task awaits. They are consecutive and so share one or
 /// two batches; awaiting them in order does not distort their latency.
@@ -52,6 +52,7 @@ pub struct Shared {
     /// Records handed to the producers.
     pub sent: Arc<AtomicU64>,
     pub stop: Arc<AtomicBool>,
+    pub progress: Progress,
 }
 
 /// Runs one writer.
@@ -197,6 +198,7 @@ impl Writer {
         let outage = Outage {
             timeout: self.timeout,
             stop: Arc::clone(&self.shared.stop),
+            progress: self.shared.progress,
         };
         self.outcomes.spawn(settle(chunk, clock, meter, outage));
         sent
@@ -208,6 +210,7 @@ impl Writer {
 struct Outage {
     timeout: Duration,
     stop: Arc<AtomicBool>,
+    progress: Progress,
 }
 
 impl Outage {
@@ -215,7 +218,7 @@ impl Outage {
         let lasts = now.saturating_sub(due) >= self.timeout && !meter.succeeded_since(due);
         if lasts && !self.stop.swap(true, Ordering::Relaxed) {
             let waited = show_duration(self.timeout);
-            output::note(format_args!(
+            (self.progress)(&format!(
                 "ending the run: no record was acknowledged for {waited} (--timeout)"
             ));
         }
@@ -264,6 +267,7 @@ mod tests {
         let outage = Outage {
             timeout: seconds(3),
             stop: Arc::default(),
+            progress: |_| {},
         };
         let stopped = || outage.stop.load(Ordering::Relaxed);
         let mut meter = Meter::new(Duration::ZERO);

@@ -13,7 +13,7 @@ use rustix::process::geteuid;
 
 use super::certificates::CERTIFICATES;
 use super::manifest::{Manifest, ManifestNode};
-use crate::exit::{CommandError, CommandResult};
+use crate::error::usage;
 
 /// The prefix of the names of temporary directories.
 const TEMPORARY_PREFIX: &str = "ottla-dev-";
@@ -28,7 +28,7 @@ pub enum Place {
 
 /// Opens the directory of a cluster and creates it if it does not exist. A temporary one is removed
 /// when the second value is dropped.
-pub fn open_place(place: &Place) -> CommandResult<(PathBuf, Option<tempfile::TempDir>)> {
+pub fn open_place(place: &Place) -> anyhow::Result<(PathBuf, Option<tempfile::TempDir>)> {
     match place {
         Place::Temporary => {
             let temporary = tempfile::Builder::new()
@@ -53,7 +53,7 @@ pub fn open_place(place: &Place) -> CommandResult<(PathBuf, Option<tempfile::Tem
 
 /// Refuses a directory that has other files than a cluster's, such as the data directory of a
 /// server.
-fn refuse_other(directory: &Path) -> CommandResult {
+fn refuse_other(directory: &Path) -> anyhow::Result<()> {
     // Creating the directory reports what is wrong with the path.
     let Ok(entries) = fs::read_dir(directory) else {
         return Ok(());
@@ -78,7 +78,7 @@ fn refuse_other(directory: &Path) -> CommandResult {
         true => "choose another --data-dir, or run the node that it belongs to with `ottla server`",
         false => "choose a --data-dir that is empty or does not exist yet",
     };
-    Err(CommandError::usage(format_args!(
+    Err(usage(format_args!(
         "{} holds {found} and no cluster of `ottla dev`; {way_out}",
         directory.display()
     )))
@@ -173,9 +173,11 @@ fn abandoned(directory: &Path) -> Option<(Manifest, File)> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_views::text::error_line;
+
     use super::*;
     use crate::dev::shape::{Shape, describe};
-    use crate::exit::Exit;
+    use crate::error::is_usage;
 
     #[test]
     fn what_belongs_to_something_else_is_refused_before_anything_is_made_there() {
@@ -188,7 +190,7 @@ mod tests {
         fs::create_dir(directory.path().join("broker")).unwrap();
         fs::create_dir(directory.path().join("controller")).unwrap();
         let refused = open_place(&place).unwrap_err();
-        assert_eq!(refused.exit, Exit::Usage);
+        assert!(is_usage(&refused), "{refused:#}");
         let refused = refused.to_string();
         assert!(refused.contains("broker and controller"), "{refused}");
         assert!(refused.contains("ottla server"), "{refused}");
@@ -202,7 +204,7 @@ mod tests {
     fn a_cluster_that_runs_is_told_without_the_words_of_the_system() {
         let directory = tempfile::tempdir().unwrap();
         let _first = lock(directory.path()).unwrap();
-        let refused = CommandError::from(lock(directory.path()).unwrap_err()).to_string();
+        let refused = error_line(lock(directory.path()).unwrap_err().as_ref());
         assert!(refused.contains("is already running"), "{refused}");
         assert!(!refused.contains("os error"), "{refused}");
     }

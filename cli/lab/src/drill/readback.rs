@@ -6,13 +6,13 @@ use std::time::Duration;
 use anyhow::Context as _;
 use ottla_client::{Client, ConsumedRecord, Consumer, ConsumerConfig, OffsetSpec, StartPosition};
 use ottla_model::{Offset, PartitionIndex};
+use ottla_views::text::counted;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::audit::{ReadBack, Seen};
 use super::load::{Load, decode};
 use super::scene::Scene;
-use crate::output::counted;
 
 const POLL: Duration = Duration::from_millis(200);
 /// How long a read may wait for records that must be there.

@@ -1,6 +1,6 @@
 //! Benchmarks: load on a cluster at full speed or at a fixed rate, and its measurement.
 //!
-//! Pure parts: `amount` (sizes and rates on the command line), `schedule` (when a record is due),
+//! Pure parts: `amount` (rates on the command line), `schedule` (when a record is due),
 //! `payload` (keys and values), `meter` (counts and histograms) and `report` (the result). Shells:
 //! `topic` (the topic of a run), `write` and `read` (clients, one thread each), `clock` (the common
 //! time) and `run`, which combines them.
@@ -18,7 +18,7 @@ mod topic;
 mod worker;
 mod write;
 
-pub use amount::{Rate, batch_bytes};
+pub use amount::Rate;
 pub use payload::STAMP_BYTES;
 pub use report::{Report, Settings};
 pub use run::{Scene, consume, latency, produce};
