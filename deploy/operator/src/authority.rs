@@ -7,20 +7,14 @@
 //! know only one of the two.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use anyhow::Context as _;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, SanType, date_time_ymd,
-};
+use ottla_tls::issue::{self, ClientLogin, Validity};
 use ring::digest::{SHA256, digest};
 
 use crate::resources::Security;
 
-/// Clocks of other machines may be this much behind.
-const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_hours(1);
 const DAY: SignedDuration = SignedDuration::from_hours(24);
 
 /// What the Secret of the authority has, and its keys there.
@@ -137,7 +131,8 @@ impl Authority {
             }
             Step::Promote => {
                 let next = after.next.take().context("no authority takes over")?;
-                after.cross = Some(cross(&self.key, &next.1, security, now)?);
+                let validity = validity(security.authority_days, now);
+                after.cross = Some(self.issuer()?.cross_sign(&next.1, validity)?);
                 after.old = Some(std::mem::replace(&mut after.certificate, next.0));
                 after.key = next.1;
                 after.since = now.as_second();
@@ -145,6 +140,11 @@ impl Authority {
             Step::Forget => (after.old, after.cross) = (None, None),
         }
         Ok(after)
+    }
+
+    fn issuer(&self) -> anyhow::Result<issue::Authority> {
+        issue::Authority::load_unchecked(self.certificate.clone(), &self.key)
+            .context("cannot use the CA")
     }
 }
 
@@ -177,6 +177,16 @@ pub struct Issued {
     pub mark: String,
     /// When to renew it, in seconds since 1970.
     pub renew: i64,
+}
+
+impl Issued {
+    /// How a client authenticates with it.
+    pub fn login(&self) -> ClientLogin<'_> {
+        ClientLogin::Certificate {
+            certificate: &self.certificate,
+            key: &self.key,
+        }
+    }
 }
 
 /// Keeps a certificate if it is still right; otherwise issues a new one.
@@ -215,11 +225,8 @@ pub fn hash(text: &str) -> String {
 }
 
 fn new_authority(security: &Security, now: Timestamp) -> anyhow::Result<(String, String)> {
-    let key = KeyPair::generate()?;
-    let mut params = authority_params(&key);
-    set_validity(&mut params, security.authority_days, now)?;
-    let certificate = params.self_signed(&key)?.pem();
-    Ok((certificate, key.serialize_pem()))
+    let (made, key) = issue::Authority::create_rotatable(validity(security.authority_days, now))?;
+    Ok((made.certificate, key))
 }
 
 fn issue(
@@ -228,77 +235,22 @@ fn issue(
     days: u32,
     now: Timestamp,
 ) -> anyhow::Result<(String, String)> {
-    let issuer = issuer(&authority.key)?;
-    let mut params = CertificateParams::default();
-    for host in &subject.hosts {
-        params.subject_alt_names.push(match host.parse::<IpAddr>() {
-            Ok(address) => SanType::IpAddress(address),
-            Err(_) => SanType::DnsName(host.as_str().try_into().context(host.clone())?),
-        });
-    }
-    let mut usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    if let Some(id) = subject.node {
-        let uri = format!("ottla:node:{id}").try_into()?;
-        params.subject_alt_names.push(SanType::URI(uri));
-        usages.push(ExtendedKeyUsagePurpose::ServerAuth);
-    }
-    set_name(&mut params, &subject.name);
-    set_validity(&mut params, days, now)?;
-    params.is_ca = IsCa::ExplicitNoCa;
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = usages;
-    params.use_authority_key_identifier_extension = true;
-    let key = KeyPair::generate()?;
-    let mut certificate = params.signed_by(&key, &issuer)?.pem();
-    if subject.node.is_some() {
-        certificate.extend(authority.cross.as_deref());
-    }
-    Ok((certificate, key.serialize_pem()))
-}
-
-fn issuer(key: &str) -> anyhow::Result<Issuer<'static, KeyPair>> {
-    let key = KeyPair::from_pem(key).context("the authority's key")?;
-    Ok(Issuer::new(authority_params(&key), key))
-}
-
-/// The certificate that the authority with the key `old` gives the one with the key `new`.
-fn cross(old: &str, new: &str, security: &Security, now: Timestamp) -> anyhow::Result<String> {
-    let new = KeyPair::from_pem(new).context("the next authority's key")?;
-    let mut params = authority_params(&new);
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.use_authority_key_identifier_extension = true;
-    set_validity(&mut params, security.authority_days, now)?;
-    Ok(params.signed_by(&new, &issuer(old)?)?.pem())
-}
-
-/// What follows from an authority's key. Its name does, too, so that authorities are not taken for
-/// each other.
-fn authority_params(key: &KeyPair) -> CertificateParams {
-    let mut params = CertificateParams::default();
-    let id = params.key_identifier(key);
-    let digits = id.iter().take(4).map(|byte| format!("{byte:02x}"));
-    let name = format!("Ottla authority {}", digits.collect::<String>());
-    set_name(&mut params, &name);
-    // It may sign the authority that takes over from it.
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    params
-}
-
-fn set_name(params: &mut CertificateParams, name: &str) {
-    // Without the one that `rcgen` gives by default.
-    params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, name);
-}
-
-fn set_validity(params: &mut CertificateParams, days: u32, now: Timestamp) -> anyhow::Result<()> {
-    let at = |time: Timestamp| {
-        let since = u64::try_from(time.as_second()).unwrap_or(0);
-        date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(since)
+    let (issuer, validity) = (authority.issuer()?, validity(days, now));
+    let mut issued = match subject.node {
+        Some(id) => issuer.of_node(id, &subject.hosts, validity)?,
+        None => issuer.of_user(&subject.name, validity)?,
     };
-    params.not_before = at(now - CLOCK_TOLERANCE);
-    params.not_after = at(now + DAY * i32::try_from(days)?);
-    Ok(())
+    if subject.node.is_some() {
+        issued.certificate.extend(authority.cross.as_deref());
+    }
+    Ok((issued.certificate, issued.key))
+}
+
+fn validity(days: u32, now: Timestamp) -> Validity {
+    Validity {
+        from: now.into(),
+        days,
+    }
 }
 
 #[cfg(test)]

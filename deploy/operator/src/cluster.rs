@@ -315,7 +315,7 @@ mod tests {
     #[test]
     fn settings_that_are_not_wanted_return_to_their_defaults() {
         let known = |name: &str, value: &str, is_set| DescribedConfig {
-is_static: false,
+            is_static: false,
             name: name.to_owned(),
             value: value.to_owned(),
             is_set,

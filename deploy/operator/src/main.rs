@@ -1,6 +1,5 @@
 //! `ottla-operator`: runs Ottla clusters on Kubernetes.
 
-mod access_files;
 mod authority;
 mod cluster;
 mod kubernetes;

@@ -5,11 +5,11 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use ottla_client::v1::UpgradeClusterResponse;
+use ottla_tls::issue::client_files;
 use serde_json::json;
 
 use super::nodes::{Written, clean};
 use super::words;
-use crate::access_files::{Proof, files};
 use crate::authority::Subject;
 use crate::cluster::{Ottla, View};
 use crate::kubernetes::Kubernetes;
@@ -136,12 +136,8 @@ impl Pass<'_> {
         let subject = Subject::user(settings::ADMIN);
         let own = self.context.issue(known, &subject, Timestamp::now())?;
         let trusted = self.context.authority.trusted();
-        let files = files(
-            settings::ADMIN,
-            &Proof::Certificate(&own),
-            bootstrap,
-            &trusted,
-        );
+        let brokers: Vec<&str> = bootstrap.split(',').collect();
+        let files = client_files(own.login(), &brokers, &trusted);
         let secret = json!({
             "metadata": {
                 "labels": names.labels(),

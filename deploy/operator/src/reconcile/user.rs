@@ -9,6 +9,7 @@ use kube::runtime::controller::Action;
 use kube::runtime::finalizer::{Event, finalizer};
 use kube::{Resource as _, ResourceExt as _};
 use ottla_access::Mechanism;
+use ottla_tls::issue::{ClientLogin, client_files};
 use ottla_views::access::alter;
 use ottla_views::access::users::{
     ITERATIONS_DEFAULT, Secret as Password, all, remove_password, set_password,
@@ -18,7 +19,6 @@ use rand::distr::Alphanumeric;
 use serde_json::json;
 
 use super::{CALM, Failed, SOON, Shared, authority, connect, names_of, words};
-use crate::access_files::{Proof, files};
 use crate::authority::{Subject, hash, keep_or_issue};
 use crate::cluster::Ottla;
 use crate::kubernetes::{Kubernetes, texts};
@@ -111,6 +111,7 @@ async fn write_secret(
     let bootstrap = status.map_or("", |it| &it.bootstrap);
     let trusted = authority.trusted();
     let mut annotations = json!({});
+    let brokers: Vec<&str> = bootstrap.split(',').collect();
     let files = match user.spec.authentication {
         Authentication::Certificate => {
             let own = known.as_ref().and_then(|it| issued(it, "client"));
@@ -118,12 +119,16 @@ async fn write_secret(
             let subject = Subject::user(&name);
             let own = keep_or_issue(own, &subject, &authority, days, Timestamp::now())?;
             annotations = marks(&own);
-            files(&name, &Proof::Certificate(&own), bootstrap, &trusted)
+            client_files(own.login(), &brokers, &trusted)
         }
         Authentication::Password => {
             let password = known.as_ref().and_then(|it| texts(it).remove("password"));
             let password = password.filter(|it| !it.is_empty()).unwrap_or_else(random);
-            files(&name, &Proof::Password(&password), bootstrap, &trusted)
+            let login = ClientLogin::Password {
+                user: &name,
+                password: &password,
+            };
+            client_files(login, &brokers, &trusted)
         }
     };
     let secret = json!({

@@ -43,6 +43,12 @@ impl Validity {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Host(String);
 
+impl AsRef<str> for Host {
+    fn as_ref(&self) -> &str {
+        &self.0
+    }
+}
+
 impl FromStr for Host {
     type Err = String;
 
@@ -63,13 +69,13 @@ impl FromStr for Host {
 }
 
 /// A certificate and its key, in PEM form.
-pub(super) struct Issued {
+pub struct Issued {
     pub certificate: String,
     pub key: String,
 }
 
 /// A certificate authority.
-pub(super) struct Authority {
+pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     /// Its certificate, in PEM form.
     pub certificate: String,
@@ -78,8 +84,18 @@ pub(super) struct Authority {
 impl Authority {
     /// A new authority, and its key in PEM form.
     pub fn create(validity: Validity) -> anyhow::Result<(Authority, String)> {
+        Authority::with_path_length(0, validity)
+    }
+
+    /// Like [`Authority::create`], for a CA that may cross-sign its successor.
+    pub fn create_rotatable(validity: Validity) -> anyhow::Result<(Authority, String)> {
+        Authority::with_path_length(1, validity)
+    }
+
+    fn with_path_length(length: u8, validity: Validity) -> anyhow::Result<(Authority, String)> {
         let key = KeyPair::generate()?;
         let mut params = params_of(&key);
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(length));
         validity.apply(&mut params);
         let certificate = params.self_signed(&key)?.pem();
         let text = key.serialize_pem();
@@ -93,14 +109,21 @@ impl Authority {
 
     /// The authority with this certificate and key, which [`Authority::create`] made.
     pub fn load(certificate: String, key: &str) -> anyhow::Result<Authority> {
-        let key = KeyPair::from_pem(key).context("its key cannot be read")?;
-        let name = name_of(&params_of(&key), &key);
-        let is_own = Identity::of_pem(certificate.as_bytes())
+        let authority = Authority::load_unchecked(certificate, key)?;
+        let key = authority.issuer.key();
+        let name = name_of(&params_of(key), key);
+        let is_own = Identity::of_pem(authority.certificate.as_bytes())
             .is_some_and(|identity| identity.user.as_ref() == Some(&name));
         ensure!(
             is_own,
             "its certificate and key do not belong together, or another program made them"
         );
+        Ok(authority)
+    }
+
+    /// Like [`Authority::load`], without checking that certificate and key belong together.
+    pub fn load_unchecked(certificate: String, key: &str) -> anyhow::Result<Authority> {
+        let key = KeyPair::from_pem(key).context("its key cannot be read")?;
         let issuer = Issuer::new(params_of(&key), key);
         Ok(Authority {
             issuer,
@@ -108,9 +131,24 @@ impl Authority {
         })
     }
 
+    /// A certificate for the CA with the key `successor`, so that whoever trusts this CA accepts
+    /// what that one issues. In PEM form.
+    pub fn cross_sign(&self, successor: &str, validity: Validity) -> anyhow::Result<String> {
+        let key = KeyPair::from_pem(successor).context("its successor's key cannot be read")?;
+        let mut params = params_of(&key);
+        params.use_authority_key_identifier_extension = true;
+        validity.apply(&mut params);
+        Ok(params.signed_by(&key, &self.issuer)?.pem())
+    }
+
     /// A certificate for a node, which clients reach at these hosts.
-    pub fn of_node(&self, id: i32, hosts: &[Host], validity: Validity) -> anyhow::Result<Issued> {
-        let hosts: Vec<_> = hosts.iter().map(|Host(host)| host.clone()).collect();
+    pub fn of_node(
+        &self,
+        id: i32,
+        hosts: &[impl AsRef<str>],
+        validity: Validity,
+    ) -> anyhow::Result<Issued> {
+        let hosts: Vec<_> = hosts.iter().map(|host| host.as_ref().to_owned()).collect();
         let mut params = CertificateParams::new(hosts)?;
         let uri = NodeRef(id).uri().try_into()?;
         params.subject_alt_names.push(SanType::URI(uri));
@@ -182,6 +220,26 @@ mod tests {
         let refused = Authority::load(first.certificate, &other).err().unwrap();
         let refused = refused.to_string();
         assert!(refused.contains("do not belong together"), "{refused}");
+    }
+
+    #[test]
+    fn a_rotatable_ca_vouches_for_what_its_successor_issues() {
+        let days = Validity::from_now(1);
+        let dir = tempfile::tempdir().unwrap();
+        let file = |name: &str, text: String| {
+            std::fs::write(dir.path().join(name), text).unwrap();
+            Some(dir.path().join(name))
+        };
+        let (old, _) = Authority::create_rotatable(days).unwrap();
+        let (new, key) = Authority::create_rotatable(days).unwrap();
+        let node = new.of_node(1, &["localhost"], days).unwrap();
+        let chain = node.certificate + &old.cross_sign(&key, days).unwrap();
+        let files = crate::Files {
+            certificate: file("node.crt", chain),
+            key: file("node.key", node.key),
+            authorities: file("ca.crt", old.certificate),
+        };
+        crate::verify_node(&files).unwrap();
     }
 
     #[test]

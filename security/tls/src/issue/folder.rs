@@ -10,7 +10,9 @@ use anyhow::Context as _;
 use serde::Serialize;
 
 use super::authority::{Authority, Host, Issued, Validity};
-use super::client_files::{self, AUTHORITIES, CERTIFICATE, KEY};
+use super::client_files::{
+    AUTHORITIES, CERTIFICATE, ClientLogin, FOR_KAFKA, FOR_OTTLA, KEY, client_files,
+};
 
 /// The file with the authority's key. Whoever has it can be anybody.
 const AUTHORITY_KEY: &str = "ca.key";
@@ -115,14 +117,18 @@ impl Folder {
     ) -> anyhow::Result<Made> {
         let authority = self.authority()?;
         let own = authority.of_user(name, validity)?;
-        let for_ottla = client_files::for_ottla(bootstrap);
-        let for_kafka = client_files::for_kafka(bootstrap, &authority.certificate, &own);
+        let login = ClientLogin::Certificate {
+            certificate: &own.certificate,
+            key: &own.key,
+        };
+        let bootstrap: Vec<&str> = bootstrap.iter().map(String::as_str).collect();
+        let texts = client_files(login, &bootstrap, &authority.certificate);
         let files = [
-            public(AUTHORITIES, &authority.certificate),
-            secret(KEY, &own.key),
-            public(CERTIFICATE, &own.certificate),
-            public("client.toml", &for_ottla),
-            secret("client.properties", &for_kafka),
+            public(AUTHORITIES, &texts[AUTHORITIES]),
+            secret(KEY, &texts[KEY]),
+            public(CERTIFICATE, &texts[CERTIFICATE]),
+            public(FOR_OTTLA, &texts[FOR_OTTLA]),
+            secret(FOR_KAFKA, &texts[FOR_KAFKA]),
         ];
         self.write(self.path.join(name), &files)
     }

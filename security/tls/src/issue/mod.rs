@@ -4,5 +4,6 @@ mod authority;
 mod client_files;
 mod folder;
 
-pub use authority::{Host, Validity};
+pub use authority::{Authority, Host, Issued, Validity};
+pub use client_files::{ClientLogin, client_files};
 pub use folder::{Folder, FolderError, Made, is_user_name};
