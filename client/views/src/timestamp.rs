@@ -4,9 +4,13 @@
 use std::time::Duration;
 
 use ottla_model::units::parse_duration;
+use time::{Date, Month, UtcDateTime};
 
 const MS_PER_MINUTE: i64 = 60_000;
 const MS_PER_DAY: i64 = 24 * 60 * MS_PER_MINUTE;
+/// The Gregorian calendar repeats after this time.
+const YEARS_PER_CYCLE: i64 = 400;
+const MS_PER_CYCLE: i64 = 146_097 * MS_PER_DAY;
 /// A number with at most this many digits is taken for seconds: as milliseconds it would be in
 /// 1970.
 const SECONDS_DIGITS_MAX: usize = 10;
@@ -85,20 +89,15 @@ fn milliseconds(digits: &str) -> Result<i64, String> {
 
 /// A time as people read it, in UTC: `2026-01-31T12:00:00Z`.
 pub fn show(millis: i64) -> String {
-    let seconds = millis.div_euclid(1_000);
-    let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    // Eras of 400 years that begin on 1 March, so that a leap day is the last day of a year.
-    let shifted = days + 719_468;
-    let (era, day_of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted_month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = (shifted_month + 2) % 12 + 1;
-    let year = era * 400 + year_of_era + i64::from(month <= 2);
-    let (hour, minute) = (second / 3_600, second / 60 % 60);
-    let second = second % 60;
+    // Records may have any timestamp, and `time` knows only years of four digits.
+    let (cycles, within) = (
+        millis.div_euclid(MS_PER_CYCLE),
+        millis.rem_euclid(MS_PER_CYCLE),
+    );
+    let at = UtcDateTime::UNIX_EPOCH + time::Duration::milliseconds(within);
+    let year = i64::from(at.year()) + cycles * YEARS_PER_CYCLE;
+    let (month, day) = (u8::from(at.month()), at.day());
+    let (hour, minute, second) = at.as_hms();
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 
@@ -124,19 +123,12 @@ fn days_since_epoch(date: &str) -> Option<i64> {
     let year = number(parts.next()?, 4)?;
     let month = number(parts.next()?, 2)?;
     let day = number(parts.next()?, 2)?;
-    if parts.next().is_some() || !(1..=12).contains(&month) || day < 1 {
+    if parts.next().is_some() {
         return None;
     }
-    let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    let february = if leap { 29 } else { 28 };
-    let lengths = [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-    let month = usize::try_from(month - 1).ok()?;
-    if day > lengths[month] {
-        return None;
-    }
-    let leap_days = |year: i64| year / 4 - year / 100 + year / 400;
-    let years = (year - 1970) * 365 + leap_days(year - 1) - leap_days(1969);
-    Some(years + lengths[..month].iter().sum::<i64>() + day - 1)
+    let month = Month::try_from(u8::try_from(month).ok()?).ok()?;
+    let date = Date::from_calendar_date(year.try_into().ok()?, month, day.try_into().ok()?).ok()?;
+    Some((date - UtcDateTime::UNIX_EPOCH.date()).whole_days())
 }
 
 /// Milliseconds after midnight UTC; with a time zone offset this may be on the previous or next
@@ -205,6 +197,14 @@ mod tests {
             let parsed = PointInTime::parse(text).map(|at| at.millis(0));
             assert_eq!(parsed.map(show).as_deref(), Ok(text));
         }
+    }
+
+    #[test]
+    fn any_timestamp_of_a_record_is_shown() {
+        assert_eq!(show(-1), "1969-12-31T23:59:59Z");
+        assert_eq!(show(253_402_300_800_000), "10000-01-01T00:00:00Z");
+        assert_eq!(show(i64::MAX), "292278994-08-17T07:12:55Z");
+        assert_eq!(show(i64::MIN), "-292275055-05-16T16:47:04Z");
     }
 
     #[test]
