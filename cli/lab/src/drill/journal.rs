@@ -355,7 +355,7 @@ mod tests {
         assert_eq!(drills(cluster.path()).unwrap()[0].state, State::Interrupted);
         let failed = begin(cluster.path()).await.unwrap();
         failed.writing("t");
-        failed.end(&Err(anyhow::anyhow!("no leader").into()));
+        failed.end(&Err(anyhow::anyhow!("no leader")));
         let both = drills(cluster.path()).unwrap();
         assert_eq!(both[0].error.as_deref(), Some("no leader"));
         assert_eq!((both[0].id, both[1].id), (2, 1));
