@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cargo_metadata::{DependencyKind, MetadataCommand};
+use cargo_metadata::{Dependency, DependencyKind, MetadataCommand};
 
 /// The crates of the workspace that each crate may use.
 const MAY_USE: &[(&str, &[&str])] = &[
@@ -72,6 +72,55 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "ottla-model",
             "ottla-proto",
             "ottla-shell",
+            "ottla-views",
+        ],
+    ),
+    ("ottla-java", &["ottla-tls"]),
+    (
+        "ottla-node",
+        &[
+            "ottla-access",
+            "ottla-auth",
+            "ottla-broker",
+            "ottla-client",
+            "ottla-controller",
+            "ottla-http",
+            "ottla-java",
+            "ottla-metadata",
+            "ottla-model",
+            "ottla-platform",
+            "ottla-shell",
+            "ottla-tls",
+            "ottla-views",
+        ],
+    ),
+    (
+        "ottla-lab",
+        &[
+            "ottla-client",
+            "ottla-model",
+            "ottla-node",
+            "ottla-platform",
+            "ottla-proto",
+            "ottla-tls",
+            "ottla-views",
+        ],
+    ),
+    (
+        "ottla-cli",
+        &[
+            "ottla-access",
+            "ottla-auth",
+            "ottla-client",
+            "ottla-java",
+            "ottla-lab",
+            "ottla-log",
+            "ottla-model",
+            "ottla-node",
+            "ottla-platform",
+            "ottla-proto",
+            "ottla-shell",
+            "ottla-tls",
             "ottla-views",
         ],
     ),
@@ -153,6 +202,7 @@ const MUST_NOT_KNOW: &[(&str, &[&str])] = &[
     ),
     ("ottla-controller", &["ottla-broker", "ottla-client"]),
     ("ottla-http", &["ottla-broker", "ottla-controller"]),
+    ("ottla-java", &["tokio", "tonic"]),
 ];
 
 /// The direct and indirect dependencies of a package, without those for tests and builds.
@@ -169,23 +219,28 @@ fn reach(name: &str, edges: &BTreeMap<String, BTreeSet<String>>) -> BTreeSet<Str
     seen
 }
 
-fn direct_edges() -> BTreeMap<String, BTreeSet<String>> {
+/// The direct dependencies of each package that `counts` accepts.
+fn edges_where(counts: fn(&Dependency) -> bool) -> BTreeMap<String, BTreeSet<String>> {
     let metadata = MetadataCommand::new()
         .manifest_path(ottla_tests::workspace::root().join("Cargo.toml"))
         .other_options(vec!["--offline".to_owned(), "--locked".to_owned()])
         .no_deps()
         .exec()
         .expect("cargo metadata");
-    let normal = |package: &cargo_metadata::Package| {
+    let used = |package: &cargo_metadata::Package| {
         let dependencies = package.dependencies.iter();
-        let normal = dependencies.filter(|d| d.kind == DependencyKind::Normal);
-        normal.map(|d| d.name.clone()).collect::<BTreeSet<_>>()
+        let counted = dependencies.filter(|d| counts(d));
+        counted.map(|d| d.name.clone()).collect::<BTreeSet<_>>()
     };
     metadata
         .packages
         .iter()
-        .map(|package| (package.name.to_string(), normal(package)))
+        .map(|package| (package.name.to_string(), used(package)))
         .collect()
+}
+
+fn direct_edges() -> BTreeMap<String, BTreeSet<String>> {
+    edges_where(|d| d.kind == DependencyKind::Normal)
 }
 
 #[test]
@@ -204,6 +259,10 @@ fn crates_use_only_what_the_architecture_allows() {
     }
     for (name, used) in &edges {
         assert!(
+            name == "ottla-tests" || MAY_USE.iter().any(|(listed, _)| listed == name),
+            "{name} is missing in MAY_USE"
+        );
+        assert!(
             !used.contains("ottla-tests"),
             "{name} must not use the tests"
         );
@@ -217,6 +276,19 @@ fn crates_do_not_depend_on_what_they_must_not_know() {
         let known = reach(name, &edges);
         for other in *forbidden {
             assert!(!known.contains(*other), "{name} must not know {other}");
+        }
+    }
+}
+
+#[test]
+fn the_command_line_reaches_servers_only_through_the_node_even_in_tests() {
+    let edges = edges_where(|_| true);
+    for name in ["ottla-cli", "ottla-lab"] {
+        for server in ["ottla-broker", "ottla-controller"] {
+            assert!(
+                !edges[name].contains(server),
+                "{name} must use ottla-node, not {server}"
+            );
         }
     }
 }
