@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ottla_access::{Policy, Principal};
 use ottla_broker_core::partition::Acks;
+use ottla_log::RealDisk;
 use ottla_metadata::{
     AccessChanged, BrokerRegistered, ClusterCreated, Endpoint, MetadataDelta, MetadataImage,
     MetadataRecord, PartitionCreated, TopicCreated,
@@ -36,6 +37,7 @@ pub(crate) fn config(dir: &Path, identity: BrokerIdentity, controller: SocketAdd
     let here = Endpoint::new("127.0.0.1", 1);
     BrokerConfig {
         node_id: NodeId(1),
+        disk: Arc::new(RealDisk),
         data_dir: dir.to_owned(),
         identity,
         incarnation: IncarnationId::from_bytes([1; 16]),
@@ -108,7 +110,8 @@ impl LoneBroker {
         let dir = tempfile::tempdir().expect("a directory");
         let controller = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = controller.local_addr().expect("its address");
-        let identity = BrokerIdentity::open(dir.path(), NodeId(1), 7).expect("an identity");
+        let identity =
+            BrokerIdentity::open(&RealDisk, dir.path(), NodeId(1), 7).expect("an identity");
         let config = config(dir.path(), identity, address);
         let node = BrokerNode::start(config, &Handle::current(), metrics, Arc::new(|_| {}));
         let mut recovered = node.recovered();

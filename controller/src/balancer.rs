@@ -8,7 +8,7 @@ use ottla_controller_core::Request;
 use ottla_controller_core::balance::{self, Move, Pace};
 use ottla_metadata::LEVEL_0_2;
 use ottla_model::admin::Reassign;
-use tokio::task::spawn_blocking;
+use ottla_shell::env::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::active::Decisions;

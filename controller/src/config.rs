@@ -1,14 +1,19 @@
 //! The configuration of a controller node.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_controller_core::ControllerConfig;
+use ottla_log::{Disk, RealDisk};
 use ottla_metadata::Endpoint;
 use ottla_model::NodeId;
 use ottla_shell::Dialer;
 
 use crate::error::StartError;
+
+/// The usual size of one file of the consensus log.
+pub const LOG_FILE_BYTES: u64 = 32 * 1024 * 1024;
 
 /// One of the configured controllers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +64,7 @@ impl QuorumConfig {
             lost_after: Duration::from_secs(10),
             snapshot_entries: 10_000,
             snapshot_bytes: 64 * 1024 * 1024,
-            log_file_bytes: 32 * 1024 * 1024,
+            log_file_bytes: LOG_FILE_BYTES,
         }
     }
 }
@@ -68,6 +73,7 @@ impl QuorumConfig {
 #[derive(Debug, Clone)]
 pub struct ControllerNodeConfig {
     pub node_id: NodeId,
+    pub disk: Arc<dyn Disk>,
     /// The node's data directory; the controller's part lies in `controller` below it.
     pub data_dir: PathBuf,
     pub quorum: QuorumConfig,
@@ -98,6 +104,7 @@ impl ControllerNodeConfig {
     ) -> ControllerNodeConfig {
         ControllerNodeConfig {
             node_id,
+            disk: Arc::new(RealDisk),
             data_dir,
             quorum: QuorumConfig::new(voters),
             controller: ControllerConfig::default(),

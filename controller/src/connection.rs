@@ -8,8 +8,7 @@ use std::time::Duration;
 use hyper_util::rt::TokioIo;
 use ottla_metadata::Endpoint;
 use ottla_model::{NodeId, limits};
-use ottla_shell::{Dialer, HeldStream};
-use tokio::net::TcpStream;
+use ottla_shell::{Dialer, HeldStream, env};
 use tokio::sync::Notify;
 use tonic::transport::{Channel, Uri};
 
@@ -41,7 +40,7 @@ pub fn channel(node: NodeId, endpoint: &Endpoint, dialer: &Dialer, closed: Arc<N
 /// Whether the host refuses the connection: it is up, and no process listens on the port. A timeout
 /// or an unreachable host proves nothing.
 pub async fn is_refused(endpoint: &Endpoint, timeout: Duration) -> bool {
-    let connecting = TcpStream::connect((endpoint.host.as_str(), endpoint.port));
+    let connecting = env::connect(&endpoint.host, endpoint.port);
     let connected = tokio::time::timeout(timeout, connecting).await;
     matches!(connected, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
 }

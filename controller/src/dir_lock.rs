@@ -18,10 +18,15 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// A locked directory. The lock is released once all users that may still write have dropped it.
 #[derive(Debug, Clone)]
 pub struct DirLock {
-    _file: Arc<File>,
+    _file: Option<Arc<File>>,
 }
 
 impl DirLock {
+    /// For a disk that no other process can reach.
+    pub fn needless() -> DirLock {
+        DirLock { _file: None }
+    }
+
     /// Takes a directory, and waits for a process that is about to let go of it.
     ///
     /// # Errors
@@ -49,7 +54,7 @@ impl DirLock {
         })?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(DirLock {
-                _file: Arc::new(file),
+                _file: Some(Arc::new(file)),
             }),
             Err(rustix::io::Errno::WOULDBLOCK) => Err(StartError::InUse {
                 path: dir.to_owned(),

@@ -1,7 +1,6 @@
 //! The identity of this node, stored in its directory: node id, directory id, format version and,
 //! once known, the cluster id. The directory id never changes.
 
-use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -198,12 +197,8 @@ impl Identity {
             lost_state: self.lost_state,
             checksum: 0,
         };
-        let temporary = self.dir.join(TEMPORARY);
-        let file = self.disk.open(&temporary, OpenMode::CreateEmpty)?;
-        file.write_at(&[IoSlice::new(stored.sealed().text().as_bytes())], 0)?;
-        file.sync_data()?;
-        self.disk.rename(&temporary, &self.dir.join(FILE))?;
-        self.disk.sync_dir(&self.dir)
+        self.disk
+            .replace(&self.dir.join(FILE), stored.sealed().text().as_bytes())
     }
 }
 
@@ -243,6 +238,8 @@ fn read(disk: &Arc<dyn Disk>, path: &Path) -> Result<Stored, StartError> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::IoSlice;
+
     use ottla_log::SimDisk;
 
     use super::*;

@@ -22,6 +22,6 @@ mod sizes;
 mod versions;
 
 pub use active::{Decided, Decisions};
-pub use config::{ControllerNodeConfig, QuorumConfig, Voter};
+pub use config::{ControllerNodeConfig, LOG_FILE_BYTES, QuorumConfig, Voter};
 pub use error::{FatalError, StartError};
 pub use node::{ControllerNode, ControllerStatus};

@@ -2,20 +2,20 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 use ottla_controller_core::ControllerCore;
-use ottla_log::{Disk, RealDisk};
+use ottla_log::Disk;
 use ottla_metadata::{LEVEL_NEWEST, MetadataImage};
 use ottla_model::limits::INTERNAL_MESSAGE_BYTES_MAX;
 use ottla_model::{ClusterId, DirectoryId, MetadataOffset, NodeId};
 use ottla_proto::v1::controller_service_server::ControllerServiceServer;
 use ottla_proto::v1::raft_service_server::RaftServiceServer;
 use ottla_shell::Clock;
+use ottla_shell::env::{self, Runtime};
 use ottla_shell::metrics::Metrics;
 use tokio::runtime::Handle;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tonic::service::RoutesBuilder;
 
 use crate::active::{Decisions, Worker};
@@ -60,7 +60,7 @@ pub struct ControllerNode {
     status: watch::Receiver<ControllerStatus>,
     runtime: Handle,
     /// Ends the threads when it is dropped.
-    stop: Vec<oneshot::Sender<()>>,
+    stop: Vec<Runtime>,
 }
 
 impl ControllerNode {
@@ -190,7 +190,7 @@ impl ControllerNode {
         let history = self.handler.history.clone();
         let stopping = self.runtime.spawn(async move {
             quorum.shutdown().await;
-            let closed = tokio::task::spawn_blocking(move || history.close()).await;
+            let closed = env::spawn_blocking(move || history.close()).await;
             drop(closed);
         });
         if let Err(error) = stopping.await {
@@ -210,7 +210,7 @@ struct Opened {
 /// Opens the directory and joins the quorum, on the Raft thread. If the directory is damaged, it is
 /// moved aside, and the controller joins as a new voter.
 async fn open(config: ControllerNodeConfig, fatal: OnFatal) -> Result<Opened, StartError> {
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let disk = Arc::clone(&config.disk);
     let dir = config.data_dir.join("controller");
     make_dir(&disk, &config.data_dir, &dir)?;
     let why = match open_dir(&disk, &dir, config.clone(), Arc::clone(&fatal)).await {
@@ -237,14 +237,20 @@ async fn open_dir(
     fatal: OnFatal,
 ) -> Result<Opened, StartError> {
     let (disk, dir) = (Arc::clone(disk), dir.to_owned());
-    let lock = DirLock::wait(&dir).await?;
-    let directory_id = DirectoryId::from_random(rand::random());
+    let lock = match disk.is_native() {
+        true => DirLock::wait(&dir).await?,
+        false => DirLock::needless(),
+    };
+    let directory_id = DirectoryId::from_random(env::random());
     let if_new = aside::identity_after(&disk, &config.data_dir, directory_id)?;
     let identity = Identity::open(Arc::clone(&disk), &dir, config.node_id, if_new)?;
     let identity = Arc::new(identity.holding(lock.clone()));
     let feed = Arc::new(Feed::new(config.watch_bytes));
     let retention = i64::try_from(config.history_retention.as_millis()).unwrap_or(i64::MAX);
-    let history = History::open(&dir.join("history"), retention, Some(lock.clone()));
+    let history = match disk.is_native() {
+        true => History::open(&dir.join("history"), retention, Some(lock.clone())),
+        false => History::none(),
+    };
     let guard = Arc::new(Guard::new(Arc::clone(&identity), fatal));
     let quorum = Quorum::open(QuorumParts {
         disk,
@@ -255,7 +261,7 @@ async fn open_dir(
         dialer: config.dialer,
         feed: Arc::clone(&feed),
         history: history.clone(),
-        log_id_if_new: rand::random(),
+        log_id_if_new: env::random(),
     })
     .await?;
     Ok(Opened {
@@ -285,29 +291,14 @@ fn make_dir(disk: &Arc<dyn Disk>, data_dir: &Path, dir: &Path) -> Result<(), Sta
     })
 }
 
-/// A thread with a runtime of its own, which ends when the sender is dropped.
-fn spawn_runtime(name: &str) -> Result<(Handle, oneshot::Sender<()>), StartError> {
-    let failed = |source| StartError::Io {
+/// A runtime, which ends when it is dropped, and its handle.
+fn spawn_runtime(name: &str) -> Result<(Handle, Runtime), StartError> {
+    let runtime = env::start_runtime(name).map_err(|source| StartError::Io {
         action: "start a thread for",
         path: name.into(),
         source,
-    };
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(failed)?;
-    let handle = runtime.handle().clone();
-    let (stop, stopped) = oneshot::channel::<()>();
-    let run = move || {
-        // The sender is only ever dropped.
-        drop(runtime.block_on(stopped));
-        runtime.shutdown_background();
-    };
-    thread::Builder::new()
-        .name(name.to_owned())
-        .spawn(run)
-        .map_err(failed)?;
-    Ok((handle, stop))
+    })?;
+    Ok((runtime.handle().clone(), runtime))
 }
 
 /// Why this node cannot take part in a cluster at a level that it does not know.
@@ -357,7 +348,7 @@ async fn publish(
         {
             let identity = Arc::clone(&identity);
             let set = move || identity.set_cluster_id(cluster_id);
-            match tokio::task::spawn_blocking(set).await {
+            match env::spawn_blocking(set).await {
                 Ok(Ok(())) => tracing::info!(%cluster_id, "this node is a member of the cluster"),
                 Ok(Err(error)) => tracing::error!(%error, "cannot store the cluster id"),
                 Err(error) => tracing::error!(%error, "cannot store the cluster id"),

@@ -80,7 +80,7 @@ fn main() -> Result<(), Failure> {
         ..WalConfig::new(7)
     };
     let (mut wal, _) = Wal::open(disk.clone(), &dir, config)?;
-    wal.prepare_ahead(disk)?;
+    wal.prepare_ahead(disk, &ottla_log::unit::Threads::scheduler())?;
     let source = Bytes::from((0..SOURCE_BYTES).map(|at| at as u8).collect::<Vec<u8>>());
     let groups_of = |bytes: usize| -> Vec<Vec<Bytes>> {
         let starts = (0..SOURCE_BYTES / bytes).map(|number| number * bytes);

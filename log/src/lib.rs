@@ -3,8 +3,8 @@
 //! high watermarks, topic names or connections. All calls block; no async runtime is needed.
 //! ```text
 //! append ──► tail cache (readable at once)
-//!    └─────► journal thread: one write, one sync for all logs ──► "flushed" ──► lane: segments
-//!                                                                   checkpoint ◄──┘ (syncs, trims)
+//!    └─────► journal: one write, one sync for all logs ──► "flushed" ──► lane: segments
+//!                                                            checkpoint ◄──┘ (syncs, trims)
 //! compactor: sealed segments ──► one compacted file ──► journal ──► lane: takes their place
 //! ```
 
@@ -29,6 +29,7 @@ mod shared;
 pub mod store;
 mod swap;
 mod syncs;
+pub mod unit;
 pub mod verify;
 pub mod wal;
 

@@ -1,16 +1,17 @@
-//! A queue between threads, bounded in bytes. Callers that can wait do so while it is full. Callers
-//! that cannot wait may exceed the bound, and their items count.
+//! A queue between units that counts its bytes. It never waits: it signals its consumer when there
+//! is something to take, and a producer that respects a bound checks [`Queue::bytes`].
 
 use std::collections::VecDeque;
-use std::time::Duration;
+use std::sync::Arc;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
+
+use crate::unit::Signal;
 
 /// The outcome of taking from the queue.
 #[derive(Debug)]
 pub(crate) enum Taken<T> {
     Items(Vec<T>),
-    /// Woken without an item.
     Nothing,
     /// Closed, and empty.
     Closed,
@@ -21,15 +22,14 @@ struct Inner<T> {
     items: VecDeque<(T, usize)>,
     bytes: usize,
     closed: bool,
-    woken: bool,
 }
 
 /// First in, first out.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
     inner: Mutex<Inner<T>>,
-    filled: Condvar,
-    drained: Condvar,
+    /// The signal of the unit that takes the items.
+    pub consumer: Arc<Signal>,
 }
 
 impl<T> Queue<T> {
@@ -39,14 +39,12 @@ impl<T> Queue<T> {
                 items: VecDeque::new(),
                 bytes: 0,
                 closed: false,
-                woken: false,
             }),
-            filled: Condvar::new(),
-            drained: Condvar::new(),
+            consumer: Arc::default(),
         }
     }
 
-    /// Adds an item without waiting. Returns it if the queue is closed.
+    /// Adds an item. Returns it if the queue is closed.
     pub fn push(&self, item: T, bytes: usize) -> Result<(), T> {
         let mut inner = self.inner.lock();
         if inner.closed {
@@ -55,35 +53,13 @@ impl<T> Queue<T> {
         inner.items.push_back((item, bytes));
         inner.bytes += bytes;
         drop(inner);
-        self.filled.notify_one();
+        self.consumer.set();
         Ok(())
     }
 
-    /// Adds an item as soon as fewer than `limit` bytes are queued.
-    pub fn push_when_below(&self, limit: usize, item: T, bytes: usize) -> Result<(), T> {
+    /// Takes the queued items: at least one, and about `bytes_max` at most.
+    pub fn take(&self, bytes_max: usize) -> Taken<T> {
         let mut inner = self.inner.lock();
-        while inner.bytes >= limit && !inner.closed {
-            self.drained.wait(&mut inner);
-        }
-        drop(inner);
-        self.push(item, bytes)
-    }
-
-    /// Takes the queued items: at least one, and about `bytes_max` at most. Waits for the first
-    /// item, `patience` at most if given.
-    pub fn take(&self, bytes_max: usize, patience: Option<Duration>) -> Taken<T> {
-        let mut inner = self.inner.lock();
-        while inner.items.is_empty() && !inner.closed && !inner.woken {
-            match patience {
-                None => self.filled.wait(&mut inner),
-                Some(patience) => {
-                    if self.filled.wait_for(&mut inner, patience).timed_out() {
-                        break;
-                    }
-                }
-            }
-        }
-        inner.woken = false;
         if inner.items.is_empty() {
             return if inner.closed {
                 Taken::Closed
@@ -100,31 +76,13 @@ impl<T> Queue<T> {
             items.extend(inner.items.pop_front().map(|(item, _)| item));
         }
         inner.bytes -= taken;
-        drop(inner);
-        self.drained.notify_all();
         Taken::Items(items)
-    }
-
-    /// Waits until woken or closed, even if items are queued.
-    pub fn rest(&self) {
-        let mut inner = self.inner.lock();
-        while !inner.woken && !inner.closed {
-            self.filled.wait(&mut inner);
-        }
-        inner.woken = false;
-    }
-
-    /// Wakes the thread that waits in `take` or `rest`.
-    pub fn wake(&self) {
-        self.inner.lock().woken = true;
-        self.filled.notify_all();
     }
 
     /// Closes the queue. Items in it can still be taken.
     pub fn close(&self) {
         self.inner.lock().closed = true;
-        self.filled.notify_all();
-        self.drained.notify_all();
+        self.consumer.set();
     }
 
     /// Closes the queue and returns the items in it.
@@ -134,8 +92,7 @@ impl<T> Queue<T> {
         inner.bytes = 0;
         let items = inner.items.drain(..).map(|(item, _)| item).collect();
         drop(inner);
-        self.filled.notify_all();
-        self.drained.notify_all();
+        self.consumer.set();
         items
     }
 

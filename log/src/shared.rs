@@ -1,4 +1,4 @@
-//! State that the logs of a store and its threads share.
+//! State that the logs of a store and its units share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_model::{Offset, TopicIdPartition};
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 
 use crate::contention::CommitTimes;
 use crate::damage::DamageNotes;
@@ -20,6 +20,7 @@ use crate::partition::PartitionLog;
 use crate::queue::Queue;
 use crate::store::StoreConfig;
 use crate::syncs::Syncs;
+use crate::unit::{Scheduler, Signal};
 use crate::wal::WalPosition;
 
 /// A change on its way to the journal and then to the segments.
@@ -172,6 +173,8 @@ pub(crate) struct Shared {
     pub trim_to: AtomicU64,
     /// The journal is waiting until it may be trimmed further.
     pub awaits_checkpoint: AtomicBool,
+    /// The journal is waiting until the lane takes from its queue.
+    pub awaits_lane: AtomicBool,
     pub cached_bytes: AtomicU64,
     /// How many reads from the disk for consumers have begun, and how many have ended.
     pub disk_reads: ReadCount,
@@ -221,7 +224,7 @@ impl ReadCount {
 
 impl Shared {
     pub fn new(disk: Arc<dyn Disk>, dir: &Path, config: StoreConfig) -> Shared {
-        let room = Arc::new(Room::default());
+        let room = Arc::new(Room::new(Arc::clone(&config.scheduler)));
         let impatient_disk = disk;
         let disk = PatientDisk::new(Arc::clone(&impatient_disk), Arc::clone(&room));
         let disk: Arc<dyn Disk> = Arc::new(disk);
@@ -250,6 +253,7 @@ impl Shared {
             placed_bytes: AtomicU64::new(0),
             trim_to: AtomicU64::new(0),
             awaits_checkpoint: AtomicBool::new(false),
+            awaits_lane: AtomicBool::new(false),
             cached_bytes: AtomicU64::new(0),
             disk_reads: ReadCount::default(),
             commit_times: Mutex::default(),
@@ -266,13 +270,16 @@ impl Shared {
         self.next_number.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Storage has failed for good. The store accepts no more changes, and the journal's thread
-    /// reports the error.
+    /// Storage has failed for good. The store accepts no more changes, and the journal reports the
+    /// error.
     pub fn fail(&self, error: LogError) {
         let _ = self.failure.set(error);
-        self.journal.close();
-        self.journal.wake();
         drop(self.lane.abort());
+        self.journal.close();
+    }
+
+    pub fn recovery_threads(&self) -> usize {
+        self.config.scheduler.threads(self.config.recovery_threads)
     }
 
     pub fn failure(&self) -> Option<&LogError> {
@@ -382,15 +389,20 @@ pub(crate) struct Done {
     outcome: Arc<Outcome>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Outcome {
     result: Mutex<Option<Result<(), LogError>>>,
-    told: Condvar,
+    told: Signal,
+    scheduler: Arc<dyn Scheduler>,
 }
 
 impl Done {
     pub fn new(shared: &Arc<Shared>) -> (Done, Arc<Outcome>) {
-        let outcome = Arc::new(Outcome::default());
+        let outcome = Arc::new(Outcome {
+            result: Mutex::default(),
+            told: Signal::default(),
+            scheduler: Arc::clone(&shared.config.scheduler),
+        });
         let done = Done {
             shared: shared.clone(),
             outcome: outcome.clone(),
@@ -412,16 +424,15 @@ impl Drop for Done {
 impl Outcome {
     fn tell(&self, result: Result<(), LogError>) {
         self.result.lock().get_or_insert(result);
-        self.told.notify_all();
+        self.told.set();
     }
 
     pub fn wait(&self) -> Result<(), LogError> {
-        let mut result = self.result.lock();
         loop {
-            match &*result {
-                Some(result) => return result.clone(),
-                None => self.told.wait(&mut result),
+            if let Some(result) = &*self.result.lock() {
+                return result.clone();
             }
+            self.scheduler.wait(&self.told, None);
         }
     }
 }

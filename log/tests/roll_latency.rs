@@ -40,7 +40,8 @@ fn append_over_rolls(dir: &Path, preparing: Preparing, waits: &mut Waits) {
         ..WalConfig::new(7)
     };
     let (mut wal, _) = Wal::open(disk.clone(), dir, config).unwrap();
-    wal.prepare_ahead(disk).unwrap();
+    wal.prepare_ahead(disk, &ottla_log::unit::Threads::scheduler())
+        .unwrap();
     let payload = Bytes::from(vec![7; APPEND_BYTES]);
     let per_file = FILE_BYTES / (APPEND_BYTES as u64 + 40);
     let mut next = Instant::now();

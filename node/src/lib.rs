@@ -1,7 +1,8 @@
 //! A node of an Ottla cluster: a broker, a controller or both, with their ports and threads.
 //!
 //! [`config`] reads a node's configuration, and [`Node`] runs it. The program around the node owns
-//! the log, the signals and the exit code; [`Hooks`] has what it offers the node.
+//! the log, the signals and the exit code; [`Hooks`] has what it offers the node. [`Cluster`] runs
+//! several nodes inside a test.
 //!
 //! ```no_run
 //! use ottla_node::config::{NodeConfig, Overrides};
@@ -15,10 +16,12 @@
 //! # }
 //! ```
 
+mod cluster;
 pub mod config;
 mod hooks;
 mod node;
 
+pub use cluster::Cluster;
 pub use hooks::{ConsoleDrills, FollowFullDisk, Hooks};
 pub use node::{
     Departure, Node, NodeError, NodeState, check_files, described_listeners, directory,
@@ -26,3 +29,4 @@ pub use node::{
 };
 pub use ottla_broker::{LogFilter, kafka_apis};
 pub use ottla_http::Drills;
+pub use ottla_shell::env::{self, Env};

@@ -7,7 +7,6 @@ mod listeners;
 mod refusal;
 mod security;
 mod site;
-mod threads;
 mod tokens;
 mod traces;
 
@@ -25,13 +24,13 @@ use ottla_metadata::Endpoint;
 use ottla_model::admin::CreateTopic;
 use ottla_model::error::ApiError;
 use ottla_model::{IncarnationId, limits};
+use ottla_shell::env::{self, Acceptor, Detached, Env, Runtime};
 use ottla_shell::listener::{self, PortLimits, PortPurpose};
 use ottla_shell::metrics::Metrics;
 use ottla_shell::told;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::service::RoutesBuilder;
-use uuid::Uuid;
 
 use crate::config::NodeConfig;
 use crate::hooks::Hooks;
@@ -40,14 +39,13 @@ use files::OpenFiles;
 pub use listeners::described as described_listeners;
 use refusal::{Refusal, patiently};
 use security::Security;
-use threads::IoThread;
 use traces::{TraceSender, collector_tls};
 
 /// Why a node could not start, in one line: the file, key or address that caused it, and the
 /// remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct NodeError(String);
+pub struct NodeError(pub(crate) String);
 
 /// The state of a running node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,13 +70,14 @@ pub struct Node {
     broker: Option<Arc<BrokerNode>>,
     stop: watch::Sender<bool>,
     failed: watch::Sender<Option<String>>,
-    threads: Vec<IoThread>,
+    threads: Vec<Runtime>,
     traces: Option<TraceSender>,
     files: OpenFiles,
     metrics: Metrics,
     hooks: Hooks,
-    /// Held as long as the node runs.
-    lock: DirectoryLock,
+    env: Arc<Env>,
+    /// Held as long as the node runs. Only a native disk needs it.
+    lock: Option<DirectoryLock>,
 }
 
 impl std::fmt::Debug for Node {
@@ -91,26 +90,41 @@ impl std::fmt::Debug for Node {
 
 /// A port that is bound but not yet served.
 struct Port {
-    listener: std::net::TcpListener,
+    listener: Detached<dyn Acceptor>,
     purpose: PortPurpose,
 }
 
 impl Node {
     /// Starts a node. Its ports are open when this returns, but it may still recover its logs.
     pub async fn start(config: NodeConfig, hooks: Hooks) -> Result<Node, NodeError> {
-        let files = files::divide_open_files(config.limits.connections).map_err(NodeError)?;
-        let lock = patiently(|| DirectoryLock::take(&config.data_dir))
+        Node::start_in(Env::system(), config, hooks).await
+    }
+
+    /// Like [`Node::start`], with another disk, clock, network, randomness or spawner. Files that the
+    /// configuration names, such as certificates, are read from the operating system.
+    pub async fn start_in(env: Env, config: NodeConfig, hooks: Hooks) -> Result<Node, NodeError> {
+        let env = Arc::new(env);
+        env.scope(Node::assemble(Arc::clone(&env), config, hooks))
             .await
-            .map_err(NodeError)?;
+    }
+
+    async fn assemble(env: Arc<Env>, config: NodeConfig, hooks: Hooks) -> Result<Node, NodeError> {
+        let files = files::divide_open_files(config.limits.connections).map_err(NodeError)?;
+        let take = || {
+            env.disk
+                .is_native()
+                .then(|| DirectoryLock::take(&config.data_dir))
+        };
+        let lock = patiently(|| take().transpose()).await.map_err(NodeError)?;
         let security = Arc::new(Security::load(&config).map_err(NodeError)?);
         let listen = config.listen;
-        let internal = || bind(listen.internal, "listen.internal", internal_purpose());
+        let internal = || bind(&env, listen.internal, "listen.internal", internal_purpose());
         let internal = patiently(internal).await.map_err(NodeError)?;
-        let clients = bind_clients(&config, &security).await?;
+        let clients = bind_clients(&env, &config, &security).await?;
         let internal = security.of_nodes(internal);
         let failed = watch::channel(None).0;
         let stop = watch::channel(false).0;
-        let internal_thread = IoThread::start("internal").map_err(NodeError)?;
+        let internal_thread = start_thread("internal").map_err(NodeError)?;
         let following = Arc::clone(&security).follow_files();
         internal_thread.handle().spawn(following);
         let refreshing = Arc::clone(&security).follow_issuer();
@@ -125,6 +139,7 @@ impl Node {
             files,
             metrics: Metrics::new(),
             hooks,
+            env,
             lock,
         };
         if config.roles.broker {
@@ -175,8 +190,7 @@ impl Node {
         traces: Option<Traces>,
     ) -> Result<BrokerNode, NodeError> {
         let dir = config.data_dir.join("broker");
-        let random = || Uuid::new_v4().as_u128();
-        let identity = BrokerIdentity::open(&dir, config.id, random())
+        let identity = BrokerIdentity::open(&*self.env.disk, &dir, config.id, env::random())
             .map_err(|error| NodeError(told(&error)))?;
         let further = config.listeners.iter().zip(&security.listeners).skip(1);
         let further = further.map(|(it, own)| {
@@ -185,9 +199,10 @@ impl Node {
         });
         let broker = BrokerConfig {
             node_id: config.id,
+            disk: Arc::clone(&self.env.disk),
             data_dir: dir,
             identity,
-            incarnation: IncarnationId::from_random(random()),
+            incarnation: IncarnationId::from_random(env::random()),
             client_endpoint: endpoint(&config.advertise.client),
             internal_endpoint: endpoint(&config.advertise.internal),
             rack: config.rack.clone(),
@@ -251,6 +266,9 @@ impl Node {
             voters.collect(),
             version,
         );
+        controller.disk = Arc::clone(&self.env.disk);
+        controller.controller.initial_level = settings.initial_level;
+        controller.quorum.log_file_bytes = settings.log_file_bytes;
         controller.dialer = security.dialer.clone();
         controller.beat_interval = config.broker.beat_interval;
         controller.controller.session_timeout = settings.session_timeout;
@@ -337,7 +355,7 @@ impl Node {
         };
         let mut runtimes = Vec::new();
         for index in 0..config.broker.threads.max(1) {
-            let thread = IoThread::start(&format!("client-{index}")).map_err(NodeError)?;
+            let thread = start_thread(&format!("client-{index}")).map_err(NodeError)?;
             runtimes.push(thread.handle().clone());
             self.threads.push(thread);
         }
@@ -381,7 +399,7 @@ impl Node {
         deadline: Instant,
     ) -> Result<(), ApiError> {
         match &self.broker {
-            Some(broker) => broker.create_topic(topic, deadline).await,
+            Some(broker) => self.env.scope(broker.create_topic(topic, deadline)).await,
             None => Ok(()),
         }
     }
@@ -405,6 +423,10 @@ impl Node {
     /// Stops the node. If others keep running, leadership moves to them first. Then all files are
     /// synced and closed.
     pub async fn shutdown(self, departure: Departure) {
+        Arc::clone(&self.env).scope(self.depart(departure)).await;
+    }
+
+    async fn depart(self, departure: Departure) {
         match (&self.broker, departure) {
             (Some(broker), Departure::FromTheCluster) => broker.shutdown().await,
             (Some(broker), Departure::WithTheCluster) => broker.stop().await,
@@ -452,6 +474,10 @@ pub fn check_files(config: &NodeConfig, warn: impl FnOnce(String)) -> Result<(),
     collector_tls(config).map(drop).map_err(NodeError)
 }
 
+fn start_thread(name: &str) -> Result<Runtime, String> {
+    env::start_runtime(name).map_err(|error| format!("cannot start the thread '{name}': {error}"))
+}
+
 fn millis(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
@@ -474,7 +500,11 @@ pub fn local_address(mut listen: SocketAddr) -> SocketAddr {
 }
 
 /// Binds the listeners of a broker. They share one limit of connections.
-async fn bind_clients(config: &NodeConfig, security: &Security) -> Result<Vec<Port>, NodeError> {
+async fn bind_clients(
+    env: &Env,
+    config: &NodeConfig,
+    security: &Security,
+) -> Result<Vec<Port>, NodeError> {
     let (shared, mut ports) = (client_purpose(), Vec::new());
     let all = config.listeners.iter().zip(&security.listeners);
     for (listener, protection) in all.filter(|_| config.roles.broker) {
@@ -488,7 +518,7 @@ async fn bind_clients(config: &NodeConfig, security: &Security) -> Result<Vec<Po
             true => "listen.client".to_owned(),
             false => format!("the listener {}", listener.name),
         };
-        let port = patiently(|| bind(listener.listen, &key, purpose.clone())).await;
+        let port = patiently(|| bind(env, listener.listen, &key, purpose.clone())).await;
         ports.push(port.map_err(NodeError)?);
     }
     Ok(ports)
@@ -511,8 +541,8 @@ fn internal_purpose() -> PortPurpose {
     }
 }
 
-fn bind(address: SocketAddr, key: &str, purpose: PortPurpose) -> Result<Port, Refusal> {
-    let listener = listener::bind(address).map_err(|error| {
+fn bind(env: &Env, address: SocketAddr, key: &str, purpose: PortPurpose) -> Result<Port, Refusal> {
+    let listener = env.network.bind(address).map_err(|error| {
         let remedy = match error.kind() {
             std::io::ErrorKind::AddrInUse => {
                 "another process uses it: stop that process, or choose another address"

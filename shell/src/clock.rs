@@ -1,7 +1,5 @@
 //! The time that shells pass to cores, which read no clock themselves.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use ottla_model::{Instant, TimestampMs};
 
 /// Monotonic time since the clock was started, and wall-clock time for records.
@@ -29,9 +27,7 @@ impl Clock {
 
     /// The time as records carry it. A clock before 1970 reads as 1970.
     pub fn wall(&self) -> TimestampMs {
-        let elapsed = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
+        let elapsed = crate::env::since_epoch();
         TimestampMs(i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX))
     }
 }

@@ -231,7 +231,8 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let mut client = tokio::net::TcpStream::connect(address).await.unwrap();
         let (stream, _) = listener.accept().await.unwrap();
-        let mut held = crate::HeldStream::new(crate::transport::Transport::Plain(stream), ());
+        let mut held =
+            crate::HeldStream::new(crate::transport::Transport::Plain(Box::new(stream)), ());
         let connection = tonic::transport::server::Connected::connect_info(&held);
         assert!(connection.peer().is_some());
         let reading = tokio::spawn(async move {

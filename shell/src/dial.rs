@@ -7,10 +7,10 @@ use std::time::Duration;
 use ottla_model::NodeId;
 use ottla_tls::{Identity, NodeRef, NodeTls};
 use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use crate::env::{self, Socket};
 use crate::transport::Transport;
 
 /// The name that a node asks for. Nodes are known by their ids instead.
@@ -54,13 +54,11 @@ impl Dialer {
     }
 }
 
-async fn connect(address: (&str, u16), patience: Duration) -> io::Result<TcpStream> {
-    let stream = timeout(patience, TcpStream::connect(address)).await??;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+async fn connect((host, port): (&str, u16), patience: Duration) -> io::Result<Box<dyn Socket>> {
+    timeout(patience, env::connect(host, port)).await?
 }
 
-async fn encrypt(stream: TcpStream, tls: &NodeTls, node: NodeId) -> io::Result<Transport> {
+async fn encrypt(stream: Box<dyn Socket>, tls: &NodeTls, node: NodeId) -> io::Result<Transport> {
     let config = tls.config(NodeRef(node.0)).map_err(io::Error::other)?;
     let name = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
     let connector = TlsConnector::from(Arc::new(config));

@@ -1,12 +1,13 @@
-//! What the shells of controllers and brokers need from the machine: a clock, a listener that
-//! identifies protocols, connections that can be closed, metrics, and the formatting of errors.
-//! Does not depend on metadata, logs or services.
+//! What the shells of controllers and brokers need from the machine: their environment, a listener
+//! that identifies protocols, connections that can be closed, metrics, and the formatting of errors.
+//! Does not depend on metadata or services. Of logs it knows only the disk and the units.
 
 mod authority;
 mod clock;
 mod connection;
 mod dial;
 mod door;
+pub mod env;
 mod held_stream;
 pub mod listener;
 pub mod metrics;

@@ -10,7 +10,6 @@ use std::time::Duration;
 use ottla_model::limits::{H2_CONNECTION_WINDOW, H2_FRAME_SIZE, H2_STREAM_WINDOW};
 use ottla_tls::{HELLO_BYTES_MAX, Hello, ServerTls, hello};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -18,6 +17,7 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 
 use crate::door::{Door, OPENING_BYTES_MAX, door};
+use crate::env::{Acceptor, Detached, Socket};
 use crate::held_stream::HeldStream;
 use crate::places::{Exceeded, ListenerName, Place, Places};
 use crate::transport::{Transport, Unserved, canonical};
@@ -84,22 +84,6 @@ pub struct ServeKafka {
 /// Serves a connection of HTTP/1, on any runtime.
 pub type ServeHttp = Arc<dyn Fn(Unserved, Place) + Send + Sync>;
 
-/// Binds a port.
-pub fn bind(address: SocketAddr) -> io::Result<std::net::TcpListener> {
-    let domain = socket2::Domain::for_address(address);
-    let socket = socket2::Socket::new(domain, socket2::Type::STREAM, Some(socket2::Protocol::TCP))?;
-    // Otherwise a restarted node would have to wait until the connections of its previous run time
-    // out.
-    socket.set_reuse_address(true)?;
-    if address.is_ipv6() {
-        socket.set_only_v6(false)?;
-    }
-    socket.bind(&address.into())?;
-    socket.listen(1_024)?;
-    socket.set_nonblocking(true)?;
-    Ok(socket.into())
-}
-
 /// Serves gRPC on the connections that come through the returned sender, on `runtime`.
 pub fn serve_grpc(
     runtime: &Handle,
@@ -132,14 +116,14 @@ pub fn serve_grpc(
 
 /// Accepts connections until `stop`, and distributes the gRPC connections to the servers in turn.
 pub async fn accept(
-    listener: std::net::TcpListener,
+    listener: Detached<dyn Acceptor>,
     servers: Vec<mpsc::Sender<io::Result<Accepted>>>,
     runtimes: Vec<Handle>,
     purpose: PortPurpose,
     limits: PortLimits,
     mut stop: watch::Receiver<bool>,
 ) {
-    let listener = match tokio::net::TcpListener::from_std(listener) {
+    let mut listener = match listener.attach() {
         Ok(listener) => listener,
         Err(error) => {
             tracing::error!(%error, "cannot listen");
@@ -172,15 +156,12 @@ pub async fn accept(
         let pause = kafka.map_or(Duration::ZERO, |kafka| (kafka.pause)(peer.ip()));
         let server = server.clone();
         let purpose = purpose.clone();
-        let Ok(stream) = stream.into_std() else {
-            continue;
-        };
         runtime.spawn(async move {
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
             // Registered again with the runtime that will serve it.
-            if let Ok(stream) = TcpStream::from_std(stream) {
+            if let Ok(stream) = stream.attach() {
                 greet(stream, place, peer, server, &purpose).await;
             }
         });
@@ -204,21 +185,17 @@ fn admit(purpose: &PortPurpose, peer: SocketAddr, most: usize) -> Option<Place> 
 }
 
 async fn greet(
-    stream: TcpStream,
+    stream: Box<dyn Socket>,
     place: Place,
     peer: SocketAddr,
     server: mpsc::Sender<io::Result<Accepted>>,
     purpose: &PortPurpose,
 ) {
-    // Otherwise small responses would wait for delayed acknowledgements.
-    if stream.set_nodelay(true).is_err() {
-        return;
-    }
     if purpose.kafka.is_some() {
         // A Kafka client may connect long before its first request. A failure recurs below.
         let _ = tokio::time::timeout(FIRST_REQUEST_TIMEOUT, stream.peek(&mut [0])).await;
     }
-    let Ok(Some(door)) = tokio::time::timeout(OPENING_TIMEOUT, opening(&stream)).await else {
+    let Ok(Some(door)) = tokio::time::timeout(OPENING_TIMEOUT, opening(&*stream)).await else {
         tracing::debug!(%peer, port = purpose.name, "a connection timed out before its protocol was known");
         return;
     };
@@ -239,7 +216,7 @@ async fn greet(
             (kafka.serve)(HeldStream::accepted(Transport::Plain(stream), place));
         }
         (Door::Http1, _, Some(serve)) if is_open => {
-            if let Ok(stream) = stream.into_std() {
+            if let Ok(stream) = stream.detach() {
                 serve(Unserved::Tcp { stream, tls: None }, place);
             }
         }
@@ -253,16 +230,16 @@ async fn greet(
 /// Encrypts a connection. Most clients name their protocol: HTTP/1.1, HTTP/2, or both.
 /// Kafka's clients name none, nor do some that speak HTTP/1.1.
 async fn greet_encrypted(
-    stream: TcpStream,
+    stream: Box<dyn Socket>,
     tls: &Arc<ServerTls>,
     place: Place,
     server: mpsc::Sender<io::Result<Accepted>>,
     purpose: &PortPurpose,
 ) -> io::Result<()> {
-    let offers_http = tokio::time::timeout(OPENING_TIMEOUT, offers_http(&stream)).await?;
+    let offers_http = tokio::time::timeout(OPENING_TIMEOUT, offers_http(&*stream)).await?;
     if let (true, Some(serve)) = (offers_http, &purpose.http) {
         let tls = Some(Arc::clone(tls));
-        let stream = stream.into_std()?;
+        let stream = stream.detach()?;
         serve(Unserved::Tcp { stream, tls }, place);
         return Ok(());
     }
@@ -291,7 +268,7 @@ async fn greet_encrypted(
 }
 
 /// Whether a client that encrypts its connection speaks only HTTP/1.1. Consumes no bytes.
-async fn offers_http(stream: &TcpStream) -> bool {
+async fn offers_http(stream: &dyn Socket) -> bool {
     let mut said = vec![0; HELLO_BYTES_MAX];
     loop {
         let count = stream.peek(&mut said).await.unwrap_or(0);
@@ -304,7 +281,7 @@ async fn offers_http(stream: &TcpStream) -> bool {
 
 /// Identifies the protocol of a connection, and leaves all its bytes in the socket. `None` if it
 /// ends before.
-async fn opening(stream: &TcpStream) -> Option<Door> {
+async fn opening(stream: &dyn Socket) -> Option<Door> {
     let mut said = [0; OPENING_BYTES_MAX];
     loop {
         let count = match stream.peek(&mut said).await {
@@ -319,7 +296,7 @@ async fn opening(stream: &TcpStream) -> Option<Door> {
     }
 }
 
-async fn refuse(mut stream: TcpStream, door: Door, purpose: &PortPurpose) {
+async fn refuse(mut stream: Box<dyn Socket>, door: Door, purpose: &PortPurpose) {
     let hint = match purpose.needs_tls {
         true => "It serves only encrypted connections (TLS).",
         false => &purpose.hint,
@@ -335,18 +312,18 @@ async fn refuse(mut stream: TcpStream, door: Door, purpose: &PortPurpose) {
             text.len()
         )
         .into_bytes(),
-        Door::Kafka => kafka_refusal(&stream).await,
+        Door::Kafka => kafka_refusal(&*stream).await,
         Door::Tls => vec![0x15, 3, 1, 0, 2, 2, 70],
         Door::Grpc | Door::Unknown => text.into_bytes(),
     };
     // The client may be gone already.
     let _ = stream.write_all(&answer).await;
     let _ = stream.shutdown().await;
-    drain(&mut stream).await;
+    drain(&mut *stream).await;
 }
 
 /// Reads what the client still sends. Otherwise closing the socket could discard the response.
-async fn drain(stream: &mut TcpStream) {
+async fn drain(stream: &mut dyn Socket) {
     let mut scratch = [0; 4_096];
     let mut left: usize = 64 * 1024;
     while left > 0 {
@@ -359,7 +336,7 @@ async fn drain(stream: &mut TcpStream) {
 
 /// The refusal for Kafka clients: an `ApiVersions` response, version 0, with error 35
 /// (UNSUPPORTED_VERSION), no APIs, and the request's correlation id.
-async fn kafka_refusal(stream: &TcpStream) -> Vec<u8> {
+async fn kafka_refusal(stream: &dyn Socket) -> Vec<u8> {
     let mut request = [0; 12];
     let peeked = stream.peek(&mut request).await.unwrap_or(0);
     let mut answer = Vec::with_capacity(14);

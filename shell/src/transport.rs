@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use ottla_tls::{Identity, ServerTls};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsStream};
+
+use crate::env::{Detached, Socket};
 
 /// How long a client may take to agree on a key.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,8 +20,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection to or from a peer.
 #[derive(Debug)]
 pub enum Transport {
-    Plain(TcpStream),
-    Encrypted(Box<TlsStream<TcpStream>>, Identity),
+    Plain(Box<dyn Socket>),
+    Encrypted(Box<TlsStream<Box<dyn Socket>>>, Identity),
 }
 
 /// A socket for both IP versions reports an IPv4 peer as `::ffff:a.b.c.d`.
@@ -31,7 +32,7 @@ pub(crate) fn canonical(mut peer: SocketAddr) -> SocketAddr {
 
 impl Transport {
     /// Encrypts a connection whose client has begun to.
-    pub async fn encrypt(stream: TcpStream, tls: &ServerTls) -> io::Result<Transport> {
+    pub async fn encrypt(stream: Box<dyn Socket>, tls: &ServerTls) -> io::Result<Transport> {
         let accepting = TlsAcceptor::from(tls.config()).accept(stream);
         let stream = timeout(HANDSHAKE_TIMEOUT, accepting).await??;
         let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
@@ -44,10 +45,10 @@ impl Transport {
         Ok(Transport::Encrypted(Box::new(stream.into()), identity))
     }
 
-    fn tcp(&self) -> &TcpStream {
+    fn tcp(&self) -> &dyn Socket {
         match self {
-            Transport::Plain(stream) => stream,
-            Transport::Encrypted(stream, _) => stream.get_ref().0,
+            Transport::Plain(stream) => &**stream,
+            Transport::Encrypted(stream, _) => &**stream.get_ref().0,
         }
     }
 
@@ -87,7 +88,7 @@ impl Transport {
 pub enum Unserved {
     /// It is not registered with a runtime yet.
     Tcp {
-        stream: std::net::TcpStream,
+        stream: Detached<dyn Socket>,
         /// Set if the client has begun to encrypt it.
         tls: Option<Arc<ServerTls>>,
     },
@@ -99,7 +100,7 @@ impl Unserved {
     /// Registers the connection with this runtime, and encrypts it if the client wants that.
     pub async fn serve(self) -> io::Result<Transport> {
         let (stream, tls) = match self {
-            Unserved::Tcp { stream, tls } => (TcpStream::from_std(stream)?, tls),
+            Unserved::Tcp { stream, tls } => (stream.attach()?, tls),
             Unserved::Open(transport) => return Ok(transport),
         };
         match tls {

@@ -19,7 +19,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("ottla-proto", &["ottla-access", "ottla-model"]),
     (
         "ottla-shell",
-        &["ottla-model", "ottla-platform", "ottla-tls"],
+        &["ottla-log", "ottla-model", "ottla-platform", "ottla-tls"],
     ),
     (
         "ottla-controller-core",
@@ -86,6 +86,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "ottla-controller",
             "ottla-http",
             "ottla-java",
+            "ottla-log",
             "ottla-metadata",
             "ottla-model",
             "ottla-platform",

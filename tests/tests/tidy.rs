@@ -163,6 +163,40 @@ fn only_the_platform_crate_names_a_platform() {
     }
 }
 
+/// What a node does past its environment, a simulation can neither control nor repeat.
+#[test]
+fn nodes_reach_the_world_through_their_environment() {
+    let shells = ["broker/src", "controller/src", "shell/src", "node/http/src"];
+    let banned = [
+        ("SystemTime::now", "env::since_epoch"),
+        ("rand::", "env::random"),
+        ("task::spawn_blocking", "env::spawn_blocking"),
+        ("thread::Builder", "a unit, or env::start_runtime"),
+        ("thread::spawn", "a unit, or env::start_runtime"),
+        ("Condvar", "a Signal"),
+        ("TcpStream", "env::connect"),
+        ("std::fs", "the Disk"),
+    ];
+    let excused = [
+        "shell/src/env/",
+        // Used only with a native disk.
+        "controller/src/history/",
+        "controller/src/dir_lock.rs",
+    ];
+    for (path, text) in sources() {
+        let file = name(&path);
+        let is_in = |places: &[&str]| places.iter().any(|place| file.starts_with(place));
+        if is_test(&path) || !is_in(&shells) || is_in(&excused) {
+            continue;
+        }
+        for (number, line) in production(&text) {
+            if let Some((word, instead)) = banned.iter().find(|(word, _)| line.contains(word)) {
+                panic!("{file}:{number} uses {word}; use {instead}");
+            }
+        }
+    }
+}
+
 /// The rooms of the broker, the lowest first.
 const ROOMS: [&str; 8] = [
     "base",

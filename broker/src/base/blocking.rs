@@ -1,11 +1,10 @@
 //! Reads of logs on threads that may block, for calls that wait for them. A read that panics says
 //! nothing of what is stored: it is logged, and its caller gets an error that clients retry.
 
-use std::any::Any;
-
 use ottla_log::ReadError;
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
+use ottla_shell::env::{self, BlockingError};
 
 use crate::base::chain;
 
@@ -13,24 +12,17 @@ use crate::base::chain;
 pub async fn read_blocking<T: Send + 'static>(
     read: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    let error = match tokio::task::spawn_blocking(read).await {
+    let reason = match env::spawn_blocking(read).await {
         Ok(read) => return Ok(read),
-        Err(error) => error,
+        Err(BlockingError::Panicked(reason)) => reason,
+        Err(BlockingError::Cancelled) => {
+            let message = "the broker is shutting down";
+            return Err(ApiError::new(ErrorCode::NodeShuttingDown, message));
+        }
     };
-    let Ok(panic) = error.try_into_panic() else {
-        let message = "the broker is shutting down";
-        return Err(ApiError::new(ErrorCode::NodeShuttingDown, message));
-    };
-    let reason = reason_of(&*panic);
     tracing::error!(reason, "a read from disk panicked");
     let message = "a read from disk failed unexpectedly; the broker's log has the reason";
     Err(ApiError::new(ErrorCode::StorageError, message))
-}
-
-fn reason_of(panic: &(dyn Any + Send)) -> &str {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    text.unwrap_or("unknown")
 }
 
 /// The answer for a log that cannot be read.

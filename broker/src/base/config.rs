@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_access::Policy;
+use ottla_log::Disk;
 use ottla_metadata::Endpoint;
 use ottla_model::{IncarnationId, NodeId};
 use ottla_shell::{Connection, Dialer};
@@ -18,6 +19,7 @@ use crate::base::{Caller, LoginPolicy};
 #[derive(Debug, Clone)]
 pub struct BrokerConfig {
     pub node_id: NodeId,
+    pub disk: Arc<dyn Disk>,
     /// The broker's directory within the node's data directory.
     pub data_dir: PathBuf,
     /// The identity of the directory.
@@ -86,6 +88,11 @@ pub trait LogFilter: std::fmt::Debug + Send + Sync {
 }
 
 impl BrokerConfig {
+    /// The size of the file system that has the broker's directory. Zero if it is unknown.
+    pub(crate) fn file_system_bytes(&self) -> u64 {
+        self.disk.total_space(&self.data_dir).unwrap_or(0)
+    }
+
     /// How the client of a connection authenticates.
     pub fn login_at(&self, connection: Option<&Connection>) -> &LoginPolicy {
         let name = connection.and_then(Connection::listener);

@@ -1,8 +1,9 @@
 //! The identity file of a broker's directory: written once, and checked at every start.
 
-use std::io::Write as _;
+use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 
+use ottla_log::disk::{Disk, OpenMode, is_want_of_room};
 use ottla_model::{BrokerEpoch, ClusterId, DirectoryId, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -67,23 +68,31 @@ pub enum IdentityError {
 impl BrokerIdentity {
     /// Reads the identity of a directory. A new directory gets one, made from the caller's random
     /// number.
-    pub fn open(dir: &Path, node: NodeId, random: u128) -> Result<BrokerIdentity, IdentityError> {
+    pub fn open(
+        disk: &dyn Disk,
+        dir: &Path,
+        node: NodeId,
+        random: u128,
+    ) -> Result<BrokerIdentity, IdentityError> {
         let path = dir.join(IDENTITY_FILE);
         let io = |source| IdentityError::Io {
             path: path.clone(),
             source,
         };
-        std::fs::create_dir_all(dir).map_err(|source| IdentityError::Io {
-            path: dir.to_path_buf(),
-            source,
-        })?;
-        let bytes = match std::fs::read(&path) {
+        disk.create_dir_all(dir)
+            .map_err(|source| IdentityError::Io {
+                path: dir.to_path_buf(),
+                source,
+            })?;
+        let bytes = match disk.read(&path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 // With a new identity, old data would count as an up-to-date replica's.
-                let is_temporary = |entry: std::fs::DirEntry| entry.path() == temporary_name(&path);
-                let mut entries = std::fs::read_dir(dir).map_err(io)?;
-                if entries.any(|entry| !entry.is_ok_and(is_temporary)) {
+                let entries = disk.list(dir).map_err(io)?;
+                if entries
+                    .iter()
+                    .any(|it| dir.join(&it.name) != temporary_name(&path))
+                {
                     return Err(IdentityError::Missing { path });
                 }
                 let identity = BrokerIdentity {
@@ -93,7 +102,7 @@ impl BrokerIdentity {
                     cluster_id: None,
                     last_broker_epoch: None,
                 };
-                identity.save(dir).map_err(io)?;
+                identity.save(disk, dir).map_err(io)?;
                 return Ok(identity);
             }
             Err(error) => return Err(io(error)),
@@ -122,47 +131,29 @@ impl BrokerIdentity {
     /// Writes the identity, durably. If there is no space for a second file, it overwrites the
     /// current one: a broker must be able to start on a full disk. The file is small enough for one
     /// sector.
-    pub fn save(&self, dir: &Path) -> std::io::Result<()> {
+    pub fn save(&self, disk: &dyn Disk, dir: &Path) -> std::io::Result<()> {
         let path = dir.join(IDENTITY_FILE);
         let current = BrokerIdentity {
             format_version: FORMAT_VERSION,
             ..self.clone()
         };
         let text = serde_json::to_string_pretty(&current).map_err(std::io::Error::other)?;
-        match replace(&path, &text) {
-            Err(error) if is_want_of_room(&error) && path.exists() => overwrite(&path, &text),
+        match disk.replace(&path, text.as_bytes()) {
+            Err(error) if is_want_of_room(&error) && disk.exists(&path)? => {
+                overwrite(disk, &path, &text)
+            }
             replaced => replaced,
         }
     }
 }
 
-/// Writes a temporary file, syncs it, renames it, and syncs the directory.
-fn replace(path: &Path, text: &str) -> std::io::Result<()> {
-    let temporary = temporary_name(path);
-    let mut file = std::fs::File::create(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, path)?;
-    match path.parent() {
-        Some(dir) => std::fs::File::open(dir)?.sync_all(),
-        None => Ok(()),
-    }
-}
-
-fn is_want_of_room(error: &std::io::Error) -> bool {
-    matches!(
-        error.kind(),
-        std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded
-    )
-}
-
 /// Overwrites the file in place. If the old text is longer, spaces fill the rest, which JSON
 /// allows, so that the file never has to be truncated.
-fn overwrite(path: &Path, text: &str) -> std::io::Result<()> {
-    let mut file = std::fs::OpenOptions::new().write(true).open(path)?;
-    let length = file.metadata()?.len() as usize;
-    file.write_all(format!("{text:length$}").as_bytes())?;
-    file.sync_all()
+fn overwrite(disk: &dyn Disk, path: &Path, text: &str) -> std::io::Result<()> {
+    let file = disk.open(path, OpenMode::Existing)?;
+    let length = file.size()? as usize;
+    file.write_at(&[IoSlice::new(format!("{text:length$}").as_bytes())], 0)?;
+    file.sync_data()
 }
 
 /// The name of the file while it is written.
@@ -172,17 +163,19 @@ fn temporary_name(path: &Path) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
+    use ottla_log::RealDisk;
+
     use super::*;
 
     #[test]
     fn a_directory_keeps_its_identity_and_refuses_another_node() {
         let dir = tempfile::tempdir().unwrap();
-        let made = BrokerIdentity::open(dir.path(), NodeId(4), 7).unwrap();
+        let made = BrokerIdentity::open(&RealDisk, dir.path(), NodeId(4), 7).unwrap();
         assert_eq!(
-            BrokerIdentity::open(dir.path(), NodeId(4), 8).unwrap(),
+            BrokerIdentity::open(&RealDisk, dir.path(), NodeId(4), 8).unwrap(),
             made
         );
-        let refused = BrokerIdentity::open(dir.path(), NodeId(5), 9)
+        let refused = BrokerIdentity::open(&RealDisk, dir.path(), NodeId(5), 9)
             .unwrap_err()
             .to_string();
         assert!(
@@ -195,10 +188,10 @@ mod tests {
     fn a_directory_that_lost_its_identity_is_refused_and_one_that_never_had_it_is_not() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("identity.tmp"), "{").unwrap();
-        BrokerIdentity::open(dir.path(), NodeId(1), 1).unwrap();
+        BrokerIdentity::open(&RealDisk, dir.path(), NodeId(1), 1).unwrap();
         std::fs::remove_file(dir.path().join(IDENTITY_FILE)).unwrap();
         std::fs::create_dir(dir.path().join("log")).unwrap();
-        let refused = BrokerIdentity::open(dir.path(), NodeId(1), 2).unwrap_err();
+        let refused = BrokerIdentity::open(&RealDisk, dir.path(), NodeId(1), 2).unwrap_err();
         assert!(
             matches!(refused, IdentityError::Missing { .. }),
             "{refused}"
@@ -209,14 +202,19 @@ mod tests {
     fn an_identity_that_is_written_over_a_longer_or_shorter_one_is_read_back() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(IDENTITY_FILE);
-        let made = BrokerIdentity::open(dir.path(), NodeId(1), 7).unwrap();
+        let made = BrokerIdentity::open(&RealDisk, dir.path(), NodeId(1), 7).unwrap();
         for epoch in [Some(BrokerEpoch(1_234_567)), None, Some(BrokerEpoch(9))] {
             let noted = BrokerIdentity {
                 last_broker_epoch: epoch,
                 ..made.clone()
             };
-            overwrite(&path, &serde_json::to_string_pretty(&noted).unwrap()).unwrap();
-            let read = BrokerIdentity::open(dir.path(), NodeId(1), 7).unwrap();
+            overwrite(
+                &RealDisk,
+                &path,
+                &serde_json::to_string_pretty(&noted).unwrap(),
+            )
+            .unwrap();
+            let read = BrokerIdentity::open(&RealDisk, dir.path(), NodeId(1), 7).unwrap();
             assert_eq!(read.last_broker_epoch, epoch);
         }
     }
@@ -226,7 +224,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         for bytes in [&b"{"[..], b"{\xff}"] {
             std::fs::write(dir.path().join(IDENTITY_FILE), bytes).unwrap();
-            let refused = BrokerIdentity::open(dir.path(), NodeId(1), 1)
+            let refused = BrokerIdentity::open(&RealDisk, dir.path(), NodeId(1), 1)
                 .unwrap_err()
                 .to_string();
             assert!(

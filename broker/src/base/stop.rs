@@ -1,52 +1,99 @@
-//! The signal that ends background threads.
+//! Starts a broker's units of background work, and ends them.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use ottla_log::unit::{Next, Signal, Unit};
+use ottla_shell::env;
+use parking_lot::Mutex;
 
-/// Set once, and seen by every thread that waits for it or checks it.
+/// Set once, and seen by every unit that it has started.
 #[derive(Debug, Default)]
 pub struct Stop {
-    stopped: Mutex<bool>,
-    changed: Condvar,
+    is_stopped: AtomicBool,
+    signals: Mutex<Vec<Arc<Signal>>>,
 }
 
 impl Stop {
     pub fn stop(&self) {
-        *self.stopped.lock() = true;
-        self.changed.notify_all();
+        self.is_stopped.store(true, Ordering::SeqCst);
+        self.signals.lock().iter().for_each(|signal| signal.set());
     }
 
-    pub fn is_stopped(&self) -> bool {
-        *self.stopped.lock()
+    fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Ordering::SeqCst)
     }
 
-    /// Waits for this long, or until the signal is set. Returns whether it is set.
+    /// Starts a unit that calls `step` until it is stopped. Only the stop sets its signal.
+    pub fn start(
+        self: &Arc<Self>,
+        name: &'static str,
+        step: impl FnMut(&Pause) -> Next + Send + 'static,
+    ) -> Result<(), String> {
+        let signal = Arc::new(Signal::default());
+        self.signals.lock().push(Arc::clone(&signal));
+        let pause = Pause {
+            stop: Arc::clone(self),
+            signal: Arc::clone(&signal),
+        };
+        let started = env::scheduler().start(name, signal, Box::new(Stoppable { step, pause }));
+        started.map_err(|error| format!("cannot start the thread '{name}': {error}"))
+    }
+}
+
+/// Lets a step wait without delaying the stop.
+pub struct Pause {
+    stop: Arc<Stop>,
+    signal: Arc<Signal>,
+}
+
+impl Pause {
+    /// Waits for this long, or until the stop. Returns whether the unit is stopped.
     pub fn wait(&self, how_long: Duration) -> bool {
-        let mut stopped = self.stopped.lock();
-        let goes_on = |stopped: &mut bool| !*stopped;
-        self.changed.wait_while_for(&mut stopped, goes_on, how_long);
-        *stopped
+        if !self.stop.is_stopped() {
+            env::scheduler().wait(&self.signal, Some(how_long));
+        }
+        self.stop.is_stopped()
+    }
+}
+
+struct Stoppable<F> {
+    step: F,
+    pause: Pause,
+}
+
+impl<F: FnMut(&Pause) -> Next + Send + 'static> Unit for Stoppable<F> {
+    fn step(&mut self) -> Next {
+        let stop = &self.pause.stop;
+        let next = (!stop.is_stopped()).then(|| (self.step)(&self.pause));
+        // A pause of the step may have cleared the signal.
+        next.filter(|_| !stop.is_stopped()).unwrap_or(Next::Never)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
+    use std::sync::mpsc::{RecvTimeoutError, channel};
 
     use super::*;
 
+    const HOUR: Duration = Duration::from_secs(3_600);
+
     #[test]
-    fn whoever_waits_hears_of_it_at_once_and_whoever_asks_later_too() {
-        let stop = Stop::default();
-        assert!(!stop.wait(Duration::ZERO));
-        std::thread::scope(|scope| {
-            let waiting = scope.spawn(|| stop.wait(Duration::from_secs(60)));
-            let began = Instant::now();
+    fn a_unit_ends_at_once_whether_it_waits_in_a_step_or_between_steps() {
+        for waits_in_step in [false, true] {
+            let (stop, (stepping, steps)) = (Arc::new(Stop::default()), channel());
+            let step = move |pause: &Pause| {
+                stepping.send(()).unwrap();
+                assert!(!waits_in_step || pause.wait(HOUR));
+                Next::OnSignal(Some(HOUR))
+            };
+            stop.start("test", step).unwrap();
+            steps.recv().unwrap();
             stop.stop();
-            assert!(waiting.join().unwrap());
-            assert!(began.elapsed() < Duration::from_secs(60));
-        });
-        assert!(stop.is_stopped() && stop.wait(Duration::from_secs(60)));
+            let ended = steps.recv_timeout(Duration::from_secs(60));
+            assert_eq!(ended, Err(RecvTimeoutError::Disconnected));
+        }
     }
 }

@@ -4,8 +4,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
+use ottla_shell::env;
 use tokio::sync::mpsc;
 
 use super::trace_context::TraceContext;
@@ -110,7 +111,7 @@ impl Traces {
         let parent = call.or(records.first().copied());
         let is_traced = match parent {
             Some(parent) => parent.sampled,
-            None => rand::random::<f64>() < self.sample_ratio,
+            None => env::random::<f64>() < self.sample_ratio,
         };
         if !is_traced {
             return None;
@@ -118,8 +119,8 @@ impl Traces {
         let others = records.iter().filter(|context| Some(**context) != parent);
         let request = Span {
             context: TraceContext {
-                trace: parent.map_or_else(rand::random, |parent| parent.trace),
-                span: rand::random(),
+                trace: parent.map_or_else(env::random, |parent| parent.trace),
+                span: env::random(),
                 sampled: true,
             },
             parent: parent.map(|parent| parent.span),
@@ -131,11 +132,10 @@ impl Traces {
             links: others.copied().collect(),
             error: None,
         };
-        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
         let mut trace = RequestTrace {
             traces: self.clone(),
             spans: vec![request],
-            clock: (Instant::now(), since_1970.unwrap_or_default().as_nanos()),
+            clock: (Instant::now(), env::since_epoch().as_nanos()),
             answering: None,
         };
         trace.spans[0].began = trace.since_1970(came);
@@ -179,7 +179,7 @@ impl RequestTrace {
         let whole = self.spans[0].context;
         let part = Span {
             context: TraceContext {
-                span: rand::random(),
+                span: env::random(),
                 ..whole
             },
             parent: Some(whole.span),

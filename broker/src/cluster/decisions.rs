@@ -8,6 +8,7 @@ use ottla_model::admin::{AdminReply, AdminRequest, Elected};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, MetadataOffset};
 use ottla_proto::{admin, v1};
+use ottla_shell::env;
 use tokio::time::{Instant, timeout_at};
 
 use super::controllers::{ControllerClient, Controllers};
@@ -128,7 +129,7 @@ impl Repeatable {
         if let AdminRequest::CreateTopic(create) = &mut first {
             create
                 .request_id
-                .get_or_insert_with(|| rand::random_range(1..=u64::MAX));
+                .get_or_insert_with(|| env::random_range(1..=u64::MAX));
         }
         let mut repeat = first.clone();
         match &mut repeat {

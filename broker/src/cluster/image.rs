@@ -1,11 +1,12 @@
 //! The broker's copy of the metadata: the current image, a stream of its changes, and a copy on
 //! disk from which the broker serves while no controller answers.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use ottla_log::Disk;
 use ottla_metadata::{MetadataDelta, MetadataImage, snapshot_from_bytes, snapshot_to_bytes};
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, ErrorCode, MetadataOffset, NodeId};
@@ -35,6 +36,7 @@ pub struct ImageStore {
     applied: watch::Sender<MetadataOffset>,
     active_controller: watch::Sender<Option<NodeId>>,
     likely_controller: Mutex<Option<NodeId>>,
+    disk: Arc<dyn Disk>,
     dir: PathBuf,
     /// Whether the copy on disk must no longer be written. Locked while it is written.
     forgotten: Mutex<bool>,
@@ -45,9 +47,9 @@ pub struct ImageStore {
 impl ImageStore {
     /// Opens the copy in `dir`. If it is missing or damaged, the broker starts without metadata and
     /// gets it from the controllers.
-    pub fn open(dir: &Path, identity: BrokerIdentity) -> ImageStore {
+    pub fn open(disk: Arc<dyn Disk>, dir: &Path, identity: BrokerIdentity) -> ImageStore {
         let file = dir.join(IMAGE_FILE);
-        let image = match std::fs::read(&file) {
+        let image = match disk.read(&file) {
             Ok(bytes) => snapshot_from_bytes(&bytes).unwrap_or_else(|error| {
                 tracing::warn!(file = %file.display(), %error, "the copy of the metadata is unreadable; waiting for a controller");
                 MetadataImage::default()
@@ -61,6 +63,7 @@ impl ImageStore {
             applied: watch::channel(offset).0,
             active_controller: watch::channel(None).0,
             likely_controller: Mutex::new(None),
+            disk,
             dir: dir.to_path_buf(),
             forgotten: Mutex::new(false),
             identity: Mutex::new(identity),
@@ -148,7 +151,7 @@ impl ImageStore {
             last_broker_epoch: Some(epoch),
             ..identity.clone()
         };
-        noted.save(&self.dir)?;
+        noted.save(&*self.disk, &self.dir)?;
         *identity = noted;
         Ok(())
     }
@@ -171,7 +174,7 @@ impl ImageStore {
                     cluster_id: Some(id),
                     ..identity.clone()
                 };
-                known.save(&self.dir).map_err(|error| {
+                known.save(&*self.disk, &self.dir).map_err(|error| {
                     format!(
                         "cannot write the cluster id to {}: {error}",
                         self.dir.display()
@@ -190,7 +193,7 @@ impl ImageStore {
         let path = self.dir.join(IMAGE_FILE);
         let mut forgotten = self.forgotten.lock();
         *forgotten = true;
-        match std::fs::remove_file(&path) {
+        match self.disk.unlink(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::error!(path = %path.display(), %error, "cannot remove the copy of the metadata");
             }
@@ -203,20 +206,13 @@ impl ImageStore {
         ApiError::new(ErrorCode::InconsistentClusterId, message)
     }
 
-    /// Writes the current image to disk: writes a temporary file, syncs it, renames it, and syncs
-    /// the directory.
+    /// Writes the current image to disk, durably.
     pub fn save(&self) -> io::Result<()> {
         let forgotten = self.forgotten.lock();
         if *forgotten {
             return Ok(());
         }
         let bytes = snapshot_to_bytes(&self.current());
-        let path = self.dir.join(IMAGE_FILE);
-        let temporary = path.with_extension("tmp");
-        let mut file = std::fs::File::create(&temporary)?;
-        file.write_all(&bytes)?;
-        file.sync_data()?;
-        std::fs::rename(&temporary, &path)?;
-        std::fs::File::open(&self.dir)?.sync_all()
+        self.disk.replace(&self.dir.join(IMAGE_FILE), &bytes)
     }
 }

@@ -15,6 +15,7 @@ use ottla_model::{BrokerEpoch, DirectoryId, NodeId};
 use ottla_proto::v1;
 use ottla_proto::v1::control_request::Message as Say;
 use ottla_proto::v1::control_response::Message as Hear;
+use ottla_shell::env;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -424,7 +425,7 @@ impl Registration {
 /// after a heartbeat, so it never serves under an epoch that is not stored.
 async fn note(image: &Arc<ImageStore>, epoch: BrokerEpoch) -> Result<(), String> {
     let image = Arc::clone(image);
-    let noting = tokio::task::spawn_blocking(move || image.note_broker_epoch(epoch));
+    let noting = env::spawn_blocking(move || image.note_broker_epoch(epoch));
     match noting.await {
         Ok(noted) => noted.map_err(|error| error.to_string()),
         Err(_) => Err("storing it panicked".to_owned()),

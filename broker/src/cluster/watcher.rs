@@ -9,6 +9,7 @@ use ottla_metadata::{Activation, MetadataDelta, MetadataRecord, decode_snapshot}
 use ottla_model::{MetadataOffset, NodeId};
 use ottla_proto::v1;
 use ottla_proto::v1::watch_metadata_response::Message as Event;
+use ottla_shell::env;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Status, Streaming};
 
@@ -202,7 +203,7 @@ impl Watcher {
             .map_err(Status::failed_precondition)?;
         let apply = Arc::clone(&self.apply);
         let image = Arc::clone(&self.image);
-        let applied = tokio::task::spawn_blocking(move || {
+        let applied = env::spawn_blocking(move || {
             apply(&change);
             image.publish(change);
         });
@@ -220,7 +221,7 @@ impl ImageStore {
         while applied.changed().await.is_ok() {
             let next = Instant::now() + SAVE_INTERVAL;
             let store = Arc::clone(&self);
-            let saved = tokio::task::spawn_blocking(move || store.save()).await;
+            let saved = env::spawn_blocking(move || store.save()).await;
             if let Ok(Err(error)) = saved {
                 tracing::warn!(%error, "cannot write the copy of the metadata to disk");
             }

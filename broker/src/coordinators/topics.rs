@@ -9,6 +9,7 @@ use ottla_kafka::consumer_protocol::{self, Assignment, TopicPartitions};
 use ottla_metadata::MetadataImage;
 use ottla_model::TopicId;
 use ottla_model::config::{ClusterConfig, GroupConfig};
+use ottla_shell::env;
 
 use super::machine::Moment;
 use crate::base::pattern::whole_match;
@@ -67,7 +68,7 @@ impl ImageTopics<'_> {
         Context {
             now: moment.now,
             wall: moment.wall,
-            random: rand::random(),
+            random: env::random(),
             topics: self,
             format: self,
             settings: self,

@@ -3,11 +3,11 @@
 mod gauges;
 mod recovery;
 
-use std::io::Write as _;
 use std::sync::{Arc, OnceLock};
 
 use ottla_auth::Secret;
 use ottla_log::LogStore;
+use ottla_log::unit::Next;
 use ottla_model::admin::{AdminRequest, CreateTopic};
 use ottla_model::error::ApiError;
 use ottla_model::limits::{
@@ -25,6 +25,7 @@ use ottla_proto::v1::operations_service_server::OperationsServiceServer;
 use ottla_proto::v1::replica_service_server::ReplicaServiceServer;
 use ottla_proto::v1::transaction_service_server::TransactionServiceServer;
 use ottla_shell::Connection;
+use ottla_shell::env;
 use ottla_shell::listener::ServeKafka;
 use ottla_shell::metrics::Metrics;
 use parking_lot::Mutex;
@@ -120,14 +121,15 @@ impl BrokerNode {
             fatal: Arc::clone(&fatal),
             metrics: metrics.clone(),
         };
-        let spawned = std::thread::Builder::new()
-            .name("recovery".to_owned())
-            .spawn(move || match or_panic(|| starter.recover()) {
+        let recovering = background.start("recovery", move |_| {
+            match or_panic(|| starter.recover()) {
                 Ok(()) => drop(recovered_sender.send_replace(true)),
                 Err(reason) => (starter.fatal)(reason),
-            });
-        if let Err(error) = spawned {
-            fatal(format!("cannot start the recovery thread: {error}"));
+            }
+            Next::Never
+        });
+        if let Err(reason) = recovering {
+            fatal(reason);
         }
         BrokerNode {
             cell,
@@ -336,7 +338,7 @@ impl BrokerNode {
                 }
                 store.shutdown()
             };
-            let stopped = tokio::task::spawn_blocking(close).await;
+            let stopped = env::spawn_blocking(close).await;
             match stopped {
                 Ok(Ok(())) => self.mark_clean(epoch),
                 Ok(Err(error)) => {
@@ -349,11 +351,11 @@ impl BrokerNode {
 
     fn mark_clean(&self, epoch: Option<BrokerEpoch>) {
         let Some(epoch) = epoch else { return };
-        let written = std::fs::File::create(self.config.data_dir.join(CLEAN_SHUTDOWN_FILE))
-            .and_then(|mut file| {
-                file.write_all(epoch.to_string().as_bytes())?;
-                file.sync_all()
-            });
+        let path = self.config.data_dir.join(CLEAN_SHUTDOWN_FILE);
+        let written = self
+            .config
+            .disk
+            .replace(&path, epoch.to_string().as_bytes());
         if let Err(error) = written {
             tracing::warn!(%error, "cannot write the mark of the clean shutdown");
         }

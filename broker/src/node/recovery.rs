@@ -5,10 +5,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use ottla_log::{LogStore, RealDisk, StoreConfig};
+use ottla_log::{Disk, LogStore, StoreConfig};
 use ottla_model::BrokerEpoch;
 use ottla_shell::metrics::Metrics;
-use ottla_shell::{Clock, told};
+use ottla_shell::{Clock, env, told};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -46,24 +46,22 @@ use crate::service::markers;
 use crate::service::produce::BYTES_IN_FLIGHT;
 use crate::service::validation::Validators;
 use crate::service::{Broker, BrokerCell};
-use crate::upkeep::compaction::{CompactionThread, Unreadable};
+use crate::upkeep::compaction::{Compaction, Unreadable};
 use crate::upkeep::damage::DamageReports;
 use crate::upkeep::periodic::{self, CaughtUp};
 use crate::upkeep::{producer_state, scrubber};
 
 /// The broker epoch of the last run, if it was shut down cleanly. The file is removed, because this
 /// run may not be.
-fn take_clean_epoch(dir: &Path) -> Option<BrokerEpoch> {
+fn take_clean_epoch(disk: &dyn Disk, dir: &Path) -> Option<BrokerEpoch> {
     let file = dir.join(super::CLEAN_SHUTDOWN_FILE);
-    let text = std::fs::read_to_string(&file).ok()?;
-    std::fs::remove_file(&file).ok()?;
-    std::fs::File::open(dir)
-        .and_then(|dir| dir.sync_all())
-        .ok()?;
+    let text = String::from_utf8(disk.read(&file).ok()?).ok()?;
+    disk.unlink(&file).ok()?;
+    disk.sync_dir(dir).ok()?;
     text.trim().parse().ok()
 }
 
-/// The parts that the recovery thread needs.
+/// The parts that recovery needs.
 pub struct Starter {
     pub config: BrokerConfig,
     pub background: Arc<Stop>,
@@ -80,17 +78,20 @@ impl Starter {
     /// Recovers the logs and assembles the broker. Blocks.
     pub fn recover(&self) -> Result<(), String> {
         let (config, dir) = (&self.config, &self.config.data_dir);
-        std::fs::create_dir_all(dir)
-            .map_err(|error| format!("cannot create {}: {}", dir.display(), told(&error)))?;
         let manager_cell: Arc<OnceLock<Arc<ReplicaManager>>> = Arc::new(OnceLock::new());
         let began = std::time::Instant::now();
         let store = self.open_store(&manager_cell)?;
         let (logs, logs_after) = (store.ids().len(), began.elapsed());
         // Set once, by this thread.
         let _ = self.store.set(Arc::clone(&store));
-        let image = Arc::new(ImageStore::open(dir, config.identity.clone()));
+        let image = Arc::new(ImageStore::open(
+            Arc::clone(&config.disk),
+            dir,
+            config.identity.clone(),
+        ));
         let controllers = self.controllers(&image);
-        let registration = Arc::new(Registration::new(config.clone(), take_clean_epoch(dir)));
+        let clean_epoch = take_clean_epoch(&*config.disk, dir);
+        let registration = Arc::new(Registration::new(config.clone(), clean_epoch));
         let leader_links = Arc::new(LeaderLinks::new(self.runtime.clone()));
         let space = Arc::new(DiskSpace::new(config.disk_reserve_bytes));
         space.measure(&store);
@@ -181,19 +182,16 @@ impl Starter {
         measures
     }
 
-    /// Starts the threads of the scrubber and of the producers' state.
+    /// Starts the units of the scrubber and of the producers' state.
     fn start_upkeep(
         &self,
         broker: &Broker,
         context: &ReplicaContext,
         store: &Arc<LogStore>,
     ) -> Result<(), String> {
-        let (damage, stop) = (Arc::clone(&context.damage), Arc::clone(&self.background));
-        scrubber::start(Arc::clone(store), damage, self.config.scrub, stop)
-            .map_err(|error| format!("cannot start the scrubber: {error}"))?;
-        let (manager, stop) = (Arc::clone(&broker.manager), Arc::clone(&self.background));
-        producer_state::start(Arc::clone(store), manager, stop)
-            .map_err(|error| format!("cannot start the thread of the producers' state: {error}"))
+        let (damage, stop) = (Arc::clone(&context.damage), &self.background);
+        scrubber::start(Arc::clone(store), damage, self.config.scrub, stop)?;
+        producer_state::start(Arc::clone(store), Arc::clone(&broker.manager), stop)
     }
 
     /// Starts what removes records: retention, the search for stray logs, and compaction.
@@ -213,26 +211,22 @@ impl Starter {
         self.start_compaction(broker, caught_up)
     }
 
-    /// Starts the thread of compaction, which ends when the store closes.
+    /// Starts the unit of compaction, which ends when the store closes.
     fn start_compaction(&self, broker: &Broker, caught_up: CaughtUp) -> Result<(), String> {
         let Some(store) = self.store.get() else {
             return Ok(());
         };
-        let thread = CompactionThread {
+        let mut compaction = Compaction {
             manager: Arc::clone(&broker.manager),
             compactor: store.compactor(),
             clock: broker.clock,
             interval: self.config.compaction_check_interval,
-            stop: Arc::clone(&self.background),
             caught_up,
             paused: BTreeMap::new(),
             told: Unreadable::default(),
         };
-        std::thread::Builder::new()
-            .name("log-compaction".to_owned())
-            .spawn(move || thread.run())
-            .map(|_| ())
-            .map_err(|error| format!("cannot start the compaction thread: {error}"))
+        self.background
+            .start("log-compaction", move |_| compaction.step())
     }
 
     fn open_store(
@@ -240,6 +234,8 @@ impl Starter {
         manager: &Arc<OnceLock<Arc<ReplicaManager>>>,
     ) -> Result<Arc<LogStore>, String> {
         let store_config = StoreConfig {
+            scheduler: env::scheduler(),
+            journal_id_if_new: env::random(),
             journal_file_bytes: self.config.journal_file_bytes,
             journal_spare_files: StoreConfig::spare_files_for(
                 self.config.checkpoint_bytes,
@@ -271,15 +267,21 @@ impl Starter {
             ));
         });
         let dir = self.config.data_dir.join("log");
-        LogStore::open(Arc::new(RealDisk), &dir, store_config, flushed, failed)
-            .map(Arc::new)
-            .map_err(|error| {
-                format!(
-                    "cannot open the logs in {}: {}",
-                    dir.display(),
-                    told(&error)
-                )
-            })
+        LogStore::open(
+            Arc::clone(&self.config.disk),
+            &dir,
+            store_config,
+            flushed,
+            failed,
+        )
+        .map(Arc::new)
+        .map_err(|error| {
+            format!(
+                "cannot open the logs in {}: {}",
+                dir.display(),
+                told(&error)
+            )
+        })
     }
 
     fn spawn(&self, broker: &Arc<Broker>, context: &Arc<ReplicaContext>, store: Arc<LogStore>) {

@@ -212,12 +212,6 @@ impl DiskSpace {
     }
 }
 
-/// The size of the file system that has a path. Zero if the kernel does not say.
-pub fn file_system_bytes(path: &std::path::Path) -> u64 {
-    let stat = rustix::fs::statvfs(path);
-    stat.map_or(0, |stat| stat.f_blocks * stat.f_frsize)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -12,6 +12,7 @@ use ottla_auth::{
 };
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
+use ottla_shell::env;
 use parking_lot::Mutex;
 
 use super::Broker;
@@ -85,7 +86,7 @@ struct Known {
 impl Default for KnownPasswords {
     fn default() -> KnownPasswords {
         KnownPasswords {
-            key: rand::random(),
+            key: env::random(),
             known: Mutex::default(),
         }
     }
@@ -216,7 +217,7 @@ fn check_password(
     password: &Secret,
 ) -> Result<Identity, Failure> {
     let message = format!("\0{user}\0{}", password.expose());
-    let mut server = Server::begin(SaslMechanism::Plain, rand::random());
+    let mut server = Server::begin(SaslMechanism::Plain, env::random());
     match broker.with_realm(caller, |realm| server.step(message.as_bytes(), realm)) {
         Step::Done(identity, _) => Ok(identity),
         Step::Failed(failure) => Err(failure),

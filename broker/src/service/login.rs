@@ -6,6 +6,7 @@ use ottla_access::{Access, Principal};
 use ottla_auth::{Identity, SaslMechanism, Server, Step};
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
+use ottla_shell::env;
 use parking_lot::Mutex;
 
 use super::Broker;
@@ -49,7 +50,7 @@ impl Login {
     /// Begins an exchange. One that was not finished is forgotten.
     pub fn begin(&self, broker: &Broker, mechanism: SaslMechanism) {
         let mut state = self.0.lock();
-        state.exchange = Some(Server::begin(mechanism, rand::random()));
+        state.exchange = Some(Server::begin(mechanism, env::random()));
         state.access = Arc::clone(&broker.image.current().access);
     }
 

@@ -14,6 +14,7 @@ use ottla_model::error::ApiError;
 use ottla_model::limits::RECORDS_PER_BATCH_MAX;
 use ottla_model::partitioner::partition_for_key;
 use ottla_model::{ErrorCode, Offset, PartitionIndex, TimestampMs, TopicIdPartition};
+use ottla_shell::env;
 
 use super::Broker;
 use super::lookup::{PartitionRef, TopicRef, no_partition, topic};
@@ -89,7 +90,7 @@ fn split<'r, 'a>(
     }
     let partitions = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
     // Records without a key stay together, as in a producer's batch.
-    let keyless = PartitionIndex(rand::random_range(0..partitions.max(1)));
+    let keyless = PartitionIndex(env::random_range(0..partitions.max(1)));
     let limit = topic.config.max_message_bytes.saturating_sub(HEADER_BYTES);
     let mut shares: BTreeMap<PartitionIndex, Vec<(Share<'_, '_>, usize)>> = BTreeMap::new();
     for (place, record) in request.records.iter().enumerate() {

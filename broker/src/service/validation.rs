@@ -11,6 +11,7 @@ use ottla_model::config::TopicConfig;
 use ottla_model::error::ApiError;
 use ottla_model::limits::PRODUCE_MESSAGE_BYTES_MAX;
 use ottla_model::{ErrorCode, TimestampMs};
+use ottla_shell::env::{self, BlockingError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::lookup::PartitionError;
@@ -39,7 +40,8 @@ pub struct Validators(Arc<Semaphore>);
 impl Default for Validators {
     fn default() -> Validators {
         let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
-        Validators(Arc::new(Semaphore::new(cores.min(WORKERS_MAX))))
+        let workers = env::scheduler().threads(cores.min(WORKERS_MAX));
+        Validators(Arc::new(Semaphore::new(workers)))
     }
 }
 
@@ -59,11 +61,14 @@ impl Validators {
                            appended, try again in a moment";
             return Err(ApiError::new(ErrorCode::ThrottlingQuotaExceeded, message));
         };
-        let validated =
-            tokio::task::spawn_blocking(move || validate_all(batches, now, Some(worker)));
-        validated.await.map_err(|error| match error.is_panic() {
-            true => ApiError::new(ErrorCode::InvalidRecord, "a batch cannot be decompressed"),
-            false => ApiError::new(ErrorCode::NodeShuttingDown, "the broker is shutting down"),
+        let validated = env::spawn_blocking(move || validate_all(batches, now, Some(worker)));
+        validated.await.map_err(|error| match error {
+            BlockingError::Panicked(_) => {
+                ApiError::new(ErrorCode::InvalidRecord, "a batch cannot be decompressed")
+            }
+            BlockingError::Cancelled => {
+                ApiError::new(ErrorCode::NodeShuttingDown, "the broker is shutting down")
+            }
         })
     }
 }

@@ -1,4 +1,4 @@
-//! The compaction thread. It regularly looks for the log that needs compaction most, on leaders and
+//! The compaction unit. It regularly looks for the log that needs compaction most, on leaders and
 //! followers alike, and runs the storage's compactor on it, one log at a time.
 
 use std::collections::BTreeMap;
@@ -6,26 +6,25 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ottla_broker_core::partition::Partition;
+use ottla_log::unit::Next;
 use ottla_log::{CompactionNeed, Compactor, KnownProducers, LogError};
 use ottla_model::TopicIdPartition;
 use ottla_shell::Clock;
 
 use super::periodic::CaughtUp;
 use crate::base::chain;
-use crate::base::stop::Stop;
 use crate::partitions::manager::ReplicaManager;
 use crate::partitions::replica::Replica;
 
 /// How long a log is skipped after its files could not be read or written.
 const FAILURE_PAUSE: Duration = Duration::from_secs(600);
 
-/// Compacts the logs that need it, until stopped.
-pub struct CompactionThread {
+/// Compacts the logs that need it, one in each step.
+pub struct Compaction {
     pub manager: Arc<ReplicaManager>,
     pub compactor: Compactor,
     pub clock: Clock,
     pub interval: Duration,
-    pub stop: Arc<Stop>,
     pub caught_up: CaughtUp,
     /// Logs whose compaction failed, and until when they are skipped.
     pub paused: BTreeMap<TopicIdPartition, Instant>,
@@ -54,19 +53,17 @@ impl Unreadable {
     }
 }
 
-impl CompactionThread {
-    pub fn run(mut self) {
-        while !self.stop.wait(self.interval) {
-            if !*self.caught_up.borrow() {
-                continue;
-            }
-            let now = Instant::now();
-            self.paused.retain(|_, until| *until > now);
-            self.told.retain(|id| self.manager.get(id).is_some());
-            while let Some(replica) = self.dirtiest() {
-                if !self.compact(&replica) {
-                    return;
-                }
+impl Compaction {
+    pub fn step(&mut self) -> Next {
+        let caught_up = *self.caught_up.borrow();
+        let now = Instant::now();
+        self.paused.retain(|_, until| *until > now);
+        match caught_up.then(|| self.dirtiest()).flatten() {
+            Some(replica) if self.compact(&replica) => Next::Now,
+            Some(_) => Next::Never,
+            None => {
+                self.told.retain(|id| self.manager.get(id).is_some());
+                Next::OnSignal(Some(self.interval))
             }
         }
     }
@@ -93,7 +90,7 @@ impl CompactionThread {
         most.map(|(_, replica)| replica)
     }
 
-    /// False once the store is closed or the thread should stop.
+    /// False once the store is closed.
     fn compact(&mut self, replica: &Replica) -> bool {
         // Under one lock, so that what is known of producers belongs to this offset.
         let known =
@@ -143,7 +140,7 @@ impl CompactionThread {
                 self.paused.insert(id, Instant::now() + FAILURE_PAUSE);
             }
         }
-        !self.stop.is_stopped()
+        true
     }
 }
 

@@ -10,6 +10,7 @@ use ottla_log::{Damage, LogStore};
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, MetadataOffset, TopicIdPartition};
 use ottla_proto::v1;
+use ottla_shell::env;
 use tokio::time::{Instant, sleep};
 
 use crate::base::chain;
@@ -82,7 +83,7 @@ impl DamageReports {
     }
 
     async fn blocking(&self, work: impl FnOnce() + Send + 'static) {
-        if tokio::task::spawn_blocking(work).await.is_err() {
+        if env::spawn_blocking(work).await.is_err() {
             tracing::error!("the handling of damaged replicas panicked");
         }
     }

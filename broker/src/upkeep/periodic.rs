@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ottla_model::MetadataOffset;
 use ottla_shell::Clock;
+use ottla_shell::env;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -103,7 +104,7 @@ pub async fn retention(
         }
         let manager = Arc::clone(&manager);
         let short = space.is_short();
-        if tokio::task::spawn_blocking(move || manager.apply_retention(short))
+        if env::spawn_blocking(move || manager.apply_retention(short))
             .await
             .is_err()
         {
@@ -125,7 +126,7 @@ pub async fn set_strays_aside(
         return;
     }
     let image = store.current();
-    if tokio::task::spawn_blocking(move || manager.set_strays_aside(&image))
+    if env::spawn_blocking(move || manager.set_strays_aside(&image))
         .await
         .is_err()
     {

@@ -6,40 +6,35 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_log::LogStore;
+use ottla_log::unit::Next;
 
 use crate::base::chain;
 use crate::base::stop::Stop;
 use crate::partitions::manager::ReplicaManager;
 use crate::partitions::replica::Replica;
 
-/// How often the thread checks whether there was a checkpoint.
+/// How often the unit checks whether there was a checkpoint.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until stopped.
 pub fn start(
     store: Arc<LogStore>,
     manager: Arc<ReplicaManager>,
-    stop: Arc<Stop>,
-) -> std::io::Result<()> {
-    let run = move || {
-        let mut checkpoints = store.stats().checkpoints;
-        while !stop.wait(INTERVAL) {
-            let now = store.stats().checkpoints;
-            if now != checkpoints {
-                checkpoints = now;
-                save(
-                    manager
-                        .all()
-                        .iter()
-                        .filter(|replica| replica.saved_producers_lag()),
-                );
-            }
+    stop: &Arc<Stop>,
+) -> Result<(), String> {
+    let mut checkpoints = store.stats().checkpoints;
+    stop.start("producer-state", move |_| {
+        let now = store.stats().checkpoints;
+        if std::mem::replace(&mut checkpoints, now) != now {
+            save(
+                manager
+                    .all()
+                    .iter()
+                    .filter(|replica| replica.saved_producers_lag()),
+            );
         }
-    };
-    std::thread::Builder::new()
-        .name("producer-state".to_owned())
-        .spawn(run)
-        .map(drop)
+        Next::OnSignal(Some(INTERVAL))
+    })
 }
 
 /// Saves all state that has changed. Blocks.

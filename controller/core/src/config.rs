@@ -14,6 +14,8 @@ pub struct ControllerConfig {
     pub preferred_leader_pause: Duration,
     /// The maximum number of leaders that one pass moves.
     pub leader_changes_per_pass: usize,
+    /// The feature level of a new cluster.
+    pub initial_level: u16,
 }
 
 impl Default for ControllerConfig {
@@ -23,6 +25,7 @@ impl Default for ControllerConfig {
             preferred_leader_interval: Duration::from_secs(5),
             preferred_leader_pause: Duration::from_millis(200),
             leader_changes_per_pass: 500,
+            initial_level: ottla_metadata::LEVEL_NEWEST,
         }
     }
 }

@@ -49,6 +49,7 @@ struct Active {
     /// The earliest time of the next hand-over. Brokers need time to find a new active controller,
     /// and the role must not change too often.
     may_give_way: Instant,
+    initial_level: u16,
 }
 
 impl ControllerCore {
@@ -70,6 +71,7 @@ impl ControllerCore {
             next_pass: now + self.config.preferred_leader_interval,
             latest: now,
             may_give_way: now + 2 * self.config.session_timeout,
+            initial_level: self.config.initial_level,
         });
     }
 
@@ -328,7 +330,9 @@ impl Active {
         let done = |()| Answer::from(Reply::Done);
         let plain = |reply: Result<Reply, ApiError>| reply.map(Answer::from);
         match request {
-            Request::Found { cluster_id } => plain(registration::found(draft, cluster_id)),
+            Request::Found { cluster_id } => {
+                plain(registration::found(draft, cluster_id, self.initial_level))
+            }
             Request::Activate {
                 controller,
                 activation_id,

@@ -14,16 +14,20 @@ use crate::cluster_config::{outvoted, register_static};
 use crate::damage::forget_all_replicas;
 use crate::draft::Draft;
 use crate::fencing::fence;
-use crate::release::{at_newest, check_broker, check_level};
+use crate::release::{at_level, check_broker, check_level};
 use crate::request::{RegisterBroker, RegisterController, Reply};
 use crate::session::{Liveness, Sessions};
 
 /// Founds the cluster, once.
-pub(crate) fn found(draft: &mut Draft, cluster_id: ClusterId) -> Result<Reply, ApiError> {
+pub(crate) fn found(
+    draft: &mut Draft,
+    cluster_id: ClusterId,
+    level: u16,
+) -> Result<Reply, ApiError> {
     match draft.image().cluster_id {
         None => {
             draft.push(ClusterCreated { cluster_id })?;
-            draft.push(at_newest())?;
+            draft.push(at_level(level))?;
         }
         Some(existing) if existing == cluster_id => {}
         Some(existing) => {

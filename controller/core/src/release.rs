@@ -101,16 +101,16 @@ pub(crate) fn upgrade(draft: &mut Draft, validate_only: bool) -> Result<Reply, A
         gains: gains.collect(),
     });
     if before < newest.number && !validate_only {
-        draft.push(at_newest())?;
+        draft.push(at_level(LEVEL_NEWEST))?;
     }
     Ok(reply)
 }
 
-/// Puts the cluster at the newest level.
-pub(crate) fn at_newest() -> FeatureLevelChanged {
+/// Puts the cluster at a level.
+pub(crate) fn at_level(level: u16) -> FeatureLevelChanged {
     FeatureLevelChanged {
         name: LEVEL_FEATURE.to_owned(),
-        level: LEVEL_NEWEST,
+        level,
     }
 }
 

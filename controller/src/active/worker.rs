@@ -14,6 +14,7 @@ use ottla_model::error::ApiError;
 use ottla_model::limits::{CONTROLLER_QUEUE_MAX, METADATA_RECORDS_PER_ENTRY_MAX};
 use ottla_model::{ClusterId, ErrorCode, Instant, MetadataOffset};
 use ottla_shell::Clock;
+use ottla_shell::env;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::chunk::{Chunk, Chunks, Parked};
@@ -94,7 +95,7 @@ impl Worker {
             let now = self.shared.clock.now();
             self.shared.beats.lock().clear();
             self.shared.core.lock().activate(now, image);
-            self.activation_id = rand::random();
+            self.activation_id = env::random();
             self.predecessor = self.last_active(now);
             self.ask_for_itself();
             self.be_active(term).await;
@@ -154,7 +155,7 @@ impl Worker {
         let image = self.feed.current().image;
         let mut requests = Vec::new();
         if image.cluster_id.is_none() {
-            let cluster_id = ClusterId::from_random(rand::random());
+            let cluster_id = ClusterId::from_random(env::random());
             requests.push(Request::Found { cluster_id });
         }
         let me = self.quorum.guard().identity().node_id;
@@ -281,7 +282,7 @@ impl Worker {
             let mut records = Vec::new();
             let now = self.shared.clock.now();
             let mut core = self.shared.core.lock();
-            let result = core.decide(now, rand::random(), ask.request, &mut records);
+            let result = core.decide(now, env::random(), ask.request, &mut records);
             drop(core);
             if is_own && let Err(error) = &result {
                 tracing::debug!(%error, "the controller rejected a request of its own");

@@ -89,6 +89,17 @@ impl History {
         }
     }
 
+    /// No history. The database opens its files itself, so it needs a native disk.
+    pub fn none() -> History {
+        History {
+            dir: PathBuf::new(),
+            store: Arc::default(),
+            queue: Arc::default(),
+            written: watch::channel(MetadataOffset::ZERO).1,
+            _lock: None,
+        }
+    }
+
     /// Adds a batch that was decided on `base`, some time later. Never waits.
     pub fn add(&self, batch: &CommittedBatch, base: &Arc<MetadataImage>) {
         let work = Work::Batch(batch.clone(), Arc::clone(base));

@@ -13,6 +13,7 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use ottla_log::wal::{Wal, WalConfig, WalPosition};
 use ottla_log::{Disk, LogError};
+use ottla_shell::env;
 use parking_lot::RwLock;
 
 use super::frame::{Checkpoint, Frame, encode_entry};
@@ -74,7 +75,7 @@ impl LogStore {
             committed: cache.committed,
             purged: cache.purged,
         };
-        wal.prepare_ahead(disk)?;
+        wal.prepare_ahead(disk, &env::scheduler())?;
         let first = places.front().map_or(0, |(index, _)| *index);
         let positions = places.into_iter().map(|(_, position)| position).collect();
         let writer = LogWriter::start(wal, lock, checkpoint, first, positions);

@@ -1,15 +1,17 @@
-//! The thread that writes the Raft log. It executes commands in the order in which they were
+//! The unit that writes the Raft log. It executes commands in the order in which they were
 //! queued. Commands that arrive during a sync share the next one, and complete in order after it.
 
 use std::collections::VecDeque;
 use std::io;
-use std::thread;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use openraft::storage::IOFlushed;
 use ottla_log::LogError;
+use ottla_log::unit::{Next, Signal, Unit};
 use ottla_log::wal::{Wal, WalPosition};
-use ottla_shell::told;
+use ottla_shell::{env, told};
 use tokio::sync::{mpsc, oneshot};
 
 use super::frame::{Checkpoint, Frame};
@@ -60,15 +62,15 @@ impl Waiter {
 
 type Command = (Change, Waiter);
 
-/// The way to the writer's thread. The thread ends when the last handle is gone.
+/// The way to the writer, which ends when the last handle is gone.
 #[derive(Debug, Clone)]
 pub struct LogWriter {
     commands: mpsc::Sender<Command>,
 }
 
 impl LogWriter {
-    /// Starts the thread. `positions` are the places of the live entries, from `first` on.
-    /// `lock` is held as long as the thread may write.
+    /// Starts the writer. `positions` are the places of the live entries, from `first` on.
+    /// `lock` is held as long as it may write.
     pub fn start(
         wal: Wal,
         lock: Option<DirLock>,
@@ -77,16 +79,18 @@ impl LogWriter {
         positions: VecDeque<WalPosition>,
     ) -> io::Result<LogWriter> {
         let (commands, receiver) = mpsc::channel(QUEUE_MAX);
+        let signal = Arc::new(Signal::default());
         let writer = Writer {
+            receiver,
+            waker: Waker::from(Arc::clone(&signal)),
+            unsynced: None,
             wal,
             _lock: lock,
             checkpoint,
             first,
             positions,
         };
-        thread::Builder::new()
-            .name("raft-log".to_owned())
-            .spawn(move || writer.run(receiver))?;
+        env::scheduler().start("raft-log", signal, Box::new(writer))?;
         Ok(LogWriter { commands })
     }
 
@@ -106,6 +110,10 @@ impl LogWriter {
 }
 
 struct Writer {
+    receiver: mpsc::Receiver<Command>,
+    waker: Waker,
+    /// The group that the next step syncs.
+    unsynced: Option<Written>,
     wal: Wal,
     _lock: Option<DirLock>,
     checkpoint: Checkpoint,
@@ -115,20 +123,36 @@ struct Writer {
     positions: VecDeque<WalPosition>,
 }
 
-impl Writer {
-    fn run(mut self, mut receiver: mpsc::Receiver<Command>) {
-        while let Some(command) = receiver.blocking_recv() {
-            let mut group = vec![command];
-            while group.len() < GROUP_MAX
-                && let Ok(command) = receiver.try_recv()
-            {
-                group.push(command);
+/// A group of commands that is written.
+struct Written {
+    waiters: Vec<Waiter>,
+    trim_to: Option<WalPosition>,
+    written: Result<(), LogError>,
+}
+
+impl Unit for Writer {
+    fn step(&mut self) -> Next {
+        if let Some(group) = self.unsynced.take() {
+            self.complete(group);
+            return Next::Now;
+        }
+        let (mut context, mut group) = (Context::from_waker(&self.waker), Vec::new());
+        match self
+            .receiver
+            .poll_recv_many(&mut context, &mut group, GROUP_MAX)
+        {
+            Poll::Pending => Next::OnSignal(None),
+            Poll::Ready(0) => Next::Never,
+            Poll::Ready(_) => {
+                self.unsynced = Some(self.write_group(group));
+                Next::Now
             }
-            self.write_group(group);
         }
     }
+}
 
-    fn write_group(&mut self, group: Vec<Command>) {
+impl Writer {
+    fn write_group(&mut self, group: Vec<Command>) -> Written {
         let mut waiters = Vec::with_capacity(group.len());
         let mut trim_to = None;
         let mut written = Ok(());
@@ -138,6 +162,19 @@ impl Writer {
             }
             waiters.push(waiter);
         }
+        Written {
+            waiters,
+            trim_to,
+            written,
+        }
+    }
+
+    fn complete(&mut self, group: Written) {
+        let Written {
+            waiters,
+            trim_to,
+            mut written,
+        } = group;
         let needs_sync = waiters
             .iter()
             .any(|waiter| !matches!(waiter, Waiter::Nobody));

@@ -14,6 +14,7 @@ use ottla_metadata::{
     MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord, snapshot_from_bytes,
     snapshot_to_bytes,
 };
+use ottla_shell::env;
 use tokio::sync::Notify;
 
 use super::snapshot_file::{SnapshotDir, StoredSnapshot};
@@ -218,7 +219,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         // At a start, what is installed is what was read from disk.
         if self.newest.as_ref() != Some(meta) {
             let snapshots = self.snapshots.clone();
-            let storing = tokio::task::spawn_blocking(move || snapshots.store(&stored));
+            let storing = env::spawn_blocking(move || snapshots.store(&stored));
             storing.await.map_err(io::Error::other)??;
             self.newest = Some(meta.clone());
         }
@@ -227,7 +228,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
         let snapshots = self.snapshots.clone();
-        let loading = tokio::task::spawn_blocking(move || snapshots.load());
+        let loading = env::spawn_blocking(move || snapshots.load());
         let (newest, _) = loading.await.map_err(io::Error::other)??;
         Ok(newest.map(|stored| Snapshot {
             meta: stored.meta,
@@ -249,7 +250,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let (image, meta) = (Arc::clone(&self.image), self.meta.clone());
         let snapshots = self.snapshots.clone();
-        let building = tokio::task::spawn_blocking(move || {
+        let building = env::spawn_blocking(move || {
             let stored = StoredSnapshot {
                 meta,
                 image: snapshot_to_bytes(&image),

@@ -6,8 +6,8 @@ use ottla_metadata::encode_snapshot;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, TimestampMs};
 use ottla_proto::v1;
+use ottla_shell::env::spawn_blocking;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 
 use super::ControllerHandler;
 use crate::history::{IMAGE_BYTES_MAX, Page, Question, Unknown, requested};

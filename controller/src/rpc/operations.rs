@@ -11,7 +11,7 @@ use ottla_metadata::MetadataImage;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId, TopicIdPartition};
 use ottla_proto::v1;
-use tokio::task::spawn_blocking;
+use ottla_shell::env::spawn_blocking;
 
 use super::ControllerHandler;
 use crate::active::not_active;

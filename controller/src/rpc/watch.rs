@@ -13,6 +13,7 @@ use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, MetadataOffset, NodeId};
 use ottla_proto::v1;
 use ottla_proto::v1::watch_metadata_response::Message;
+use ottla_shell::env;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -188,7 +189,7 @@ impl Watcher {
     async fn send_snapshot(&mut self, image: Arc<MetadataImage>) -> Result<(), Gone> {
         let end = image.offset;
         // A large image takes a while; the others served here shall not wait for it.
-        let encoding = tokio::task::spawn_blocking(move || encode_snapshot(&image));
+        let encoding = env::spawn_blocking(move || encode_snapshot(&image));
         let rows = encoding.await.map_err(|_| Gone::Left)?;
         let mut parts = vec![Vec::new()];
         let mut bytes = 0;

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::error::LogError;
 use crate::shared::Shared;
+use crate::unit::Signal;
 
 /// How far compaction may exceed its rate for a moment.
 const BURST: Duration = Duration::from_millis(20);
@@ -31,9 +32,10 @@ impl Pace {
     /// # Errors
     /// The store is closed.
     pub fn spend(&mut self, shared: &Shared, bytes: u64) -> Result<(), LogError> {
+        let scheduler = &shared.config.scheduler;
         if self.bytes_per_second < u64::MAX {
             let cost = bytes as f64 / self.bytes_per_second as f64;
-            let now = Instant::now();
+            let now = scheduler.now();
             let paid_at = self.paid_at.map_or(now, |at| at.max(now));
             self.paid_at = Some(paid_at + Duration::from_secs_f64(cost));
         }
@@ -43,9 +45,11 @@ impl Pace {
             }
             let ahead = self
                 .paid_at
-                .map(|at| at.saturating_duration_since(Instant::now()));
+                .map(|at| at.saturating_duration_since(scheduler.now()));
             match ahead {
-                Some(ahead) if ahead > BURST => std::thread::sleep(ahead.min(NAP)),
+                Some(ahead) if ahead > BURST => {
+                    scheduler.wait(&Signal::default(), Some(ahead.min(NAP)));
+                }
                 _ => return Ok(()),
             }
         }

@@ -10,6 +10,7 @@ mod aligned;
 mod patient;
 mod real;
 mod sim;
+mod whole;
 
 use std::ffi::OsString;
 use std::fmt::Debug;
@@ -21,7 +22,8 @@ use ottla_model::TimestampMs;
 
 use crate::error::{IoContext as _, LogError};
 pub(crate) use aligned::{AlignedBuffer, BLOCK_BYTES};
-pub(crate) use patient::{PatientDisk, Room, is_want_of_room};
+pub use patient::is_want_of_room;
+pub(crate) use patient::{PatientDisk, Room};
 pub use real::RealDisk;
 #[cfg(test)]
 pub(crate) use sim::Random;
@@ -85,6 +87,13 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// `Unsupported` if they are on different file systems, or if a sync of this one may not report
     /// every loss.
     fn file_system(&self, file: &Path, dirs: &[&Path]) -> io::Result<Arc<dyn FileSystem>>;
+    /// The size of the file system that holds `path`, in bytes.
+    fn total_space(&self, path: &Path) -> io::Result<u64>;
+    /// Whether its paths are the operating system's, so that libraries and other processes can open
+    /// them, too.
+    fn is_native(&self) -> bool {
+        false
+    }
     /// The bug that a test has planted on this disk.
     #[cfg(feature = "planted-bugs")]
     fn planted(&self) -> Option<crate::planted::Bug> {

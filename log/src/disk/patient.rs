@@ -10,18 +10,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::TimestampMs;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 
 use super::{DirEntry, Disk, DiskFile, FileSystem, OpenMode};
+use crate::unit::{Scheduler, Signal};
 
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Whether a call waits for free space, and whether waiting has ended.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Room {
     state: Mutex<RoomState>,
-    closed: Condvar,
+    scheduler: Arc<dyn Scheduler>,
 }
 
 #[derive(Debug, Default)]
@@ -31,6 +32,11 @@ struct RoomState {
 }
 
 impl Room {
+    pub fn new(scheduler: Arc<dyn Scheduler>) -> Room {
+        let state = Mutex::default();
+        Room { state, scheduler }
+    }
+
     /// Whether a call is waiting for free space.
     pub fn is_awaited(&self) -> bool {
         self.state.lock().waiting > 0
@@ -39,7 +45,6 @@ impl Room {
     /// Ends all waiting: from now on, calls fail if there is no free space.
     pub fn close(&self) {
         self.state.lock().closed = true;
-        self.closed.notify_all();
     }
 
     /// Repeats the call until it does not fail for lack of space.
@@ -59,7 +64,8 @@ impl Room {
                 state.waiting += 1;
                 tracing::warn!(path = %path.display(), "the file system is full; writes wait for free space");
             }
-            self.closed.wait_for(&mut state, PAUSE);
+            drop(state);
+            self.scheduler.wait(&Signal::default(), Some(PAUSE));
         };
         if waited {
             self.state.lock().waiting -= 1;
@@ -70,7 +76,7 @@ impl Room {
 }
 
 /// Whether a call failed because the file system is full.
-pub(crate) fn is_want_of_room(error: &io::Error) -> bool {
+pub fn is_want_of_room(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
@@ -130,6 +136,10 @@ impl Disk for PatientDisk {
 
     fn free_space(&self, path: &Path) -> io::Result<u64> {
         self.disk.free_space(path)
+    }
+
+    fn total_space(&self, path: &Path) -> io::Result<u64> {
+        self.disk.total_space(path)
     }
 
     fn file_system(&self, file: &Path, dirs: &[&Path]) -> io::Result<Arc<dyn FileSystem>> {
@@ -212,7 +222,7 @@ mod tests {
 
     #[test]
     fn a_call_waits_for_room_and_then_goes_on() {
-        let room = Room::default();
+        let room = Room::new(Arc::new(crate::unit::Threads));
         let calls = AtomicUsize::new(0);
         let done = room.patiently(Path::new("f"), || {
             assert_eq!(room.is_awaited(), calls.load(Ordering::Relaxed) > 0);
@@ -227,7 +237,7 @@ mod tests {
 
     #[test]
     fn other_failures_are_not_waited_out() {
-        let room = Room::default();
+        let room = Room::new(Arc::new(crate::unit::Threads));
         let failed: io::Result<()> =
             room.patiently(Path::new("f"), || Err(io::ErrorKind::NotFound.into()));
         assert_eq!(failed.unwrap_err().kind(), io::ErrorKind::NotFound);
@@ -235,7 +245,7 @@ mod tests {
 
     #[test]
     fn closing_ends_the_wait() {
-        let room = Room::default();
+        let room = Room::new(Arc::new(crate::unit::Threads));
         std::thread::scope(|scope| {
             let waiting = scope.spawn(|| {
                 room.patiently(Path::new("f"), || -> io::Result<()> {

@@ -81,6 +81,15 @@ impl Disk for RealDisk {
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
 
+    fn total_space(&self, path: &Path) -> io::Result<u64> {
+        let stat = rustix::fs::statvfs(path)?;
+        Ok(stat.f_blocks.saturating_mul(stat.f_frsize))
+    }
+
+    fn is_native(&self) -> bool {
+        true
+    }
+
     fn file_system(&self, file: &Path, dirs: &[&Path]) -> io::Result<Arc<dyn FileSystem>> {
         let file = File::open(file)?;
         if !platform().can_sync_file_system(&file)? || !holds(&file, dirs)? {

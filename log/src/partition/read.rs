@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_model::Offset;
@@ -123,7 +123,7 @@ impl PartitionLog {
     /// because commits are slower than usual.
     pub fn pause_after_read(&self, took: Duration) -> Duration {
         let times = self.shared.commit_times.lock();
-        times.pause_after_read(took, Instant::now())
+        times.pause_after_read(took, self.shared.config.scheduler.now())
     }
 
     fn read_at_place(

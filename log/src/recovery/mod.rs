@@ -95,7 +95,7 @@ fn recover_logs(shared: &Arc<Shared>) -> Result<Recovered, LogError> {
     let reach = wal.reach();
     check_reach(&shared.dirs, position, &reach)?;
     shared.trim_to.store(position.0, Ordering::Release);
-    let threads = shared.config.recovery_threads;
+    let threads = shared.recovery_threads();
     journal_end::check(&*shared.disk, &shared.dirs, &fold.logs, &reach, threads)?;
     for (id, folded) in std::mem::take(&mut fold.ended) {
         end_log(shared, id, folded, durable)?;
@@ -259,7 +259,7 @@ fn rebuild_all(
     folded: BTreeMap<TopicIdPartition, Folded>,
     placed_durable: WalPosition,
 ) -> Result<(Logs, Damaged), LogError> {
-    let threads = shared.config.recovery_threads.clamp(1, folded.len().max(1));
+    let threads = shared.recovery_threads().clamp(1, folded.len().max(1));
     let work = Mutex::new(folded.into_iter());
     let results = Mutex::new((Logs::new(), Damaged::new(), None));
     let run = || {

@@ -1,14 +1,18 @@
 //! The configuration of a store and of a log, and a store's statistics.
 
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
+use std::sync::Arc;
 
 use ottla_model::TopicIdPartition;
 
+use crate::unit::{Scheduler, Threads};
 use crate::wal::Preparing;
 
 /// The settings of a store: one per data directory.
 #[derive(Debug, Clone)]
 pub struct StoreConfig {
+    /// Runs the store's background work.
+    pub scheduler: Arc<dyn Scheduler>,
     /// The size of one journal file, in bytes. A larger append gets a larger file.
     pub journal_file_bytes: u64,
     /// The maximum number of spare journal files. If a checkpoint releases more than this, the
@@ -104,6 +108,7 @@ impl StoreConfig {
 impl Default for StoreConfig {
     fn default() -> StoreConfig {
         StoreConfig {
+            scheduler: Arc::new(Threads),
             journal_file_bytes: 32 * 1024 * 1024,
             journal_spare_files: 3,
             journal_preparing: Preparing::InBackground,

@@ -1,7 +1,7 @@
-//! The journal's thread. It takes the changes that all logs have queued, writes them with one
-//! write, syncs once, calls the observer, and hands the changes to the lane. The next group
-//! collects during the sync, so groups grow with the load, and an idle store adds no delay. Large
-//! appends are reported by the lane, once they are in their segments (`placing.rs`).
+//! The journal. It takes the changes that all logs have queued, writes them with one write, syncs
+//! once, calls the observer, and hands the changes to the lane. The next group collects during the
+//! sync, so groups grow with the load, and an idle store adds no delay. Large appends are reported
+//! by the lane, once they are in their segments (`placing.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ottla_model::{Offset, TopicIdPartition};
+use parking_lot::Mutex;
 
 use super::maintenance::Bell;
 use super::observers::Observers;
@@ -19,62 +20,111 @@ use crate::error::LogError;
 use crate::planted::{self, Bug};
 use crate::queue::Taken;
 use crate::shared::{Group, Queued, Shared, Ticket};
+use crate::unit::{Next, Unit};
 use crate::wal::{Wal, WalPosition};
 
 /// After this time without a change, the journal frees its write buffer.
 const IDLE: Duration = Duration::from_secs(1);
 
+/// The write-ahead log, which the store trims once more after the journal has ended.
+pub(super) type SharedWal = Arc<Mutex<Wal>>;
+
 pub(super) struct Journal {
-    pub shared: Arc<Shared>,
-    pub wal: Wal,
+    shared: Arc<Shared>,
+    wal: SharedWal,
     /// Signalled when nothing more can be written without a checkpoint.
-    pub bell: Arc<Bell>,
-    pub observers: Arc<Observers>,
+    bell: Arc<Bell>,
+    observers: Arc<Observers>,
+    phase: Phase,
 }
 
 /// The logs with placed appends in a group, each with the first offset of them.
 type Placed = BTreeMap<TopicIdPartition, Offset>;
 
+/// What the next step does.
+enum Phase {
+    /// Writes a group, if there is one. The time is that of the last group.
+    Write(Instant),
+    Sync(Unsynced),
+    /// Hands a durable group of so many bytes to the lane, once that has capacity for it.
+    HandOver(Group, usize),
+}
+
+/// A group that is written.
+struct Unsynced {
+    ops: Vec<(WalPosition, Queued)>,
+    placed: Placed,
+    began: Instant,
+    /// What `ReadCount::look` gave at that time.
+    reads: (u64, bool),
+}
+
+impl Unit for Journal {
+    fn step(&mut self) -> Next {
+        let now = self.shared.config.scheduler.now();
+        let phase = std::mem::replace(&mut self.phase, Phase::Write(now));
+        if self.shared.failure().is_some() {
+            return self.tell_failure();
+        }
+        let wal = Arc::clone(&self.wal);
+        let wal = &mut *wal.lock();
+        let next = match phase {
+            Phase::Write(last) => self.take(wal, last, now),
+            Phase::Sync(group) => self.sync(wal, group),
+            Phase::HandOver(group, bytes) => Ok(self.hand_over(group, bytes)),
+        };
+        next.unwrap_or_else(|error| {
+            self.shared.fail(error);
+            self.tell_failure()
+        })
+    }
+}
+
 impl Journal {
-    /// Runs until the store closes or fails. Returns the write-ahead log if it is intact.
-    pub fn run(mut self) -> Option<Wal> {
-        loop {
-            if self.must_wait_for_checkpoint() {
-                // The journal may have been full when the store was opened, with no write to signal
-                // it.
-                self.bell.request();
-                self.shared.journal.rest();
-                if let Err(error) = self.trim() {
-                    self.shared.fail(error);
+    pub fn new(
+        shared: Arc<Shared>,
+        wal: SharedWal,
+        bell: Arc<Bell>,
+        observers: Arc<Observers>,
+    ) -> Journal {
+        Journal {
+            phase: Phase::Write(shared.config.scheduler.now()),
+            shared,
+            wal,
+            bell,
+            observers,
+        }
+    }
+
+    fn take(&mut self, wal: &mut Wal, last: Instant, now: Instant) -> Result<Next, LogError> {
+        self.phase = Phase::Write(last);
+        wal.trim(WalPosition(self.shared.trim_to.load(Ordering::Acquire)))?;
+        if self.must_wait_for_checkpoint(wal) {
+            // The journal may have been full when the store was opened, with no write to signal it.
+            self.bell.request();
+            return Ok(Next::OnSignal(None));
+        }
+        match self.shared.journal.take(self.shared.config.group_bytes_max) {
+            Taken::Items(items) => self.write(wal, items, now),
+            // A failure closes the queue, too.
+            Taken::Closed if self.shared.failure().is_some() => Ok(Next::Now),
+            Taken::Closed => Ok(Next::Never),
+            Taken::Nothing => {
+                let left = IDLE.saturating_sub(now - last);
+                if left.is_zero() {
+                    wal.give_memory_back();
                 }
-                continue;
-            }
-            let patience = self.wal.has_memory_to_give().then_some(IDLE);
-            let group_bytes_max = self.shared.config.group_bytes_max;
-            let taken = self.shared.journal.take(group_bytes_max, patience);
-            if self.shared.failure().is_some() {
-                return self.tell_failure();
-            }
-            let done = match taken {
-                Taken::Closed => return Some(self.wal),
-                Taken::Nothing => {
-                    self.wal.give_memory_back();
-                    self.trim()
-                }
-                Taken::Items(items) => self.trim().and_then(|()| self.commit(items)),
-            };
-            if let Err(error) = done {
-                self.shared.fail(error);
-                return self.tell_failure();
+                let timeout = Some(left).filter(|it| !it.is_zero() && wal.has_memory_to_give());
+                Ok(Next::OnSignal(timeout))
             }
         }
     }
 
     /// Whether writes must wait for the next checkpoint. Logs when such a wait begins. While the
     /// store closes, the few remaining changes do not wait.
-    fn must_wait_for_checkpoint(&self) -> bool {
+    fn must_wait_for_checkpoint(&self, wal: &Wal) -> bool {
         let trimmed = self.shared.trim_to.load(Ordering::Acquire);
-        let since = self.wal.end().0.saturating_sub(trimmed);
+        let since = wal.end().0.saturating_sub(trimmed);
         let full = since >= self.shared.config.journal_bytes_max();
         let waits = full && !self.shared.journal.is_closed();
         let waited = &self.shared.awaits_checkpoint;
@@ -87,64 +137,97 @@ impl Journal {
         waits
     }
 
-    fn tell_failure(self) -> Option<Wal> {
+    fn tell_failure(&self) -> Next {
         drop(self.shared.journal.abort());
         if let Some(error) = self.shared.failure() {
             // Whoever opened the store reports why the node ends.
             tracing::debug!(%error, "storage failed; no further appends are acknowledged");
             self.observers.tell_failure(error.clone());
         }
-        None
+        Next::Never
     }
 
-    fn trim(&mut self) -> Result<(), LogError> {
-        let to = self.shared.trim_to.load(Ordering::Acquire);
-        self.wal.trim(WalPosition(to))
+    /// Notes a failure before the changes are dropped, so that threads waiting for them get the
+    /// reason.
+    fn noted<T>(&self, result: Result<T, LogError>) -> Result<T, LogError> {
+        result.inspect_err(|error| self.shared.fail(error.clone()))
     }
 
-    fn commit(&mut self, items: Vec<Queued>) -> Result<(), LogError> {
+    fn write(
+        &mut self,
+        wal: &mut Wal,
+        items: Vec<Queued>,
+        began: Instant,
+    ) -> Result<Next, LogError> {
         let placed = placing::choose(&self.shared, &items);
         let payloads = self.encode(&items, &placed);
-        let mut position = match self.write(&items, &payloads) {
-            Ok(position) => position,
-            Err(error) => {
-                // Before the changes are dropped, so that threads waiting for them get the reason.
-                self.shared.fail(error.clone());
-                return Err(error);
-            }
-        };
-        let end = self.wal.end();
-        self.shared.journal_end.store(end.0, Ordering::Release);
-        self.count(&items);
-        // A log's tickets are reported in order, so small appends behind a placed one wait for it.
-        let is_later = |it: &Ticket| placed.contains_key(&it.log.id()) || it.log.awaits_lane();
-        let (later, now): (Vec<Ticket>, Vec<Ticket>) = tickets(&items).partition(is_later);
-        later.iter().for_each(|it| it.log.await_lane());
-        if self.shared.failure().is_none() {
-            self.observers.tell_flushed(&flushed(&now));
-        }
-        let mut bytes = 0;
+        let parts: Vec<&[Bytes]> = payloads.iter().map(Vec::as_slice).collect();
+        let reads = self.shared.disk_reads.look();
+        let mut position = self.noted(wal.append(&parts))?;
         let ops = items.into_iter().zip(&payloads).map(|(item, payload)| {
-            bytes += encoded_bytes(&item.op);
             position = Wal::position_after(position, payload.iter().map(Bytes::len).sum());
             (position, item)
         });
         let ops: Vec<_> = ops.collect();
-        assert_eq!(position, end, "the group's positions have a gap");
-        // Placed appends are not acknowledged before the lane has them, so few may wait for it.
-        let limit = match placed.is_empty() {
-            true => self.shared.config.segment_backlog_bytes,
-            false => self.shared.config.group_bytes_max,
-        };
+        assert_eq!(position, wal.end(), "the group's positions have a gap");
+        if planted::in_disk(&*self.shared.disk, Bug::AcknowledgeBeforeSync) {
+            let tickets: Vec<Ticket> = tickets(&ops).collect();
+            self.observers.tell_flushed(&flushed(&tickets));
+        }
+        self.phase = Phase::Sync(Unsynced {
+            ops,
+            placed,
+            began,
+            reads,
+        });
+        Ok(Next::Now)
+    }
+
+    fn sync(&mut self, wal: &mut Wal, group: Unsynced) -> Result<Next, LogError> {
+        self.noted(wal.sync())?;
+        let Unsynced {
+            ops,
+            placed,
+            began,
+            reads,
+        } = group;
+        self.note_commit_time(began, reads);
+        let end = wal.end();
+        self.shared.journal_end.store(end.0, Ordering::Release);
+        self.count(&ops);
+        // A log's tickets are reported in order, so small appends behind a placed one wait for it.
+        let is_later = |it: &Ticket| placed.contains_key(&it.log.id()) || it.log.awaits_lane();
+        let (later, now): (Vec<Ticket>, Vec<Ticket>) = tickets(&ops).partition(is_later);
+        later.iter().for_each(|it| it.log.await_lane());
+        if self.shared.failure().is_none() {
+            self.observers.tell_flushed(&flushed(&now));
+        }
+        let bytes = ops.iter().map(|(_, item)| encoded_bytes(&item.op)).sum();
         let group = Group {
             ops,
             end,
             placed,
             tickets: later,
         };
-        // If the lane is closed, it has failed. The next check finds the failure.
-        drop(self.shared.lane.push_when_below(limit, group, bytes));
-        Ok(())
+        Ok(self.hand_over(group, bytes))
+    }
+
+    fn hand_over(&mut self, group: Group, bytes: usize) -> Next {
+        // Placed appends are not acknowledged before the lane has them, so few may wait for it.
+        let limit = match group.placed.is_empty() {
+            true => self.shared.config.segment_backlog_bytes,
+            false => self.shared.config.group_bytes_max,
+        };
+        // Set before the check, so that the lane cannot make capacity unnoticed.
+        self.shared.awaits_lane.store(true, Ordering::SeqCst);
+        if self.shared.lane.bytes() >= limit.max(1) {
+            self.phase = Phase::HandOver(group, bytes);
+            return Next::OnSignal(None);
+        }
+        self.shared.awaits_lane.store(false, Ordering::SeqCst);
+        // If the lane is closed, it has failed. The next step finds the failure.
+        drop(self.shared.lane.push(group, bytes));
+        Next::Now
     }
 
     fn encode(&self, items: &[Queued], placed: &Placed) -> Vec<Vec<Bytes>> {
@@ -166,35 +249,19 @@ impl Journal {
         items.iter().map(encode_one).collect()
     }
 
-    /// Writes and syncs the changes. Returns the position of the first.
-    fn write(
-        &mut self,
-        items: &[Queued],
-        payloads: &[Vec<Bytes>],
-    ) -> Result<WalPosition, LogError> {
-        let parts: Vec<&[Bytes]> = payloads.iter().map(Vec::as_slice).collect();
-        let (reads, disturbed) = self.shared.disk_reads.look();
-        let began = Instant::now();
-        let first = self.wal.append(&parts)?;
-        if planted::in_disk(&*self.shared.disk, Bug::AcknowledgeBeforeSync) {
-            let tickets: Vec<Ticket> = tickets(items).collect();
-            self.observers.tell_flushed(&flushed(&tickets));
-        }
-        self.wal.sync()?;
-        let now = Instant::now();
+    fn note_commit_time(&self, began: Instant, (reads, disturbed): (u64, bool)) {
+        let now = self.shared.config.scheduler.now();
+        let took = now.saturating_duration_since(began);
         let disturbed = disturbed || self.shared.disk_reads.look().0 != reads;
-        let mut times = self.shared.commit_times.lock();
-        times.note(now - began, disturbed, now);
-        drop(times);
+        self.shared.commit_times.lock().note(took, disturbed, now);
         if let Some(observer) = self.shared.commit_observer.get() {
-            (observer.0)(now - began);
+            (observer.0)(took);
         }
-        Ok(first)
     }
 
-    fn count(&self, items: &[Queued]) {
+    fn count(&self, ops: &[(WalPosition, Queued)]) {
         let (mut appends, mut appended) = (0, 0);
-        for item in items {
+        for (_, item) in ops {
             if let Op::Append { bytes, .. } = &item.op {
                 appends += 1;
                 appended += bytes.len() as u64;
@@ -211,9 +278,9 @@ impl Journal {
 }
 
 /// The highest ticket of each log in the group.
-fn tickets(items: &[Queued]) -> impl Iterator<Item = Ticket> {
+fn tickets(ops: &[(WalPosition, Queued)]) -> impl Iterator<Item = Ticket> {
     let mut highest: BTreeMap<TopicIdPartition, Ticket> = BTreeMap::new();
-    for item in items {
+    for (_, item) in ops {
         let ticket = match item.op {
             Op::Append { ticket, .. } => Some(ticket),
             Op::LogStart { ticket, .. } => ticket,

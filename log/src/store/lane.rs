@@ -1,4 +1,4 @@
-//! The lane: a thread that writes what the journal has made durable to the segments, through the
+//! The lane: the unit that writes what the journal has made durable to the segments, through the
 //! page cache, and then frees the oldest batches in memory. It syncs placed appends, of which the
 //! journal has only the headers, and reports them.
 
@@ -19,6 +19,7 @@ use crate::partition::PartitionLog;
 use crate::queue::Taken;
 use crate::segment::BatchMeta;
 use crate::shared::{Group, Queued, Shared, Ticket};
+use crate::unit::{Next, Unit};
 use crate::wal::WalPosition;
 
 type Appends = Vec<(Bytes, Vec<BatchMeta>)>;
@@ -58,11 +59,27 @@ pub(super) struct Lane {
     bell: Arc<Bell>,
     observers: Arc<Observers>,
     written: Written,
+    /// Whether the next step syncs and reports `written`.
+    has_written: bool,
     /// The logs in the order in which their batches reached segments, each with the offset they
     /// reached. Memory is freed in this order.
     oldest: VecDeque<(Arc<PartitionLog>, Offset)>,
     /// The length of `oldest` from which on its stale entries are removed.
     prune_at: usize,
+}
+
+impl Unit for Lane {
+    fn step(&mut self) -> Next {
+        let done = match std::mem::take(&mut self.has_written) {
+            true => self.settle(),
+            false => match self.shared.lane.take(self.shared.config.group_bytes_max) {
+                Taken::Closed => return Next::Never,
+                Taken::Nothing => return Next::OnSignal(None),
+                Taken::Items(groups) => self.apply_all(groups),
+            },
+        };
+        done.map_or(Next::Never, |()| Next::Now)
+    }
 }
 
 impl Lane {
@@ -72,36 +89,25 @@ impl Lane {
             bell,
             observers,
             written: Written::default(),
+            has_written: false,
             oldest: VecDeque::new(),
             prune_at: 0,
         }
     }
 
-    /// Runs until the store closes or fails.
-    pub fn run(mut self) {
-        let bytes_max = self.shared.config.group_bytes_max;
-        loop {
-            match self.shared.lane.take(bytes_max, None) {
-                Taken::Closed => return,
-                Taken::Nothing => {}
-                Taken::Items(groups) => {
-                    if self.apply_all(groups).is_err() {
-                        return;
-                    }
-                }
-            }
-        }
-    }
-
     /// Groups that wait together are synced together.
     fn apply_all(&mut self, groups: Vec<Group>) -> Result<(), LogError> {
+        if self.shared.awaits_lane.load(Ordering::SeqCst) {
+            self.shared.journal.consumer.set();
+        }
         for group in groups {
             if self.written.must_be_durable_before(&group) {
                 self.settle()?;
             }
             self.apply(group)?;
         }
-        self.settle()
+        self.has_written = true;
+        Ok(())
     }
 
     fn apply(&mut self, group: Group) -> Result<(), LogError> {

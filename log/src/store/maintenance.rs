@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 
 use crate::checkpoint::Checkpoint;
 use crate::disk::{DiskFile, OpenMode};
@@ -15,17 +15,18 @@ use crate::error::{IoContext as _, LogError};
 use crate::partition::PartitionLog;
 use crate::planted::{self, Bug};
 use crate::shared::{Dirty, DirtyFile, Shared};
+use crate::unit::{Next, Signal, Unit};
 use crate::wal::WalPosition;
 
 /// The number of files that a checkpoint syncs at a time. More would be slightly faster but would
 /// delay the journal.
 const SYNCED_TOGETHER: usize = 64;
 
-/// Wakes the maintenance thread.
+/// Wakes [`Maintenance`].
 #[derive(Debug, Default)]
 pub(super) struct Bell {
     state: Mutex<Rung>,
-    rung: Condvar,
+    pub signal: Arc<Signal>,
 }
 
 #[derive(Debug, Default, Clone, Copy)]
@@ -39,102 +40,142 @@ impl Bell {
     /// A checkpoint may be due.
     pub fn ring(&self) {
         self.state.lock().due = true;
-        self.rung.notify_all();
+        self.signal.set();
     }
 
     /// Requests a checkpoint, due or not.
     pub fn request(&self) {
         self.state.lock().requested = true;
-        self.rung.notify_all();
+        self.signal.set();
     }
 
     pub fn stop(&self) {
         self.state.lock().stop = true;
-        self.rung.notify_all();
+        self.signal.set();
     }
+}
 
-    /// Waits for a signal or the timeout.
-    fn wait(&self, patience: Duration) -> Woken {
-        let mut state = self.state.lock();
-        if !state.due && !state.requested && !state.stop {
-            self.rung.wait_for(&mut state, patience);
-        }
-        let rung = std::mem::take(&mut *state);
-        state.stop = rung.stop;
-        match rung {
-            Rung { stop: true, .. } => Woken::ToStop,
-            Rung {
-                due: true,
-                requested: false,
-                ..
-            } => Woken::ByRing,
-            _ => Woken::ToCheckpoint,
+/// The unit that makes checkpoints.
+pub(super) struct Maintenance {
+    shared: Arc<Shared>,
+    bell: Arc<Bell>,
+    /// When a checkpoint is made even if none is due or requested.
+    next_at: Instant,
+    begun: Option<Begun>,
+}
+
+impl Maintenance {
+    pub fn new(shared: Arc<Shared>, bell: Arc<Bell>) -> Maintenance {
+        Maintenance {
+            next_at: next_checkpoint_at(&shared),
+            shared,
+            bell,
+            begun: None,
         }
     }
 }
 
-/// Why a wait ended.
-enum Woken {
-    /// A checkpoint may be due.
-    ByRing,
-    /// A checkpoint was requested, or the time has come.
-    ToCheckpoint,
-    ToStop,
+fn next_checkpoint_at(shared: &Shared) -> Instant {
+    let interval = Duration::from_millis(shared.config.checkpoint_ms);
+    shared.config.scheduler.now() + interval
 }
 
-/// Runs until the store stops or fails.
-pub(super) fn run(shared: &Shared, bell: &Bell) {
-    let patience = Duration::from_millis(shared.config.checkpoint_ms);
-    loop {
-        // The signal may be older than the last checkpoint, which covered some of the changes.
-        let due = match bell.wait(patience) {
-            Woken::ToStop => return,
-            Woken::ByRing => shared.is_checkpoint_due(),
-            Woken::ToCheckpoint => true,
-        };
+impl Unit for Maintenance {
+    fn step(&mut self) -> Next {
+        let shared = &*self.shared;
         if shared.failure().is_some() {
-            return;
+            return Next::Never;
         }
-        if due && let Err(error) = checkpoint(shared) {
-            shared.fail(error);
-            return;
+        if let Some(begun) = self.begun.take() {
+            if let Err(error) = begun.complete(shared) {
+                shared.fail(error);
+                return Next::Never;
+            }
+            shared.remove_discarded();
+            return Next::Now;
         }
-        shared.remove_discarded();
+        let rung = std::mem::take(&mut *self.bell.state.lock());
+        if rung.stop {
+            return Next::Never;
+        }
+        let left = self
+            .next_at
+            .saturating_duration_since(shared.config.scheduler.now());
+        if !rung.due && !rung.requested && !left.is_zero() {
+            return Next::OnSignal(Some(left));
+        }
+        self.next_at = next_checkpoint_at(shared);
+        // The signal may be older than the last checkpoint, which covered some of the changes.
+        if rung.requested || !rung.due || shared.is_checkpoint_due() {
+            self.begun = Begun::begin(shared);
+        }
+        if self.begun.is_none() {
+            shared.remove_discarded();
+        }
+        Next::Now
     }
 }
 
 /// Makes a checkpoint if anything has changed since the last one.
 pub(super) fn checkpoint(shared: &Shared) -> Result<(), LogError> {
-    let position = shared.applied.load(Ordering::Acquire);
-    if position == shared.trim_to.load(Ordering::Acquire) {
-        return Ok(());
-    }
-    let placed = shared.placed_bytes.load(Ordering::Relaxed);
-    let logs: Vec<_> = shared.catalog.lock().values().cloned().collect();
-    let outlines: BTreeMap<_, _> = logs
-        .iter()
-        .map(|log| (log.id(), log.lock().physical.outline()))
-        .collect();
-    // Taken after the logs' states, so that everything in these states is marked by now.
-    let dirty = std::mem::take(&mut *shared.dirty.lock());
-    make_durable(shared, &dirty)?;
-    let position = WalPosition(position);
-    let checkpoint = Checkpoint {
-        position,
-        logs: outlines,
-    };
-    checkpoint.save(&*shared.disk, &shared.dirs.root)?;
-    for log in &logs {
-        if let Some(outline) = checkpoint.logs.get(&log.id()) {
-            log.was_checkpointed(outline);
+    Begun::begin(shared).map_or(Ok(()), |begun| begun.complete(shared))
+}
+
+/// A checkpoint whose content is fixed, and not durable yet. The logs go on changing meanwhile.
+struct Begun {
+    checkpoint: Checkpoint,
+    logs: Vec<Arc<PartitionLog>>,
+    dirty: Dirty,
+    placed_bytes: u64,
+}
+
+impl Begun {
+    /// `None` if nothing has changed since the last checkpoint.
+    fn begin(shared: &Shared) -> Option<Begun> {
+        let position = shared.applied.load(Ordering::Acquire);
+        if position == shared.trim_to.load(Ordering::Acquire) {
+            return None;
         }
+        let placed_bytes = shared.placed_bytes.load(Ordering::Relaxed);
+        let logs: Vec<_> = shared.catalog.lock().values().cloned().collect();
+        let outlines: BTreeMap<_, _> = logs
+            .iter()
+            .map(|log| (log.id(), log.lock().physical.outline()))
+            .collect();
+        // Taken after the logs' states, so that everything in these states is marked by now.
+        let dirty = std::mem::take(&mut *shared.dirty.lock());
+        let checkpoint = Checkpoint {
+            position: WalPosition(position),
+            logs: outlines,
+        };
+        Some(Begun {
+            checkpoint,
+            logs,
+            dirty,
+            placed_bytes,
+        })
     }
-    save_indexes(&logs);
-    shared.trim_to.store(position.0, Ordering::Release);
-    shared.placed_bytes.fetch_sub(placed, Ordering::Relaxed);
-    shared.counters.checkpoints.fetch_add(1, Ordering::Relaxed);
-    shared.journal.wake();
-    Ok(())
+
+    fn complete(self, shared: &Shared) -> Result<(), LogError> {
+        let checkpoint = self.checkpoint;
+        make_durable(shared, &self.dirty)?;
+        checkpoint.save(&*shared.disk, &shared.dirs.root)?;
+        for log in &self.logs {
+            if let Some(outline) = checkpoint.logs.get(&log.id()) {
+                log.was_checkpointed(outline);
+            }
+        }
+        save_indexes(&self.logs);
+        shared
+            .trim_to
+            .store(checkpoint.position.0, Ordering::Release);
+        shared
+            .placed_bytes
+            .fetch_sub(self.placed_bytes, Ordering::Relaxed);
+        shared.counters.checkpoints.fetch_add(1, Ordering::Relaxed);
+        shared.journal.consumer.set();
+        Ok(())
+    }
 }
 
 /// Makes files and names durable: one by one or, if there are many, with a sync of the whole file

@@ -1,6 +1,6 @@
 //! The store: all logs of one data directory, over one journal.
 //!
-//! Three threads serve it, besides the one that prepares the journal's files. The *journal* makes
+//! Three units serve it, besides the one that prepares the journal's files. The *journal* makes
 //! the changes of all logs durable, many with one sync. The *lane* writes them to the segments.
 //! *Maintenance* makes checkpoints, so that the journal can be recycled. A failed write or sync in
 //! any of them is final.
@@ -13,10 +13,10 @@ mod observers;
 mod placing;
 
 use std::collections::HashMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use ottla_model::TopicIdPartition;
@@ -30,13 +30,14 @@ use crate::error::{IoContext as _, LogError};
 use crate::partition::{PartitionLog, Physical};
 use crate::recovery::{self, Recovered};
 use crate::shared::{CommitObserver, Done, Shared};
-use crate::wal::{Wal, WalPosition};
+use crate::unit::{Next, Signal, Started, Unit};
+use crate::wal::WalPosition;
 pub use config::{
     CompactionSettings, Flushed, LogSettings, PLACE_FROM_BYTES, StoreConfig, StoreStats,
 };
-use journal::Journal;
+use journal::{Journal, SharedWal};
 use lane::Lane;
-use maintenance::Bell;
+use maintenance::{Bell, Maintenance};
 use observers::Observers;
 use ottla_model::Offset;
 
@@ -51,13 +52,14 @@ pub struct LogStore {
     shared: Arc<Shared>,
     logs: RwLock<HashMap<TopicIdPartition, Arc<PartitionLog>>>,
     bell: Arc<Bell>,
-    threads: Mutex<Option<Threads>>,
+    units: Mutex<Option<Units>>,
 }
 
-struct Threads {
-    journal: JoinHandle<Option<Wal>>,
-    lane: JoinHandle<()>,
-    maintenance: JoinHandle<()>,
+struct Units {
+    wal: SharedWal,
+    journal: Started,
+    lane: Started,
+    maintenance: Started,
 }
 
 impl std::fmt::Debug for LogStore {
@@ -94,34 +96,25 @@ impl LogStore {
             // needs to tell them from torn ones.
             maintenance::checkpoint(&shared)?;
         }
-        wal.prepare_ahead(shared.impatient_disk.clone())?;
+        wal.prepare_ahead(shared.impatient_disk.clone(), &shared.config.scheduler)?;
+        let wal = Arc::new(Mutex::new(wal));
         let bell = Arc::new(Bell::default());
         let observers = Arc::new(Observers::new(flushed, fatal));
-        let journal = Journal {
-            shared: shared.clone(),
-            wal,
-            bell: bell.clone(),
-            observers: observers.clone(),
-        };
+        let journal = Journal::new(shared.clone(), wal.clone(), bell.clone(), observers.clone());
         let lane = Lane::new(shared.clone(), bell.clone(), observers.clone());
-        let (for_maintenance, its_bell) = (shared.clone(), bell.clone());
-        let watch = |thread, observers| PanicWatch {
-            shared: shared.clone(),
-            thread,
-            observers,
-        };
-        let threads = Threads {
-            journal: spawn(dir, watch("log-journal", Some(observers)), || journal.run())?,
-            lane: spawn(dir, watch("log-segments", None), || lane.run())?,
-            maintenance: spawn(dir, watch("log-checkpoint", None), move || {
-                maintenance::run(&for_maintenance, &its_bell);
-            })?,
+        let maintenance = Maintenance::new(shared.clone(), bell.clone());
+        let (to_journal, to_lane) = (&shared.journal.consumer, &shared.lane.consumer);
+        let units = Units {
+            wal,
+            journal: start(&shared, "log-journal", to_journal, journal, Some(observers))?,
+            lane: start(&shared, "log-segments", to_lane, lane, None)?,
+            maintenance: start(&shared, "log-checkpoint", &bell.signal, maintenance, None)?,
         };
         Ok(LogStore {
             shared,
             logs: RwLock::new(logs.into_iter().collect()),
             bell,
-            threads: Mutex::new(Some(threads)),
+            units: Mutex::new(Some(units)),
         })
     }
 
@@ -214,30 +207,26 @@ impl LogStore {
         outcome.wait()
     }
 
-    /// Verifies every segment on disk once and calls `found` with the damaged logs. `pace` gets the
-    /// size of each read; it may wait, and ends the round by returning false. The reads bypass the
-    /// page cache. Blocks.
+    /// Verifies every segment of a log on disk once, and describes the first corruption. `pace`
+    /// gets the size of each read; it may wait, and ends the check by returning false. The reads
+    /// bypass the page cache. Blocks.
     pub fn scrub(
         &self,
+        id: TopicIdPartition,
         pace: &mut dyn FnMut(usize) -> bool,
-        found: &mut dyn FnMut(TopicIdPartition, String),
-    ) {
+    ) -> Option<String> {
+        let log = self.get(id)?;
         let mut going = true;
-        for id in self.ids() {
-            let Some(log) = self.get(id) else { continue };
-            for written in log.written() {
-                if let Some(what) = log.scrub(&written, &mut |bytes| {
-                    going = pace(bytes);
-                    going
-                }) {
-                    found(id, what);
-                    break;
-                }
-                if !going {
-                    return;
-                }
+        for written in log.written() {
+            let found = log.scrub(&written, &mut |bytes| {
+                going = pace(bytes);
+                going
+            });
+            if found.is_some() || !going {
+                return found;
             }
         }
+        None
     }
 
     /// The free space of the store's file system, in bytes.
@@ -302,90 +291,89 @@ impl LogStore {
         }
     }
 
-    /// Makes all appends durable, writes a checkpoint and ends the threads. The next start has
+    /// Makes all appends durable, writes a checkpoint and ends the units. The next start has
     /// nothing to replay. Further calls do nothing.
     pub fn shutdown(&self) -> Result<(), LogError> {
-        let Some(threads) = self.threads.lock().take() else {
+        let Some(units) = self.units.lock().take() else {
             return Ok(());
         };
         // If the disk is full, the next start takes the rest from the journal.
         self.shared.room.close();
         self.shared.journal.close();
-        let wal = join(threads.journal);
+        units.journal.join();
         self.shared.lane.close();
-        join(threads.lane);
+        units.lane.join();
         self.bell.stop();
-        join(threads.maintenance);
-        let (Some(Some(mut wal)), None) = (wal, self.shared.failure()) else {
+        units.maintenance.join();
+        if self.shared.failure().is_some() {
             return Err(self.shared.why_closed());
-        };
+        }
         for log in self.shared.catalog.lock().values() {
             log.save_active_index()?;
         }
         maintenance::checkpoint(&self.shared)?;
         self.shared.remove_discarded();
+        let mut wal = units.wal.lock();
         wal.trim(WalPosition(self.shared.trim_to.load(Ordering::Acquire)))
     }
 }
 
 impl Drop for LogStore {
-    /// Ends the threads without waiting for queued changes. Changes that are not durable may be
-    /// lost.
+    /// Ends the units without waiting for queued changes. Changes that are not durable may be lost.
     fn drop(&mut self) {
-        if let Some(threads) = self.threads.lock().take() {
+        if let Some(units) = self.units.lock().take() {
             self.shared.room.close();
             drop(self.shared.journal.abort());
-            join(threads.journal);
+            units.journal.join();
             drop(self.shared.lane.abort());
-            join(threads.lane);
+            units.lane.join();
             self.bell.stop();
-            join(threads.maintenance);
+            units.maintenance.join();
         }
         // Breaks the reference cycle between the catalog and the logs.
         self.shared.catalog.lock().clear();
     }
 }
 
-/// Turns the panic of a thread into a failure of storage. Otherwise the other threads would wait
-/// for it forever.
-struct PanicWatch {
+/// Turns the panic of a unit into a failure of storage. Otherwise the other units would wait for it
+/// forever.
+struct PanicWatch<U> {
+    unit: U,
+    name: &'static str,
     shared: Arc<Shared>,
-    thread: &'static str,
-    /// The observers to tell if the panicking thread is the one that reports failures.
+    /// The observers to tell if this unit is the one that reports failures.
     observers: Option<Arc<Observers>>,
 }
 
-impl Drop for PanicWatch {
-    fn drop(&mut self) {
-        if !thread::panicking() {
-            return;
+impl<U: Unit> Unit for PanicWatch<U> {
+    fn step(&mut self) -> Next {
+        if let Ok(next) = catch_unwind(AssertUnwindSafe(|| self.unit.step())) {
+            return next;
         }
-        let thread = self.thread;
-        self.shared.fail(LogError::Panicked { thread });
+        self.shared.fail(LogError::Panicked { thread: self.name });
         if let (Some(observers), Some(error)) = (&self.observers, self.shared.failure()) {
             drop(self.shared.journal.abort());
             observers.tell_failure(error.clone());
         }
+        Next::Never
     }
 }
 
-fn spawn<T: Send + 'static>(
-    dir: &Path,
-    watch: PanicWatch,
-    run: impl FnOnce() -> T + Send + 'static,
-) -> Result<JoinHandle<T>, LogError> {
-    thread::Builder::new()
-        .name(watch.thread.to_owned())
-        .spawn(move || {
-            let _watch = watch;
-            run()
-        })
-        .or_log("start a thread for", dir)
-}
-
-/// Waits for a thread; `None` if it panicked, which was reported when it happened.
-fn join<T>(thread: JoinHandle<T>) -> Option<T> {
-    thread.join().ok()
+fn start(
+    shared: &Arc<Shared>,
+    name: &'static str,
+    signal: &Arc<Signal>,
+    unit: impl Unit,
+    observers: Option<Arc<Observers>>,
+) -> Result<Started, LogError> {
+    let watched = PanicWatch {
+        unit,
+        name,
+        shared: shared.clone(),
+        observers,
+    };
+    Started::start(&shared.config.scheduler, name, signal.clone(), watched)
+        .or_log("start a thread for", &shared.dirs.root)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! Tells the store's owner what has become durable, and that storage has failed. The journal's
-//! thread and the lane both do. The owner is called by one of them at a time, and learns of nothing
-//! after a failure.
+//! Tells the store's owner what has become durable, and that storage has failed. The journal and
+//! the lane both do. The owner is called by one of them at a time, and learns of nothing after a
+//! failure.
 
 use parking_lot::Mutex;
 

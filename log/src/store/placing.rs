@@ -59,8 +59,8 @@ pub(super) fn choose(shared: &Shared, items: &[Queued]) -> BTreeMap<TopicIdParti
 /// Each sync of a file makes the disk flush its cache. Flushes that wait at the same time are one.
 fn sync_all(shared: &Shared, files: &[NamedFile]) -> Result<(), LogError> {
     let sync = |(path, file): &NamedFile| shared.syncs.run(path, || file.sync_data());
-    let threads = shared.config.sync_threads;
-    let portion = files.len().div_ceil(threads.max(1)).max(FILES_PER_THREAD);
+    let threads = shared.config.scheduler.threads(shared.config.sync_threads);
+    let portion = files.len().div_ceil(threads).max(FILES_PER_THREAD);
     thread::scope(|scope| {
         let mut portions = files.chunks(portion);
         let own = portions.next().unwrap_or_default();

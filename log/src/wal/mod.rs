@@ -22,6 +22,7 @@ use bytes::Bytes;
 use crate::disk::{BLOCK_BYTES, Disk, DiskFile};
 use crate::error::{IoContext as _, LogError};
 use crate::planted::{self, Bug};
+use crate::unit::Scheduler;
 use block_writer::BlockWriter;
 use frame::{FrameHeader, frame_bytes, padding};
 use mark::Mark;
@@ -58,7 +59,7 @@ pub enum Preparing {
     WhenNeeded,
     /// Ahead, after a sync, by the syncing thread. The order of operations is reproducible.
     AfterSync,
-    /// Ahead, by a separate thread.
+    /// Ahead, by a unit of its own.
     InBackground,
 }
 
@@ -205,8 +206,13 @@ impl Wal {
     /// Prepares files as configured from now on. `disk` is the log's disk, in a form that fails
     /// instead of waiting when it is full. Before this call, an append that needs a file creates
     /// it.
-    pub fn prepare_ahead(&mut self, disk: Arc<dyn Disk>) -> Result<(), LogError> {
-        self.spares.prepared_ahead(disk, self.config.preparing)
+    pub fn prepare_ahead(
+        &mut self,
+        disk: Arc<dyn Disk>,
+        scheduler: &Arc<dyn Scheduler>,
+    ) -> Result<(), LogError> {
+        self.spares
+            .prepared_ahead(disk, self.config.preparing, scheduler)
     }
 
     /// The position after a frame at `position` with a payload of this size.

@@ -8,16 +8,16 @@ use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::files::{self, file_path};
 use super::{Preparing, WalConfig, WalFile};
 use crate::disk::{AlignedBuffer, Disk, OpenMode, is_want_of_room};
 use crate::error::{IoContext as _, LogError};
 use crate::planted::{self, Bug};
+use crate::unit::{Next, Scheduler, Signal, Started, Threads, Unit};
 
 /// A new file is filled with zeros in pieces of this size, each synced. Larger pieces would delay
 /// the syncs of appends.
@@ -33,7 +33,7 @@ const FILL_PAUSE: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 pub(super) struct Spares {
     inner: Arc<Inner>,
-    worker: Option<JoinHandle<()>>,
+    worker: Option<Started>,
 }
 
 #[derive(Debug)]
@@ -46,7 +46,11 @@ struct Inner {
     /// A spare is created on request if there is none.
     ahead: bool,
     state: Mutex<State>,
-    changed: Condvar,
+    scheduler: Arc<dyn Scheduler>,
+    /// Wakes the worker.
+    requested: Arc<Signal>,
+    /// Wakes the append that waits for a file.
+    job_done: Signal,
 }
 
 #[derive(Debug, Default)]
@@ -102,7 +106,9 @@ impl Spares {
             most: config.spare_files,
             ahead: false,
             state: Mutex::new(state),
-            changed: Condvar::new(),
+            scheduler: Arc::new(Threads),
+            requested: Arc::default(),
+            job_done: Signal::default(),
         };
         Spares {
             inner: Arc::new(inner),
@@ -115,6 +121,7 @@ impl Spares {
         &mut self,
         disk: Arc<dyn Disk>,
         preparing: Preparing,
+        scheduler: &Arc<dyn Scheduler>,
     ) -> Result<(), LogError> {
         assert!(self.worker.is_none(), "files are already prepared ahead");
         let inner = Arc::new(Inner {
@@ -124,15 +131,15 @@ impl Spares {
             most: self.inner.most,
             ahead: preparing != Preparing::WhenNeeded && self.inner.most > 0,
             state: Mutex::new(std::mem::take(&mut *self.inner.state.lock())),
-            changed: Condvar::new(),
+            scheduler: Arc::clone(scheduler),
+            requested: Arc::default(),
+            job_done: Signal::default(),
         });
         self.inner = Arc::clone(&inner);
         if preparing == Preparing::InBackground {
-            let dir = self.inner.dir.clone();
-            let worker = thread::Builder::new()
-                .name("log-spares".to_owned())
-                .spawn(move || inner.run());
-            self.worker = Some(worker.or_log("start a thread for", &dir)?);
+            let signal = Arc::clone(&inner.requested);
+            let worker = Started::start(scheduler, "log-spares", signal, Worker(inner));
+            self.worker = Some(worker.or_log("start a thread for", &self.inner.dir)?);
         }
         Ok(())
     }
@@ -159,8 +166,13 @@ impl Spares {
                 return Ok(Err(state.last_number + 1));
             }
             state.awaited = true;
-            self.inner.changed.notify_all();
-            self.inner.changed.wait(&mut state);
+            self.inner.requested.set();
+            let Inner {
+                scheduler,
+                job_done,
+                ..
+            } = &*self.inner;
+            MutexGuard::unlocked(&mut state, || scheduler.wait(job_done, None));
             state.awaited = false;
         }
     }
@@ -180,7 +192,7 @@ impl Spares {
     /// Requests a spare, in case there is none.
     pub fn ask_for_one(&self) {
         self.inner.state.lock().wanted = true;
-        self.inner.changed.notify_all();
+        self.inner.requested.set();
     }
 
     /// Takes back files that the log no longer needs.
@@ -192,14 +204,14 @@ impl Spares {
         drop(state);
         match self.worker {
             Some(_) => {
-                self.inner.changed.notify_all();
+                self.inner.requested.set();
                 Ok(())
             }
             None => self.inner.work(),
         }
     }
 
-    /// Called after a sync: prepares files, unless a separate thread does.
+    /// Called after a sync: prepares files, unless the worker does.
     pub fn after_sync(&self) -> Result<(), LogError> {
         match self.worker {
             Some(_) => Ok(()),
@@ -219,31 +231,29 @@ impl Drop for Spares {
     /// Recycles or removes the files that the log no longer needs, and starts no new one.
     fn drop(&mut self) {
         self.inner.state.lock().stop = true;
-        self.inner.changed.notify_all();
+        self.inner.requested.set();
         if let Some(worker) = self.worker.take() {
-            // A panic of the thread was logged when it happened.
-            drop(worker.join());
+            worker.join();
+        }
+    }
+}
+
+/// The unit that prepares files in the background.
+struct Worker(Arc<Inner>);
+
+impl Unit for Worker {
+    fn step(&mut self) -> Next {
+        let failed = self.0.work().is_err();
+        let state = self.0.state.lock();
+        match self.0.has_job(&state) {
+            true => Next::Now,
+            false if failed || state.stop => Next::Never,
+            false => Next::OnSignal(None),
         }
     }
 }
 
 impl Inner {
-    fn run(&self) {
-        loop {
-            let mut state = self.state.lock();
-            while !self.has_job(&state) {
-                if state.stop || state.failed.is_some() {
-                    return;
-                }
-                self.changed.wait(&mut state);
-            }
-            drop(state);
-            if self.work().is_err() {
-                return;
-            }
-        }
-    }
-
     fn has_job(&self, state: &State) -> bool {
         let may_create = self.ahead && !state.no_room && !state.stop;
         let create = state.wanted && state.ready.is_empty() && may_create;
@@ -291,7 +301,7 @@ impl Inner {
                 Ok(None) => {}
                 Err(error) => state.failed = Some(error),
             }
-            self.changed.notify_all();
+            self.job_done.set();
         }
         state.failed.clone().map_or(Ok(()), Err)
     }
@@ -366,7 +376,8 @@ impl Inner {
         while filled < self.file_bytes {
             let mut state = self.state.lock();
             if filled > 0 && !state.awaited && !state.stop {
-                self.changed.wait_for(&mut state, FILL_PAUSE);
+                let pause = || self.scheduler.wait(&self.requested, Some(FILL_PAUSE));
+                MutexGuard::unlocked(&mut state, pause);
             }
             if state.stop {
                 return Ok(None);

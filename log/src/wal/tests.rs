@@ -30,7 +30,7 @@ fn open_preparing(disk: &SimDisk, preparing: Preparing) -> Result<(Wal, Vec<Byte
         ..config()
     };
     let (mut wal, frames) = Wal::open(disk.clone(), Path::new(DIR), config)?;
-    wal.prepare_ahead(disk)?;
+    wal.prepare_ahead(disk, &crate::unit::Threads::scheduler())?;
     Ok((wal, frames.into_iter().map(|frame| frame.payload).collect()))
 }
 
@@ -410,7 +410,8 @@ fn more_than_two_spares_are_kept_where_there_is_plenty_of_room() {
             ..config()
         };
         let (mut wal, _) = Wal::open(sim.clone(), Path::new(DIR), config).unwrap();
-        wal.prepare_ahead(sim).unwrap();
+        wal.prepare_ahead(sim, &crate::unit::Threads::scheduler())
+            .unwrap();
         let mut position = WalPosition(0);
         for number in 0..9 {
             position = append(&mut wal, &[payload(number, 3000)]).unwrap();
@@ -625,7 +626,8 @@ fn a_spare_that_cannot_be_written_or_synced_is_final() {
                 Call::SyncDir => Fault::new(call),
                 call => Fault::new(call).of("00002.wal"),
             });
-            wal.prepare_ahead(sim).unwrap();
+            wal.prepare_ahead(sim, &crate::unit::Threads::scheduler())
+                .unwrap();
             let deadline = Instant::now() + PATIENCE;
             while append(&mut wal, &[payload(0, 8)]).is_ok() && wal.sync().is_ok() {
                 assert!(Instant::now() < deadline, "nobody is told");

@@ -70,7 +70,7 @@ pub fn api(request: &Request) -> &'static str {
 async fn metrics(site: &Site, text: fn(&Metrics) -> String) -> Result<Answer, Failure> {
     let metrics = site.node.metrics().clone();
     // Gathering reads the state of all partitions.
-    let text = tokio::task::spawn_blocking(move || text(&metrics)).await;
+    let text = ottla_shell::env::spawn_blocking(move || text(&metrics)).await;
     let text = text.map_err(|_| Failure::unavailable("the metrics cannot be gathered"))?;
     Ok(Answer::new(StatusCode::OK, CONTENT_TYPE, text))
 }

@@ -290,6 +290,8 @@ fn controller(file: &ConfigFile) -> Result<ControllerSettings, Problem> {
         );
     }
     Ok(ControllerSettings {
+        log_file_bytes: ottla_controller::LOG_FILE_BYTES,
+        initial_level: ottla_metadata::LEVEL_NEWEST,
         heartbeat,
         election_timeout: time(key, least, 20, 60_000)?..=time(key, most, 20, 60_000)?,
         session_timeout,

@@ -90,6 +90,10 @@ pub struct ControllerSettings {
     pub election_timeout: RangeInclusive<Duration>,
     pub session_timeout: Duration,
     pub snapshot_interval_entries: u64,
+    /// The size of one file of the Raft log. Only a program that embeds the node can change it.
+    pub log_file_bytes: u64,
+    /// The feature level of a new cluster. Only a program that embeds the node can change it.
+    pub initial_level: u16,
 }
 
 /// A broker's timing and threads; see `[broker]`.

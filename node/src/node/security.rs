@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ottla_access::Policy;
@@ -11,8 +11,8 @@ use ottla_auth::TokenRules;
 use ottla_broker::LoginPolicy;
 use ottla_model::NodeId;
 use ottla_shell::Dialer;
+use ottla_shell::env::spawn_blocking;
 use ottla_tls::{ClientCertificates, Files, NodeRef, NodeTls, ServerOptions, ServerTls, TlsError};
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::listeners::Protection;
@@ -237,8 +237,7 @@ impl Security {
         let files = settings.map(|it| [&it.nodes.certificate, &it.clients.certificate]);
         let mut files: Vec<_> = files.into_iter().flatten().flatten().collect();
         files.dedup();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = now.map_or(0, |since| since.as_secs().cast_signed());
+        let now = ottla_shell::env::since_epoch().as_secs().cast_signed();
         for file in files {
             let left = ottla_tls::expires_at(file).map(|at| at - now);
             if let Some(left) = left.filter(|left| *left < EXPIRY_NOTICE.as_secs().cast_signed()) {

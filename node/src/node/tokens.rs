@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ottla_auth::{KeySet, TokenRules};
+use ottla_shell::env::spawn_blocking;
 use tokio::sync::Notify;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use ottla_broker::traces::{FinishedTraces, Span, Traces};
+use ottla_shell::env::Runtime;
 use ottla_shell::told;
 use ottla_tls::ClientTls;
 use tokio::sync::{mpsc, oneshot};
@@ -21,7 +22,7 @@ use tonic::Status;
 use tonic::metadata::{AsciiMetadataKey, AsciiMetadataValue};
 use tonic::transport::{Channel, Endpoint};
 
-use super::threads::IoThread;
+use super::start_thread;
 use crate::config::NodeConfig;
 use reports::{Report, Reports};
 
@@ -38,7 +39,7 @@ const LAST_PATIENCE: Duration = Duration::from_secs(2);
 pub struct TraceSender {
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
-    thread: IoThread,
+    thread: Runtime,
 }
 
 impl TraceSender {
@@ -54,7 +55,7 @@ impl TraceSender {
             .connect_timeout(PATIENCE)
             .http2_keep_alive_interval(PATIENCE);
         let (traces, finished) = Traces::new(config.traces.sample_ratio);
-        let thread = IoThread::start("traces")?;
+        let thread = start_thread("traces")?;
         let (stop, stopped) = oneshot::channel();
         let exporter = Exporter {
             collector: collector.to_string(),

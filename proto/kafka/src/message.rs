@@ -5,7 +5,7 @@ use crate::reader::{DecodeError, Reader};
 use crate::writer::Writer;
 
 /// A request or a response.
-pub trait Message: Wire + Default + Clone {
+pub trait Message: Wire + Default + Clone + std::fmt::Debug {
     /// The number of the API.
     const KEY: i16;
     /// The first version with compact lengths and tagged fields.

@@ -6,7 +6,8 @@ use tokio::runtime::Handle;
 use tonic::service::Routes;
 
 use super::*;
-use crate::listener::{PortLimits, PortPurpose, accept, bind, serve_grpc};
+use crate::env::Tcp;
+use crate::listener::{PortLimits, PortPurpose, accept, serve_grpc};
 
 /// `127.0.0.1:1,b:2` in Huffman's code.
 const HUFFMAN: [u8; 11] = [
@@ -115,14 +116,14 @@ async fn a_client_that_names_several_addresses_is_served() {
         streams_per_connection: 10,
     };
     let (_running, stop) = tokio::sync::watch::channel(false);
-    let listener = bind("127.0.0.1:0".parse().expect("an address")).expect("a port");
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("its address");
     let runtime = Handle::current();
     let server = serve_grpc(&runtime, Routes::default(), limits, stop.clone());
     let purpose = PortPurpose::default();
     let runtimes = vec![runtime.clone()];
     runtime.spawn(accept(
-        listener,
+        Tcp::adopt(listener).expect("a port"),
         vec![server],
         runtimes,
         purpose,

@@ -2,6 +2,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::BoxStream;
+use ottla_log::RealDisk;
 use ottla_metadata::{Endpoint, MetadataImage, encode_snapshot};
 use ottla_model::NodeId;
 use ottla_proto::v1::controller_service_server::{ControllerService, ControllerServiceServer};
@@ -129,8 +130,8 @@ async fn controllers(missing: &[Option<i64>]) -> (tempfile::TempDir, Controllers
         endpoints.push((NodeId(id), listen(routes).await));
     }
     let dir = tempfile::tempdir().expect("a directory");
-    let identity = BrokerIdentity::open(dir.path(), NodeId(1), 7).expect("an identity");
-    let image = Arc::new(ImageStore::open(dir.path(), identity));
+    let identity = BrokerIdentity::open(&RealDisk, dir.path(), NodeId(1), 7).expect("an identity");
+    let image = Arc::new(ImageStore::open(Arc::new(RealDisk), dir.path(), identity));
     (dir, Controllers::new(endpoints, image, Dialer::default()))
 }
 

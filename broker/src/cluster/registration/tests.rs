@@ -3,6 +3,7 @@ use std::path::{Path, PathBuf};
 
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
+use ottla_log::RealDisk;
 use ottla_proto::v1::controller_service_server::{ControllerService, ControllerServiceServer};
 use ottla_shell::Dialer;
 use tonic::{Request, Response};
@@ -34,7 +35,7 @@ fn granted(response: Hear) -> Result<v1::ControlResponse, Status> {
 }
 
 fn on_disk(dir: &Path) -> Option<BrokerEpoch> {
-    let identity = BrokerIdentity::open(dir, NodeId(1), 0).expect("an identity");
+    let identity = BrokerIdentity::open(&RealDisk, dir, NodeId(1), 0).expect("an identity");
     identity.last_broker_epoch
 }
 
@@ -119,14 +120,14 @@ async fn listen(controller: FakeController) -> SocketAddr {
 #[tokio::test]
 async fn an_epoch_is_on_disk_before_the_first_beat_and_stated_when_the_broker_registers_again() {
     let dir = tempfile::tempdir().expect("a directory");
-    let identity = BrokerIdentity::open(dir.path(), NodeId(1), 7).expect("an identity");
+    let identity = BrokerIdentity::open(&RealDisk, dir.path(), NodeId(1), 7).expect("an identity");
     let (sender, mut seen) = mpsc::channel(1);
     let controller = FakeController {
         dir: dir.path().to_owned(),
         seen: sender,
     };
     let config = config(dir.path(), identity.clone(), listen(controller).await);
-    let image = Arc::new(ImageStore::open(dir.path(), identity));
+    let image = Arc::new(ImageStore::open(Arc::new(RealDisk), dir.path(), identity));
     let controllers = Controllers::new(
         config.controllers.clone(),
         Arc::clone(&image),

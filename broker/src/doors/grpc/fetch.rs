@@ -12,6 +12,7 @@ use ottla_model::limits::{FETCH_BYTES_MAX, PARTITIONS_PER_MESSAGE_MAX};
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
+use ottla_shell::env;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
@@ -123,7 +124,7 @@ pub async fn once(
     // No session remembers whose turn it is, as in Kafka's protocol. If the quota has room for some
     // partitions only, each of them is as likely to be the first.
     let turn = match broker.fetch_bytes_max(caller) < max_bytes {
-        true => rand::random_range(0..parts.len().max(1)),
+        true => env::random_range(0..parts.len().max(1)),
         false => 0,
     };
     parts.rotate_left(turn);

@@ -18,6 +18,7 @@ use ottla_kafka::messages::metadata::NO_OPERATIONS;
 use ottla_kafka::{Id, Nullable, Text};
 use ottla_metadata::MetadataImage;
 use ottla_model::{ErrorCode, TopicId};
+use ottla_shell::env;
 
 use super::allowed::operations;
 use super::apis::{Answer, Call};
@@ -165,7 +166,7 @@ fn assignment(partitions: &Partitions) -> Assignment {
 pub async fn beat(call: Call, request: ConsumerGroupHeartbeatRequest) -> Answer {
     // In version 0, the coordinator gives a new member its id.
     let member = match request.member_id.is_empty() && request.member_epoch == 0 {
-        true => Text::from(TopicId::from_random(rand::random()).to_string()),
+        true => Text::from(TopicId::from_random(env::random()).to_string()),
         false => request.member_id.clone(),
     };
     let topics = request.subscribed_topic_names.as_ref();

@@ -14,7 +14,6 @@ use ottla_kafka::messages::cluster::{
 use super::apis::{Answer, Call};
 use super::errors::{self, number};
 use super::metadata::partition_ref;
-use crate::partitions::disk_space::file_system_bytes;
 use crate::service::brokers::ReplicaStatus;
 use crate::service::lookup::{TopicRef, find};
 
@@ -64,7 +63,7 @@ pub async fn describe(call: Call, request: DescribeLogDirsRequest) -> Answer {
         log_dir: Text::from(path(&call)),
         topics: topics.collect(),
         usable_bytes: i64::try_from(call.broker.space.free_bytes()).unwrap_or(i64::MAX),
-        total_bytes: i64::try_from(file_system_bytes(&call.broker.config.data_dir)).unwrap_or(-1),
+        total_bytes: i64::try_from(call.broker.config.file_system_bytes()).unwrap_or(-1),
         ..LogDir::default()
     };
     call.answer(&DescribeLogDirsResponse {

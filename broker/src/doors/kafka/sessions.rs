@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use ottla_kafka::messages::fetch::{FetchPartition, FetchRequest};
 use ottla_kafka::{Id, Text};
 use ottla_model::Offset;
+use ottla_shell::env;
 use parking_lot::Mutex;
 
 /// The most partitions of a session. A larger request is served without one.
@@ -82,7 +83,7 @@ impl FetchSession {
             *state = State::default();
             let parts: Vec<_> = wanted(request).collect();
             if request.session_epoch == 0 && parts.len() <= PARTITIONS_MAX {
-                state.id = rand::random_range(1..=i32::MAX);
+                state.id = env::random_range(1..=i32::MAX);
                 state.epoch = 1;
                 state.add(parts.iter().cloned());
             }

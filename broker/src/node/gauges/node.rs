@@ -2,7 +2,6 @@
 
 use ottla_shell::metrics::{Family, Sheet};
 
-use crate::partitions::disk_space::file_system_bytes;
 use crate::service::Broker;
 use crate::service::produce::BYTES_IN_FLIGHT;
 
@@ -68,7 +67,7 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
     let standing = *broker.registration.standing().borrow();
     let is_fenced = standing.fenced || standing.epoch.is_none();
     let stats = broker.manager.store().stats();
-    let size = file_system_bytes(&broker.config.data_dir);
+    let size = broker.config.file_system_bytes();
     let mut put = |family: &Family, value: u64| sheet.open(family).put(&[], value);
     put(&FENCED, is_fenced.into());
     put(&DISK_FREE, broker.space.free_bytes());

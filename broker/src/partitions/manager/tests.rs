@@ -1,6 +1,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use ottla_log::RealDisk;
 use ottla_log::{Disk as _, Flushed, SimDisk, StoreConfig};
 use ottla_metadata::{
     BrokerRegistered, Endpoint, MetadataDelta, MetadataRecord, PartitionCreated, TopicCreated,
@@ -35,7 +36,7 @@ fn manager_with(
     disk: Arc<SimDisk>,
     adapt: impl FnOnce(&mut BrokerConfig),
 ) -> ReplicaManager {
-    let identity = BrokerIdentity::open(dir, NodeId(1), 7).expect("an identity");
+    let identity = BrokerIdentity::open(&RealDisk, dir, NodeId(1), 7).expect("an identity");
     let nowhere = "127.0.0.1:1".parse().expect("an address");
     let context = ReplicaContext {
         clock: Clock::start(),

@@ -37,7 +37,7 @@ fn nothing_new_is_used_before_the_upgrade() {
     let done = fixture.must(Request::Upgrade {
         validate_only: false,
     });
-    assert_eq!(done, [MetadataRecord::from(at_newest())]);
+    assert_eq!(done, [MetadataRecord::from(at_level(LEVEL_NEWEST))]);
     fixture.must(drain());
     let again = fixture.must(Request::Upgrade {
         validate_only: false,

@@ -335,6 +335,10 @@ impl Disk for SimDisk {
         Ok(state.free())
     }
 
+    fn total_space(&self, _path: &Path) -> io::Result<u64> {
+        Ok(self.inner.state.lock().capacity.unwrap_or(u64::MAX))
+    }
+
     fn file_system(&self, file: &Path, dirs: &[&Path]) -> io::Result<Arc<dyn FileSystem>> {
         let mut state = self.enter(Call::Open, file)?;
         state.find(file)?;

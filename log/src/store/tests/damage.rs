@@ -471,7 +471,9 @@ fn a_log_that_lacks_a_file_can_be_taken_out() {
 
 fn scrub(store: &LogStore) -> Vec<(TopicIdPartition, String)> {
     let mut found = Vec::new();
-    store.scrub(&mut |_| true, &mut |id, what| found.push((id, what)));
+    for id in store.ids() {
+        found.extend(store.scrub(id, &mut |_| true).map(|what| (id, what)));
+    }
     found
 }
 
@@ -595,7 +597,7 @@ fn scrubbing_stops_when_it_is_told_to() {
         reads += 1;
         reads < 3
     };
-    store.scrub(&mut pace, &mut |id, what| panic!("{id}: {what}"));
+    assert_eq!(store.scrub(store.ids()[0], &mut pace), None);
     assert_eq!(reads, 3);
 }
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 use http::{Method, StatusCode};
 use maud::{Markup, html};
 use ottla_model::units::show_measured;
+use ottla_shell::env::{BlockingError, spawn_blocking};
 use ottla_views::drills::{AuditReport, Drill, Round, State, Target, to_milliseconds};
 use ottla_views::text::counted;
 use ottla_views::timestamp;
 use serde::Serialize;
-use tokio::task::spawn_blocking;
 
 use super::layout::{number, or_dash, segment};
 use crate::answer::{Answer, Failure, Page};
@@ -108,7 +108,7 @@ async fn load(drills: Option<&Arc<dyn Drills>>) -> Result<Overview, Failure> {
 }
 
 /// The result of a blocking call.
-fn joined<T>(done: Result<Result<T, String>, tokio::task::JoinError>) -> Result<T, Failure> {
+fn joined<T>(done: Result<Result<T, String>, BlockingError>) -> Result<T, Failure> {
     let done = done.unwrap_or_else(|_| Err("the drills cannot be read".to_owned()));
     done.map_err(|error| Failure::unavailable(&error))
 }

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use maud::{Markup, html};
 use ottla_access::Mechanism;
 use ottla_client::Client;
+use ottla_shell::env::spawn_blocking;
 use ottla_views::access::users::{
     self, ITERATIONS_DEFAULT, PASSWORD_BYTES_MAX, Secret, User, known_mechanisms, remove_password,
 };
 use ottla_views::text::counted;
 use serde::Serialize;
-use tokio::task::spawn_blocking;
 
 use super::{ROWS, Wanted, is_open, tabs};
 use crate::answer::{Failure, Page};

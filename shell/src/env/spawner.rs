@@ -1,0 +1,172 @@
+//! Where a node's tasks, blocking calls and units run.
+
+use std::any::Any;
+use std::fmt::Debug;
+use std::future::Future;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ottla_log::unit::{Next, Scheduler, Signal, Threads, Unit};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+
+use super::{Env, System, current};
+
+/// The most threads for the blocking calls of one runtime.
+const BLOCKING_THREADS_MAX: usize = 16;
+
+pub trait Spawner: Debug + Send + Sync + 'static {
+    /// A runtime whose tasks run in `env`.
+    fn runtime(&self, name: &str, env: Arc<Env>) -> io::Result<Runtime>;
+    /// Runs a call that may block, or drops it if the node ends first. Called from a task.
+    fn blocking(&self, call: Box<dyn FnOnce() + Send>);
+    fn scheduler(&self) -> Arc<dyn Scheduler>;
+}
+
+/// Runs tasks until it is stopped or dropped.
+#[derive(Debug)]
+pub struct Runtime {
+    handle: Handle,
+    /// Dropping the sender ends the thread, and the receiver learns when it has ended.
+    thread: Option<(oneshot::Sender<()>, oneshot::Receiver<()>)>,
+}
+
+impl Runtime {
+    /// A runtime that somebody else drives, and ends with its tasks.
+    pub fn borrowed(handle: Handle) -> Runtime {
+        Runtime {
+            handle,
+            thread: None,
+        }
+    }
+
+    pub fn handle(&self) -> &Handle {
+        &self.handle
+    }
+
+    /// Waits until the thread has dropped its tasks.
+    pub async fn stop(self) {
+        if let Some((stop, ended)) = self.thread {
+            drop(stop);
+            let _ = ended.await;
+        }
+    }
+}
+
+impl Spawner for System {
+    /// A thread with a single-threaded runtime. One busy connection has twice the throughput on it
+    /// as on a work-stealing one, and the tasks of other runtimes cannot delay its own.
+    fn runtime(&self, name: &str, env: Arc<Env>) -> io::Result<Runtime> {
+        let runtime = Builder::new_current_thread()
+            .enable_all()
+            .max_blocking_threads(BLOCKING_THREADS_MAX)
+            .thread_name(format!("{name}-blocking"))
+            .build()?;
+        let handle = runtime.handle().clone();
+        let ((stop, stopped), (ending, ended)) = (oneshot::channel(), oneshot::channel());
+        let run = move || {
+            let _ = runtime.block_on(stopped);
+            runtime.shutdown_background();
+            drop(ending);
+        };
+        let thread = std::thread::Builder::new().name(name.to_owned());
+        thread.spawn(move || env.enter(run))?;
+        Ok(Runtime {
+            handle,
+            thread: Some((stop, ended)),
+        })
+    }
+
+    fn blocking(&self, call: Box<dyn FnOnce() + Send>) {
+        tokio::task::spawn_blocking(call);
+    }
+
+    fn scheduler(&self) -> Arc<dyn Scheduler> {
+        Threads::scheduler()
+    }
+}
+
+/// Starts a runtime in the current environment.
+pub fn start_runtime(name: &str) -> io::Result<Runtime> {
+    let env = current();
+    env.spawner.runtime(name, Arc::clone(&env))
+}
+
+/// Why a blocking call has no result.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum BlockingError {
+    #[error("a blocking call panicked: {0}")]
+    Panicked(String),
+    #[error("the node is shutting down")]
+    Cancelled,
+}
+
+/// Starts a call that may block. It runs to its end also if the result is not awaited.
+pub fn spawn_blocking<T: Send + 'static>(
+    call: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T, BlockingError>> + Send {
+    let (env, (sender, result)) = (current(), oneshot::channel());
+    Arc::clone(&env.spawner).blocking(Box::new(move || {
+        let done = env.enter(|| catch_unwind(AssertUnwindSafe(call)));
+        let _ = sender.send(done.map_err(|panic| BlockingError::Panicked(reason_of(&*panic))));
+    }));
+    async { result.await.unwrap_or(Err(BlockingError::Cancelled)) }
+}
+
+fn reason_of(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+    text.unwrap_or("unknown").to_owned()
+}
+
+/// The scheduler whose units run in the current environment.
+pub fn scheduler() -> Arc<dyn Scheduler> {
+    let env = current();
+    Arc::new(InEnv {
+        inner: env.spawner.scheduler(),
+        env,
+    })
+}
+
+#[derive(Debug)]
+struct InEnv<T> {
+    env: Arc<Env>,
+    inner: T,
+}
+
+impl Scheduler for InEnv<Arc<dyn Scheduler>> {
+    fn start(
+        &self,
+        name: &'static str,
+        signal: Arc<Signal>,
+        inner: Box<dyn Unit>,
+    ) -> io::Result<()> {
+        let env = Arc::clone(&self.env);
+        self.inner
+            .start(name, signal, Box::new(InEnv { env, inner }))
+    }
+
+    fn wait(&self, signal: &Signal, timeout: Option<Duration>) {
+        self.inner.wait(signal, timeout);
+    }
+
+    fn now(&self) -> Instant {
+        self.inner.now()
+    }
+
+    fn threads(&self, requested: usize) -> usize {
+        self.inner.threads(requested)
+    }
+}
+
+impl Unit for InEnv<Box<dyn Unit>> {
+    fn step(&mut self) -> Next {
+        self.env.enter(|| self.inner.step())
+    }
+
+    fn is_waited_for(&self) -> bool {
+        self.inner.is_waited_for()
+    }
+}

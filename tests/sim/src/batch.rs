@@ -1,0 +1,110 @@
+//! Runs many seeds, each in a process of its own, and sums up.
+
+use std::collections::BTreeMap;
+use std::io::Read as _;
+use std::process::{Command, Stdio};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::world::trace::Outcome;
+
+/// A seed that takes longer is in a loop that lets no time pass, or in a deadlock.
+const SEED_TIMEOUT: Duration = Duration::from_secs(600);
+
+#[derive(Debug)]
+pub struct Batch {
+    pub jobs: usize,
+    /// No seed is begun after this time.
+    pub duration: Option<Duration>,
+    pub is_run_twice: bool,
+    pub keeps_going: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct Summary {
+    pub seeds: u64,
+    pub failed: Vec<u64>,
+    pub simulated: Duration,
+    /// The sum of the times that the seeds took.
+    pub real: Duration,
+    /// For each counter: in how many seeds it was counted, and how often in all.
+    pub counters: BTreeMap<String, (u64, u64)>,
+}
+
+impl Batch {
+    pub fn run(&self, seeds: impl Iterator<Item = u64> + Send) -> Summary {
+        let (seeds, summary, began) = (
+            Mutex::new(seeds),
+            Mutex::new(Summary::default()),
+            Instant::now(),
+        );
+        let work = || {
+            while self.duration.is_none_or(|it| began.elapsed() < it)
+                && (self.keeps_going || summary.lock().failed.is_empty())
+            {
+                let Some(seed) = seeds.lock().next() else {
+                    return;
+                };
+                let began = Instant::now();
+                let mut outcome = in_process(seed);
+                let took = began.elapsed();
+                if self.is_run_twice && in_process(seed) != outcome {
+                    outcome.violation = Some("two runs have different traces".to_owned());
+                }
+                summary.lock().add(seed, outcome, took);
+            }
+        };
+        std::thread::scope(|scope| (0..self.jobs).for_each(|_| drop(scope.spawn(work))));
+        summary.into_inner()
+    }
+}
+
+impl Summary {
+    fn add(&mut self, seed: u64, outcome: Outcome, took: Duration) {
+        if let Some(violation) = outcome.violation {
+            println!(
+                "seed {seed}: {violation}\n    cargo run --release -p ottla-sim -- replay {seed}"
+            );
+            self.failed.push(seed);
+        }
+        self.seeds += 1;
+        self.simulated += Duration::from_millis(outcome.simulated_ms);
+        self.real += took;
+        for (name, count) in outcome.counters {
+            let (seeds, total) = self.counters.entry(name).or_default();
+            (*seeds, *total) = (*seeds + 1, *total + count);
+        }
+    }
+}
+
+fn in_process(seed: u64) -> Outcome {
+    let program = std::env::current_exe().expect("the path of this program");
+    let mut command = Command::new(program);
+    command
+        .args(["outcome", &seed.to_string()])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null());
+    let mut child = command.spawn().expect("a process");
+    let (mut output, (sender, read)) = (child.stdout.take().expect("a pipe"), mpsc::channel());
+    std::thread::spawn(move || {
+        let mut text = String::new();
+        let _ = sender.send(output.read_to_string(&mut text).map(|_| text));
+    });
+    let text = read
+        .recv_timeout(SEED_TIMEOUT)
+        .inspect_err(|_| drop(child.kill()));
+    let status = child.wait().expect("the status of a process");
+    let violation = match text {
+        Ok(text) => match serde_json::from_str(&text.unwrap_or_default()) {
+            Ok(outcome) => return outcome,
+            Err(_) => format!("the simulation ended with {status}"),
+        },
+        Err(_) => format!("the simulation did not end within {SEED_TIMEOUT:?}"),
+    };
+    Outcome {
+        violation: Some(violation),
+        ..Outcome::default()
+    }
+}

@@ -1,0 +1,12 @@
+//! The history of what clients did and saw, and the invariants over it. Does no IO: clients report
+//! here, and a broken invariant ends the run.
+
+mod commits;
+mod leaders;
+mod records;
+mod topics;
+
+pub use commits::{Commits, Grant, Moment};
+pub use leaders::Leaders;
+pub use records::{RecordId, Records, Transaction, TransactionId};
+pub use topics::{Partition, TopicKind, Topics};

@@ -1,0 +1,82 @@
+//! Members of groups, in both protocols. They commit the partitions that they own, and now and then
+//! restart.
+
+pub mod classic;
+pub mod consumer;
+
+use ottla_kafka::Text;
+
+use super::Client;
+use super::commits::{Committer, is_consumed};
+use super::transactions::Producer;
+use crate::check::{Grant, Partition};
+use crate::world::{dice, trace};
+
+const SESSION_TIMEOUT_MS: i32 = 6_000;
+const REBALANCE_TIMEOUT_MS: i32 = 5_000;
+/// The share of the rounds after which a member restarts, in percent.
+const RESTARTS: u32 = 3;
+
+struct Member {
+    client: Client,
+    number: usize,
+    committer: Committer,
+    producer: Option<Producer>,
+}
+
+impl Member {
+    fn new(client: Client, group: &'static str, number: usize) -> Member {
+        let mut committer = Committer::new(group);
+        if dice::percent(50) {
+            trace::count("static member");
+            committer.instance_id = Some(Text::from(format!("instance-{number}")));
+        }
+        let producer = dice::percent(50).then(|| Producer::new(&client));
+        Member {
+            client,
+            number,
+            committer,
+            producer,
+        }
+    }
+
+    fn subscription(&self) -> Vec<Text> {
+        let run = &self.client.run;
+        let kinds = run
+            .plan
+            .topics
+            .iter()
+            .filter(|kind| is_consumed(run, **kind));
+        kinds.map(|kind| kind.name()).collect()
+    }
+
+    /// The coordinator has assigned these partitions in the current epoch.
+    fn own(&mut self, is_assigned: impl Fn(Partition) -> bool) {
+        let (run, committer) = (&self.client.run, &mut self.committer);
+        let grant = Grant {
+            member: self.number,
+            epoch: committer.epoch,
+        };
+        let topics = run.topics.borrow();
+        committer.owned = topics
+            .live()
+            .iter()
+            .filter(|it| is_assigned(**it))
+            .map(|it| (*it, grant))
+            .collect();
+        for partition in committer.owned.keys() {
+            run.commits
+                .borrow_mut()
+                .granted(committer.group, *partition, grant);
+        }
+    }
+
+    async fn work(&mut self) {
+        let owned: Vec<_> = self.committer.owned.keys().copied().collect();
+        if !owned.is_empty() {
+            self.committer
+                .work(&mut self.client, self.producer.as_mut(), dice::pick(&owned))
+                .await;
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Asks brokers what they know of partitions and of the quorum, and has the answers checked.
+
+use ottla_kafka::Text;
+use ottla_kafka::messages::cluster::{
+    DescribeQuorumRequest, DescribeQuorumResponse, DescribeTopicPartitionsRequest,
+    DescribeTopicPartitionsResponse, DescribedTopic, QuorumPartition, QuorumPartitionResponse,
+    QuorumTopic,
+};
+
+use super::{Client, Failure};
+use crate::world::sleep_ms;
+
+/// All topics, the internal ones included.
+pub async fn topics(client: &mut Client, node: i32) -> Result<Vec<DescribedTopic>, Failure> {
+    let response: DescribeTopicPartitionsResponse = client
+        .call(node, 0, DescribeTopicPartitionsRequest::default())
+        .await?;
+    for topic in &response.topics {
+        let mut leaders = client.run.leaders.borrow_mut();
+        topic
+            .partitions
+            .iter()
+            .for_each(|it| leaders.partition(topic.topic_id, it));
+    }
+    Ok(response.topics)
+}
+
+pub async fn quorum(client: &mut Client) -> Result<QuorumPartitionResponse, Failure> {
+    let topic = QuorumTopic {
+        topic_name: Text::from_static("__cluster_metadata"),
+        partitions: vec![QuorumPartition::default()],
+    };
+    let response: DescribeQuorumResponse = client
+        .call(
+            client.any_broker(),
+            2,
+            DescribeQuorumRequest {
+                topics: vec![topic],
+            },
+        )
+        .await?;
+    let mut found = response.topics.into_iter().flat_map(|it| it.partitions);
+    let found = found
+        .find(|it| it.error_code == 0 && it.leader_id >= 0)
+        .ok_or(Failure::NoResponse)?;
+    client
+        .run
+        .leaders
+        .borrow_mut()
+        .controller(found.leader_epoch, found.leader_id);
+    Ok(found)
+}
+
+pub async fn observe(mut client: Client) {
+    while !client.run.is_over() {
+        let broker = client.any_broker();
+        let _ = topics(&mut client, broker).await;
+        let _ = quorum(&mut client).await;
+        sleep_ms(500).await;
+    }
+}

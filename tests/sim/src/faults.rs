@@ -1,0 +1,238 @@
+//! The faults. Each begins at a random time, may overlap with others, and ends by itself.
+
+use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use ottla_log::disk::{self, Call, Disk as _, OpenMode};
+use tokio::task::spawn_local;
+
+use crate::plan::{CLIENT_HOSTS, DATA_DIR};
+use crate::run::Run;
+use crate::world::dice::{self, Delay, pick};
+use crate::world::net::{Host, Impairment};
+use crate::world::{files, os, sleep_ms, trace};
+
+const DAY_MS: i64 = 86_400_000;
+/// All absences together stay below the longest expiration that can be set.
+const DAYS_MAX: i64 = 20;
+/// Below `message.timestamp.after.max.ms`, beyond which a broker rightly refuses records.
+const SKEW_MS_MAX: i64 = 1_800_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    Kill,
+    Restart,
+    PowerLoss,
+    PowerLossOfAll,
+    LostDisk,
+    CorruptDisk,
+    FailedSync,
+    SlowDisk,
+    Isolation,
+    OneWayPartition,
+    SlowLink,
+    ConnectionResets,
+    Pause,
+    ClockJump,
+    AwayForDays,
+}
+
+impl Fault {
+    pub const ALL: [Fault; 15] = [
+        Fault::Kill,
+        Fault::Restart,
+        Fault::PowerLoss,
+        Fault::PowerLossOfAll,
+        Fault::LostDisk,
+        Fault::CorruptDisk,
+        Fault::FailedSync,
+        Fault::SlowDisk,
+        Fault::Isolation,
+        Fault::OneWayPartition,
+        Fault::SlowLink,
+        Fault::ConnectionResets,
+        Fault::Pause,
+        Fault::ClockJump,
+        Fault::AwayForDays,
+    ];
+
+    pub fn loses_data(self) -> bool {
+        matches!(self, Fault::LostDisk | Fault::CorruptDisk)
+    }
+}
+
+/// Injects the plan's faults while the workloads run, and returns when all have ended.
+pub async fn inject(run: Rc<Run>) {
+    let mut begun = Vec::new();
+    while !run.plan.faults.is_empty() {
+        sleep_ms(dice::range(0..run.plan.fault_interval_ms)).await;
+        if run.is_over() {
+            break;
+        }
+        begun.push(spawn_local(one(Rc::clone(&run), pick(&run.plan.faults))));
+    }
+    futures::future::join_all(begun).await;
+    // Forward, so that nothing waits for a time that a clock has shown already.
+    let latest = run.latest_clock.get();
+    for machine in &run.world.machines {
+        machine.borrow().clock.0.store(latest, Relaxed);
+    }
+    run.clock.0.store(latest, Relaxed);
+}
+
+async fn one(run: Rc<Run>, fault: Fault) {
+    let host = if fault.loses_data() {
+        run.plan.unreliable
+    } else {
+        pick(&run.plan.machines())
+    };
+    let lasts = dice::range(0..pick(&[300, 3_000, 15_000]));
+    trace::count(&format!("fault: {fault:?}"));
+    trace::note(format_args!("{fault:?} of node {host} for {lasts} ms"));
+    let machine = || run.world.machine(host);
+    match fault {
+        Fault::Kill => {
+            keep_down(&run, host, lasts);
+            machine().kill();
+        }
+        Fault::Restart => {
+            keep_down(&run, host, lasts);
+            machine().process.iter().for_each(|it| it.terminate());
+        }
+        Fault::PowerLoss => lose_power(&run, &[host], lasts).await,
+        Fault::PowerLossOfAll => lose_power(&run, &run.plan.machines(), lasts).await,
+        Fault::LostDisk => {
+            keep_down(&run, host, lasts);
+            machine().replace_disk();
+        }
+        Fault::CorruptDisk => corrupt(&run, host),
+        Fault::FailedSync => {
+            let failure =
+                disk::Fault::new(pick(&[Call::Sync, Call::Sync, Call::SyncDir, Call::Write]));
+            machine().disk.inject(
+                failure
+                    .after(dice::range(0..5))
+                    .keeping_some(dice::range(0..u64::MAX)),
+            );
+            machine().has_failing_disk = true;
+        }
+        Fault::SlowDisk => {
+            let usual = pick(&[50, 500, 3_000]);
+            machine().slow_down_disk(Some(Delay {
+                usual,
+                rare: 2 * usual,
+            }));
+        }
+        Fault::Isolation | Fault::OneWayPartition | Fault::SlowLink => {
+            return impair(&run, fault, host, lasts).await;
+        }
+        Fault::ConnectionResets => run.world.net.lock().reset_some(host),
+        Fault::Pause => machine().paused_until = os::now() + lasts,
+        Fault::ClockJump => {
+            let most = pick(&[2_000, 60_000, SKEW_MS_MAX]);
+            set_clock(
+                &run,
+                host,
+                run.clock.0.load(Relaxed) + dice::range(-most..most),
+            );
+        }
+        Fault::AwayForDays => return be_away(&run, host, lasts).await,
+    }
+    sleep_ms(lasts).await;
+    match fault {
+        Fault::FailedSync => machine().disk.clear_faults(),
+        Fault::SlowDisk => machine().slow_down_disk(None),
+        _ => {}
+    }
+}
+
+fn keep_down(run: &Run, host: Host, ms: u64) {
+    let mut machine = run.world.machine(host);
+    machine.down_until = machine.down_until.max(os::now() + ms);
+}
+
+/// A busy disk fails between two of its calls, in the middle of a step.
+pub async fn lose_power(run: &Run, hosts: &[Host], down_ms: u64) {
+    let fail = |host: &Host| {
+        keep_down(run, *host, dice::range(0..=down_ms));
+        let disk = run.world.machine(*host).disk.clone();
+        disk.lose_power_after(dice::range(0..12));
+        disk
+    };
+    let disks: Vec<_> = hosts.iter().map(fail).collect();
+    sleep_ms(pick(&[0, 20, 500])).await;
+    for (host, disk) in hosts.iter().zip(disks) {
+        if !disk.is_without_power() {
+            run.world.machine(*host).cut_power();
+        }
+    }
+}
+
+fn corrupt(run: &Run, host: Host) {
+    let mut machine = run.world.machine(host);
+    let all = files(&machine.disk, DATA_DIR.as_ref());
+    let Some(path) = (!all.is_empty()).then(|| pick(&all)) else {
+        return;
+    };
+    let size = machine
+        .disk
+        .open(&path, OpenMode::Existing)
+        .and_then(|it| it.size());
+    let bit = dice::range(0..size.unwrap_or_default().max(1) * 8);
+    trace::note(format_args!("bit {bit} of {} flips", path.display()));
+    machine.has_corruption |= machine.disk.flip_bit(&path, bit).is_ok();
+}
+
+async fn impair(run: &Run, fault: Fault, host: Host, lasts: u64) {
+    let mut others = run.plan.machines();
+    others.extend(CLIENT_HOSTS.iter().filter(|_| dice::percent(30)));
+    let share = pick(&[50, 100]);
+    others.retain(|it| *it != host && dice::percent(share));
+    let (out, back): (Vec<_>, Vec<_>) = others.iter().map(|it| ((host, *it), (*it, host))).unzip();
+    let links = match fault {
+        Fault::OneWayPartition => pick(&[out, back]),
+        _ => [out, back].concat(),
+    };
+    let impairment = match fault {
+        Fault::SlowLink => Impairment {
+            is_cut: false,
+            delay_ms: dice::range(0..pick(&[50, 700])),
+            bytes_per_ms: pick(&[None, Some(5), Some(100)]),
+        },
+        _ => Impairment {
+            is_cut: true,
+            ..Impairment::default()
+        },
+    };
+    trace::note(format_args!("{impairment:?} on {links:?}"));
+    let number = run.world.net.lock().impair(links, impairment);
+    sleep_ms(lasts).await;
+    trace::note(format_args!("{fault:?} of node {host} ends"));
+    run.world.net.lock().repair(number);
+}
+
+fn set_clock(run: &Run, host: Host, ahead_ms: i64) {
+    run.world.machine(host).clock.0.store(ahead_ms, Relaxed);
+    run.latest_clock.set(run.latest_clock.get().max(ahead_ms));
+    run.clocks_jumped.set(true);
+}
+
+/// While the node is down, all clocks advance by days, twice: what the others mark for deletion
+/// after the first jump, they delete after the second.
+async fn be_away(run: &Run, host: Host, lasts: u64) {
+    let third = 2_000 + lasts / 3;
+    keep_down(run, host, 3 * third);
+    run.world.machine(host).kill();
+    for _ in 0..2 {
+        sleep_ms(third).await;
+        let jump = dice::range(DAY_MS..2 * DAY_MS);
+        if run.latest_clock.get() + jump < DAYS_MAX * DAY_MS {
+            run.clock.0.fetch_add(jump, Relaxed);
+            for host in run.plan.machines() {
+                let ahead = run.world.machine(host).clock.0.load(Relaxed);
+                set_clock(run, host, ahead + jump);
+            }
+        }
+    }
+    sleep_ms(third).await;
+}

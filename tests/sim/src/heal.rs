@@ -1,0 +1,310 @@
+//! What holds once the faults have ended: the cluster heals without a person (I9), every replica
+//! has what clients were promised, and what clients used is released (I11).
+
+use std::rc::Rc;
+
+use ottla_kafka::Text;
+use ottla_kafka::messages::cluster::DescribedTopic;
+use ottla_kafka::messages::transactions::{ListTransactionsRequest, ListTransactionsResponse};
+
+use crate::check::{Partition, TopicKind};
+use crate::clients::admin::{self, REPLICAS};
+use crate::clients::commits::Committer;
+use crate::clients::read::{self, Cursor};
+use crate::clients::{Client, metadata, produce};
+use crate::faults;
+use crate::run::Run;
+use crate::world::trace::{self, require};
+use crate::world::{dice, os, sleep_ms};
+
+/// How long each step may take.
+const TIMEOUT_MS: u64 = 90_000;
+/// The most connections and tasks of an idle node, for each node of the cluster and in all.
+const CONNECTIONS_PER_NODE: usize = 12;
+const TASKS_PER_NODE: usize = 30;
+const TASKS_BESIDE_COORDINATORS: usize = 60;
+/// The most files that a node without topics of clients keeps open, besides those of internal ones.
+const OPEN_FILES_MAX: usize = 64;
+
+type Check = Result<(), String>;
+
+pub async fn check(run: &Rc<Run>) {
+    trace::note("the faults have ended");
+    let mut client = Client::new(run);
+    until("I9", async || is_healed(&mut client).await).await;
+    if dice::percent(30) {
+        // What was only in memory is missing from now on.
+        faults::lose_power(run, &run.plan.machines(), 0).await;
+        until("I9", async || is_healed(&mut client).await).await;
+    }
+    until("I10", async || have_transactions_ended(&mut client).await).await;
+    let partitions = run.topics.borrow().live().to_vec();
+    for partition in &partitions {
+        until("I9", async || takes_records(&mut client, *partition).await).await;
+    }
+    for turn in 0..REPLICAS {
+        until("I9", async || lead_by_turn(&mut client, turn).await).await;
+        for partition in &partitions {
+            until("I9", async || read_whole(&mut client, *partition).await).await;
+        }
+        let keys = run.commits.borrow().keys();
+        for (group, partition) in keys.into_iter().filter(|it| partitions.contains(&it.1)) {
+            until("I9", async || {
+                has_offset(&mut client, group, partition).await
+            })
+            .await;
+        }
+    }
+    run.records.borrow().check_gaps();
+    for partition in partitions.iter().filter(|it| it.index == 0) {
+        let is_deleted = async || admin::delete(&mut client, partition.id()).await;
+        until("I9", holds(is_deleted, "a topic cannot be deleted")).await;
+    }
+    drop(client);
+    until("I11", async || has_released(run)).await;
+}
+
+fn holds(mut condition: impl AsyncFnMut() -> bool, otherwise: &str) -> impl AsyncFnMut() -> Check {
+    async move || {
+        condition()
+            .await
+            .then_some(())
+            .ok_or_else(|| otherwise.to_owned())
+    }
+}
+
+async fn until(invariant: &str, mut check: impl AsyncFnMut() -> Check) {
+    let deadline = os::now() + TIMEOUT_MS;
+    while let Err(why) = check().await {
+        if os::now() > deadline {
+            trace::violation(
+                invariant,
+                format_args!("{why}, for {} s without a fault", TIMEOUT_MS / 1_000),
+            );
+        }
+        sleep_ms(200).await;
+    }
+}
+
+/// The topics, if all brokers agree that every partition has a leader and a full ISR.
+async fn healthy_topics(client: &mut Client) -> Result<Vec<DescribedTopic>, String> {
+    let mut agreed = None;
+    for broker in client.run.plan.brokers.clone() {
+        let topics = metadata::topics(client, broker.into()).await;
+        let topics = topics.map_err(|_| format!("broker {broker} does not answer"))?;
+        for topic in &topics {
+            let is_whole = |leader, replicas: &[i32], isr: &[i32]| {
+                leader >= 0 && replicas.len() == REPLICAS && isr.len() == REPLICAS
+            };
+            if let Some(it) = topic
+                .partitions
+                .iter()
+                .find(|it| !is_whole(it.leader_id, &it.replica_nodes, &it.isr_nodes))
+            {
+                return Err(format!("broker {broker} says of {:?}: {it:?}", topic.name));
+            }
+        }
+        if *agreed.get_or_insert_with(|| topics.clone()) != topics {
+            return Err(format!("broker {broker} has other metadata than the first"));
+        }
+    }
+    Ok(agreed.unwrap_or_default())
+}
+
+async fn is_healed(client: &mut Client) -> Check {
+    let quorum = metadata::quorum(client)
+        .await
+        .map_err(|_| "no controller is active")?;
+    if let Some(voter) = quorum
+        .current_voters
+        .iter()
+        .find(|it| it.log_end_offset < quorum.high_watermark)
+    {
+        return Err(format!(
+            "a voter is behind {}: {voter:?}",
+            quorum.high_watermark
+        ));
+    }
+    let brokers = client
+        .metadata(client.any_broker())
+        .await
+        .map(|it| it.brokers.len());
+    if brokers != Ok(client.run.plan.brokers.len()) {
+        return Err(format!("the number of active brokers is {brokers:?}"));
+    }
+    let topics = healthy_topics(client).await?;
+    let known = client.run.topics.borrow();
+    match known
+        .live()
+        .iter()
+        .find(|it| !topics.iter().any(|topic| topic.topic_id == it.id()))
+    {
+        Some(partition) => Err(format!("the topic of {partition:?} is gone")),
+        None => Ok(()),
+    }
+}
+
+async fn have_transactions_ended(client: &mut Client) -> Check {
+    for broker in client.run.plan.brokers.clone() {
+        let state_filters = ["Ongoing", "PrepareCommit", "PrepareAbort"]
+            .map(Text::from_static)
+            .to_vec();
+        let request = ListTransactionsRequest {
+            state_filters,
+            ..Default::default()
+        };
+        match client.call(broker.into(), 0, request).await {
+            Ok(ListTransactionsResponse {
+                error_code: 0,
+                transaction_states,
+                ..
+            }) if transaction_states.is_empty() => {}
+            other => return Err(format!("broker {broker} lists transactions as {other:?}")),
+        }
+    }
+    Ok(())
+}
+
+async fn takes_records(client: &mut Client, partition: Partition) -> Check {
+    let appended = async {
+        produce::begin(client)
+            .await?
+            .append(client, partition, None, || &[])
+            .await
+    };
+    appended
+        .await
+        .map_err(|failure| format!("{partition:?} takes no records: {failure:?}"))
+}
+
+/// Makes the replica with this rank among the broker ids the leader of each partition, so that in
+/// three turns every replica serves its log, and coordinates.
+async fn lead_by_turn(client: &mut Client, turn: usize) -> Check {
+    let mut result = Ok(());
+    for topic in healthy_topics(client).await? {
+        let mut moves = Vec::new();
+        for partition in topic.partitions {
+            let mut replicas = partition.replica_nodes.clone();
+            replicas.sort_unstable();
+            replicas.rotate_left(turn);
+            if partition.leader_id != replicas[0] {
+                moves.push((partition.partition_index, Some(replicas)));
+            }
+        }
+        if !moves.is_empty() {
+            result = Err(format!(
+                "the leaders of {:?} do not move: {moves:?}",
+                topic.name
+            ));
+            admin::set_replicas(client, topic.name.unwrap_or_default(), moves).await;
+        }
+    }
+    if result.is_err() {
+        admin::elect_preferred(client).await;
+    }
+    result
+}
+
+async fn read_whole(client: &mut Client, partition: Partition) -> Check {
+    scan(client, partition, false).await?;
+    let delivered = scan(client, partition, true).await?;
+    if partition.kind == TopicKind::Compacted {
+        // A reader that compaction overtakes may miss a tombstone.
+        if scan(client, partition, true).await? != delivered {
+            return Err(format!("the compaction of {partition:?} does not end"));
+        }
+        client
+            .run
+            .records
+            .borrow()
+            .check_last_values(partition, &delivered);
+    }
+    Ok(())
+}
+
+/// Reads a whole log, and returns the offsets of the delivered records.
+async fn scan(
+    client: &mut Client,
+    partition: Partition,
+    is_committed: bool,
+) -> Result<Vec<i64>, String> {
+    let failed = |failure| format!("{partition:?} cannot be read: {failure:?}");
+    let end = read::list_offset(client, partition, read::LATEST)
+        .await
+        .map_err(failed)?;
+    let known = client.run.records.borrow().end(partition);
+    require!(
+        "I1",
+        known <= end,
+        "{partition:?} ends at {end}, and had records up to {known}"
+    );
+    let mut cursor = Cursor::new(partition, is_committed);
+    if partition.kind.moves_log_start() {
+        cursor.position = read::list_offset(client, partition, read::EARLIEST)
+            .await
+            .map_err(failed)?;
+    }
+    loop {
+        let before = cursor.position;
+        cursor.fetch(client, 1 << 20, 0).await.map_err(failed)?;
+        if cursor.position >= end {
+            return Ok(cursor.delivered);
+        }
+        if cursor.position == before {
+            return Err(format!(
+                "a reader of {partition:?} is stuck at {before}: {cursor:?}"
+            ));
+        }
+    }
+}
+
+async fn has_offset(client: &mut Client, group: &'static str, partition: Partition) -> Check {
+    let now = client.run.commits.borrow_mut().now();
+    let fetched = Committer::new(group)
+        .fetch(client, partition, Some(now))
+        .await;
+    fetched.map_err(|failure| {
+        format!("the offset of {group} for {partition:?} cannot be fetched: {failure:?}")
+    })
+}
+
+/// The clients are gone, and so are their topics.
+fn has_released(run: &Run) -> Check {
+    let nodes = run.world.machines.len();
+    for machine in &run.world.machines {
+        let machine = machine.borrow();
+        let process = machine.process.as_ref().ok_or("a node does not run")?;
+        let internal = run.plan.internal_partitions();
+        let segments =
+            crate::world::files(&machine.disk, "/data/broker/log/partitions".as_ref()).len();
+        for (what, count, most) in [
+            (
+                "connections",
+                run.world
+                    .net
+                    .lock()
+                    .connections_of(process.interface.process),
+                CONNECTIONS_PER_NODE * nodes,
+            ),
+            (
+                "tasks",
+                process.tasks(),
+                TASKS_BESIDE_COORDINATORS + TASKS_PER_NODE * nodes + internal,
+            ),
+            (
+                "open files",
+                machine.disk.open_files(),
+                OPEN_FILES_MAX + segments,
+            ),
+        ] {
+            tracing::debug!("node {} has {count} {what} of {most}", machine.host);
+            if count > most {
+                return Err(format!(
+                    "node {} keeps {count} {what}, more than {most}",
+                    machine.host
+                ));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,121 @@
+//! The whole cluster in one thread, from one seed: real nodes on simulated time, network and disks,
+//! under workloads and faults that the seed chooses. `docs/testing.md` is its manual.
+
+mod batch;
+mod check;
+mod clients;
+mod durability;
+mod faults;
+mod heal;
+mod plan;
+mod run;
+mod world;
+
+use std::num::NonZeroUsize;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{Args, Parser};
+use tracing_subscriber::filter::Targets;
+
+use batch::Batch;
+
+/// Simulates a whole cluster. The same seed gives the same run.
+#[derive(Debug, Parser)]
+enum Command {
+    /// Runs many seeds, and fails if one of them finds a violation.
+    Run(RunArgs),
+    /// Runs one seed, and prints its faults and the logs of its nodes.
+    Replay {
+        seed: u64,
+        /// What is logged, as in RUST_LOG. `ottla_sim=trace` shows every request of the clients.
+        #[arg(long, default_value = "ottla=info")]
+        log: Targets,
+    },
+    /// Prints the outcome of one seed as JSON.
+    #[command(hide = true)]
+    Outcome { seed: u64 },
+}
+
+#[derive(Debug, Args)]
+struct RunArgs {
+    /// The seeds to run. Without any, consecutive ones from --from.
+    seeds: Vec<u64>,
+    /// The first seed. By default a random one.
+    #[arg(long, conflicts_with = "seeds")]
+    from: Option<u64>,
+    /// How many seeds to run.
+    #[arg(long, default_value_t = 100, conflicts_with = "seeds", value_parser = clap::value_parser!(u64).range(1..))]
+    count: u64,
+    /// Begins no seed after so many seconds.
+    #[arg(long)]
+    seconds: Option<u64>,
+    /// How many seeds run at a time. By default one for each core.
+    #[arg(long)]
+    jobs: Option<NonZeroUsize>,
+    /// Runs each seed twice, and fails if the traces differ.
+    #[arg(long)]
+    twice: bool,
+    /// Goes on after a violation.
+    #[arg(long)]
+    keep_going: bool,
+    /// Prints how often each fault, workload, error code and message occurred.
+    #[arg(long)]
+    counters: bool,
+}
+
+fn main() -> ExitCode {
+    let command = Command::parse();
+    if !cfg!(target_os = "linux") {
+        eprintln!("error: the simulation replaces functions of Linux's libc, and runs only there");
+        return ExitCode::from(2);
+    }
+    let is_ok = match command {
+        Command::Run(args) => run_batch(args),
+        Command::Replay { seed, log } => {
+            let outcome = run::simulate(seed, Some(log));
+            let verdict = outcome.violation.as_deref().unwrap_or("no violation");
+            println!("seed {seed}, trace {:016x}: {verdict}", outcome.hash);
+            outcome.violation.is_none()
+        }
+        Command::Outcome { seed } => {
+            serde_json::to_writer(std::io::stdout(), &run::simulate(seed, None)).is_ok()
+        }
+    };
+    if is_ok {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
+}
+
+fn run_batch(args: RunArgs) -> bool {
+    let jobs = args.jobs.or(std::thread::available_parallelism().ok());
+    let batch = Batch {
+        jobs: jobs.map_or(1, NonZeroUsize::get),
+        duration: args.seconds.map(Duration::from_secs),
+        is_run_twice: args.twice,
+        keeps_going: args.keep_going,
+    };
+    let summary = if args.seeds.is_empty() {
+        let from = args.from.unwrap_or_else(|| rand::random_range(0..1 << 48));
+        println!("seeds from {from}");
+        batch.run(from..from.saturating_add(args.count))
+    } else {
+        batch.run(args.seeds.into_iter())
+    };
+    if args.counters {
+        println!("{:>7} {:>10}", "SEEDS", "TIMES");
+        for (name, (seeds, times)) in &summary.counters {
+            println!("{seeds:>7} {times:>10}  {name}");
+        }
+    }
+    println!(
+        "{} seeds, {} failed; {} s simulated, {:.1} times as fast as real time on each core",
+        summary.seeds,
+        summary.failed.len(),
+        summary.simulated.as_secs(),
+        summary.simulated.as_secs_f64() / summary.real.as_secs_f64()
+    );
+    summary.seeds > 0 && summary.failed.is_empty()
+}

@@ -1,0 +1,278 @@
+//! What a seed chooses: the machines, their settings, and its own mix of workloads and faults. Most
+//! seeds leave most features out, so that the others meet more often.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use ottla_metadata::LEVEL_NEWEST;
+use ottla_node::config::{NodeConfig, Overrides};
+
+use crate::check::TopicKind;
+use crate::faults::Fault;
+use crate::world::dice::{self, Delay, percent, pick};
+use crate::world::net::Host;
+use crate::world::process::Timing;
+use crate::world::socket::address;
+
+pub const CLIENT_PORT: u16 = 9092;
+pub const INTERNAL_PORT: u16 = 9093;
+/// The hosts of the clients.
+pub const CLIENT_HOSTS: [Host; 3] = [101, 102, 103];
+pub const DATA_DIR: &str = "/data";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Workload {
+    IdempotentProducer,
+    TransactionalProducer,
+    UncommittedReader,
+    CommittedReader,
+    ClassicGroup,
+    ConsumerGroup,
+    /// Commits of one group without members, plain ones and in transactions.
+    Commits,
+    GrpcProducer,
+    GrpcReader,
+    Reassignments,
+    Elections,
+    QuorumChanges,
+    /// The cluster begins one feature level below the newest.
+    Upgrade,
+}
+
+const WORKLOADS: [(Workload, u32); 13] = [
+    (Workload::IdempotentProducer, 70),
+    (Workload::TransactionalProducer, 70),
+    (Workload::UncommittedReader, 50),
+    (Workload::CommittedReader, 70),
+    (Workload::ClassicGroup, 35),
+    (Workload::ConsumerGroup, 35),
+    (Workload::Commits, 40),
+    (Workload::GrpcProducer, 25),
+    (Workload::GrpcReader, 25),
+    (Workload::Reassignments, 35),
+    (Workload::Elections, 35),
+    (Workload::QuorumChanges, 15),
+    (Workload::Upgrade, 10),
+];
+
+#[derive(Debug)]
+pub struct Plan {
+    pub brokers: Vec<Host>,
+    /// The first voters.
+    pub controllers: Vec<Host>,
+    /// A controller that runs, and is no voter at first.
+    pub spare_controller: Option<Host>,
+    /// The only machine that may lose data. One more could lose acknowledged records.
+    pub unreliable: Host,
+    pub workloads: Vec<Workload>,
+    pub topics: Vec<TopicKind>,
+    pub faults: Vec<Fault>,
+    /// How long workloads and faults last.
+    pub duration_ms: u64,
+    /// The longest time between the starts of two faults.
+    pub fault_interval_ms: u64,
+    /// The longest pause of a client between two operations.
+    pub think_ms: u64,
+    pub request_timeout_ms: u64,
+    pub latency: Delay,
+    pub window: usize,
+    pub timing: Timing,
+    pub settings: Settings,
+}
+
+/// The settings of all nodes. Sizes are far below the defaults, so that a run of a minute rolls
+/// files, makes checkpoints and snapshots, and reads from disk.
+#[derive(Debug)]
+pub struct Settings {
+    journal_file_bytes: u64,
+    checkpoint_bytes: u64,
+    tail_cache_bytes: u64,
+    snapshot_entries: u64,
+    session_timeout_ms: u64,
+    replica_lag_ms: u64,
+    cleanup_interval_ms: u64,
+    internal_partitions: u32,
+    leader_rebalance_delay_ms: u64,
+    balances: bool,
+    pub segment_bytes: u64,
+    pub delete_retention_ms: u64,
+}
+
+impl Plan {
+    pub fn draw() -> Plan {
+        let workloads = WORKLOADS.iter().filter(|(_, share)| percent(*share));
+        let workloads: Vec<_> = workloads.map(|(workload, _)| *workload).collect();
+        let (controllers, brokers) = pick(&[
+            (1..=3, 1..=3),
+            (1..=3, 1..=3),
+            (1..=3, 1..=4),
+            (1..=3, 1..=4),
+            (1..=3, 4..=6),
+            (1..=1, 2..=5),
+        ]);
+        let (controllers, brokers): (Vec<Host>, Vec<Host>) =
+            (controllers.collect(), brokers.collect());
+        let changes_quorum = workloads.contains(&Workload::QuorumChanges);
+        let last = brokers[brokers.len() - 1];
+        let mut topics = TopicKind::ALL.to_vec();
+        topics.retain(|_| percent(45));
+        if topics.iter().all(|it| *it == TopicKind::Recreated) {
+            topics.push(TopicKind::Plain);
+        }
+        // A quorum of one, or one that is changing, may need every directory that it has.
+        let unreliable = dice::range(if changes_quorum || controllers.len() == 1 {
+            last..=last
+        } else {
+            1..=last
+        });
+        let mut faults = Fault::ALL.to_vec();
+        let share = pick(&[10, 25, 50]);
+        faults.retain(|_| percent(share));
+        faults
+            .retain(|it| !(it.loses_data() && changes_quorum && controllers.contains(&unreliable)));
+        // Before the upgrade the cluster has the defaults, by which offsets expire in a week.
+        faults.retain(|it| *it != Fault::AwayForDays || !workloads.contains(&Workload::Upgrade));
+        Plan {
+            spare_controller: changes_quorum.then_some(last + 1),
+            brokers,
+            controllers,
+            unreliable,
+            workloads,
+            topics,
+            faults,
+            duration_ms: dice::range(15_000..45_000),
+            fault_interval_ms: pick(&[2_000, 5_000, 10_000]),
+            think_ms: pick(&[50, 200, 500]),
+            request_timeout_ms: pick(&[1_000, 3_000, 10_000]),
+            latency: Delay {
+                usual: pick(&[0, 1, 5]),
+                rare: pick(&[5, 50]),
+            },
+            window: pick(&[4 << 10, 64 << 10, 4 << 20]),
+            timing: Timing {
+                thread: Delay {
+                    usual: pick(&[1, 3, 6]),
+                    rare: pick(&[6, 30, 100]),
+                },
+                disk: Delay {
+                    usual: pick(&[0, 2, 10]),
+                    rare: pick(&[10, 100]),
+                },
+            },
+            settings: Settings::draw(),
+        }
+    }
+
+    pub fn has(&self, workload: Workload) -> bool {
+        self.workloads.contains(&workload)
+    }
+
+    /// The most partitions that the internal topics have. Before the upgrade they have the default.
+    pub fn internal_partitions(&self) -> usize {
+        2 * if self.has(Workload::Upgrade) {
+            50
+        } else {
+            self.settings.internal_partitions as usize
+        }
+    }
+
+    pub fn machines(&self) -> Vec<Host> {
+        let all = self.brokers.iter().chain(&self.spare_controller);
+        (1..=all.copied().max().unwrap_or_default()).collect()
+    }
+
+    pub fn config(&self, host: Host) -> NodeConfig {
+        let is_spare = self.spare_controller == Some(host);
+        let roles = [
+            ("controller", is_spare || self.controllers.contains(&host)),
+            ("broker", self.brokers.contains(&host)),
+        ];
+        let roles: Vec<_> = roles.iter().filter(|it| it.1).map(|it| it.0).collect();
+        let ip = address(host);
+        let mut text = format!(
+            "[node]\nid = {host}\nroles = {roles:?}\ndata_dir = {DATA_DIR:?}\n\
+             [listen]\nclient = \"{ip}:{CLIENT_PORT}\"\ninternal = \"{ip}:{INTERNAL_PORT}\"\n"
+        );
+        for id in self
+            .controllers
+            .iter()
+            .copied()
+            .chain(is_spare.then_some(host))
+        {
+            let _ = writeln!(
+                text,
+                "[[controllers]]\nid = {id}\naddress = \"{}:{INTERNAL_PORT}\"",
+                address(id)
+            );
+        }
+        let config = NodeConfig::parse("plan".as_ref(), &text, Overrides::default());
+        let mut config = config.expect("a valid configuration");
+        self.settings.apply(&mut config);
+        config.controller.initial_level = LEVEL_NEWEST - u16::from(self.has(Workload::Upgrade));
+        config
+    }
+}
+
+impl Settings {
+    fn draw() -> Settings {
+        let journal_file_bytes = pick(&[16 << 10, 64 << 10, 256 << 10]);
+        Settings {
+            journal_file_bytes,
+            checkpoint_bytes: journal_file_bytes * pick(&[1, 4]),
+            tail_cache_bytes: pick(&[0, 8 << 10, 1 << 20]),
+            snapshot_entries: pick(&[5, 30, 10_000]),
+            session_timeout_ms: pick(&[1_200, 3_000, 6_000]),
+            replica_lag_ms: pick(&[500, 2_000, 10_000]),
+            cleanup_interval_ms: pick(&[100, 500, 3_000]),
+            internal_partitions: pick(&[1, 2, 5]),
+            leader_rebalance_delay_ms: pick(&[0, 2_000, 45_000]),
+            balances: percent(30),
+            segment_bytes: pick(&[1 << 10, 4 << 10, 64 << 10]),
+            delete_retention_ms: pick(&[0, 1_000, 86_400_000]),
+        }
+    }
+
+    fn apply(&self, config: &mut NodeConfig) {
+        let ms = Duration::from_millis;
+        config.log.journal_file_bytes = self.journal_file_bytes;
+        config.log.checkpoint_bytes = self.checkpoint_bytes;
+        config.log.tail_cache_bytes = self.tail_cache_bytes;
+        config.log.scrub_interval = ms(10_000);
+        config.log.compaction_memory_bytes = 64 << 10;
+        config.controller.log_file_bytes = self.journal_file_bytes;
+        config.controller.snapshot_interval_entries = self.snapshot_entries;
+        config.controller.session_timeout = ms(self.session_timeout_ms);
+        config.broker.threads = 1;
+        config.broker.replica_lag_time_max = ms(self.replica_lag_ms);
+        config.broker.retention_check_interval = ms(self.cleanup_interval_ms);
+        config.broker.compaction_check_interval = ms(self.cleanup_interval_ms);
+        // Nothing that a client still uses expires while a node is away for days.
+        let never = i32::MAX.to_string();
+        config.broker.producer_expiration = ms(i32::MAX as u64);
+        let cluster = [
+            ("offsets.retention.minutes", never.clone()),
+            ("transactional.id.expiration.ms", never),
+            (
+                "offsets.topic.num.partitions",
+                self.internal_partitions.to_string(),
+            ),
+            (
+                "transaction.state.log.num.partitions",
+                self.internal_partitions.to_string(),
+            ),
+            ("group.consumer.min.heartbeat.interval.ms", "100".to_owned()),
+            ("group.consumer.heartbeat.interval.ms", "500".to_owned()),
+            ("group.consumer.min.session.timeout.ms", "6000".to_owned()),
+            ("group.consumer.session.timeout.ms", "6000".to_owned()),
+            (
+                "auto.leader.rebalance.delay.ms",
+                self.leader_rebalance_delay_ms.to_string(),
+            ),
+            ("balancer.enable", self.balances.to_string()),
+            ("balancer.delay.ms", "2000".to_owned()),
+        ];
+        config
+            .cluster
+            .extend(cluster.map(|(name, value)| (name.to_owned(), value)));
+    }
+}

@@ -1,0 +1,130 @@
+//! One seed from start to end: workloads under faults, then healing, then the last checks.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use futures::future::{FutureExt as _, LocalBoxFuture, join_all};
+use tokio::task::spawn_local;
+use tracing_subscriber::filter::Targets;
+
+use crate::check::{Commits, Leaders, Records, TopicKind, Topics};
+use crate::clients::{
+    Client, admin, commits, grpc, members, metadata, produce, read, transactions,
+};
+use crate::plan::{Plan, Workload};
+use crate::world::machine::Machine;
+use crate::world::net::Net;
+use crate::world::process::Clock;
+use crate::world::trace::{self, Outcome};
+use crate::world::{World, dice, os};
+use crate::{faults, heal};
+
+/// What the clients, the faults and the checks of a run share.
+pub struct Run {
+    pub plan: Plan,
+    pub world: World,
+    /// The clients' time of day.
+    pub clock: Clock,
+    /// The furthest that any clock has been ahead.
+    pub latest_clock: Cell<i64>,
+    pub clocks_jumped: Cell<bool>,
+    pub topics: RefCell<Topics>,
+    pub records: RefCell<Records>,
+    pub commits: RefCell<Commits>,
+    pub leaders: RefCell<Leaders>,
+}
+
+impl Run {
+    /// Whether workloads and faults are to end.
+    pub fn is_over(&self) -> bool {
+        os::now() >= self.plan.duration_ms
+    }
+}
+
+/// Runs a seed. A process can do so once.
+pub fn simulate(seed: u64, log: Option<Targets>) -> Outcome {
+    os::take_over(seed);
+    let simulation = move || {
+        dice::seed(seed);
+        trace::begin(log);
+        let plan = Plan::draw();
+        trace::note(format_args!("{plan:?}"));
+        let net = Net::new(plan.latency, plan.window);
+        let machine = |host| RefCell::new(Machine::new(host, plan.config(host), plan.timing, &net));
+        let machines = plan.machines().into_iter().map(machine).collect();
+        // Never dropped, like the processes that it has.
+        let run = &*Box::leak(Box::new(Rc::new(Run {
+            plan,
+            world: World { net, machines },
+            clock: Clock::default(),
+            latest_clock: Cell::default(),
+            clocks_jumped: Cell::default(),
+            topics: RefCell::default(),
+            records: RefCell::default(),
+            commits: RefCell::default(),
+            leaders: RefCell::default(),
+        })));
+        // A panic is noted as a violation.
+        let world = std::panic::AssertUnwindSafe(|| run.world.run(scenario(Rc::clone(run))));
+        let _ = std::panic::catch_unwind(world);
+        trace::end()
+    };
+    // A new thread has drawn no entropy for its hash maps yet.
+    let thread = std::thread::Builder::new()
+        .stack_size(64 << 20)
+        .spawn(simulation);
+    thread
+        .expect("a thread")
+        .join()
+        .expect("a plan and its machines")
+}
+
+async fn scenario(run: Rc<Run>) {
+    let client = || Client::new(&run);
+    let mut tasks = vec![
+        faults::inject(Rc::clone(&run)).boxed_local(),
+        metadata::observe(client()).boxed_local(),
+    ];
+    for kind in &run.plan.topics {
+        tasks.push(admin::keep_topic(client(), *kind).boxed_local());
+        if *kind == TopicKind::Trimmed {
+            tasks.push(admin::trim(client()).boxed_local());
+        }
+    }
+    tasks.push(admin::shorten_internal_segments(client()).boxed_local());
+    for workload in &run.plan.workloads {
+        trace::count(&format!("workload: {workload:?}"));
+        tasks.extend((0..copies(*workload)).map(|number| start(*workload, number, client())));
+    }
+    join_all(tasks.into_iter().map(spawn_local).collect::<Vec<_>>()).await;
+    heal::check(&run).await;
+}
+
+fn copies(workload: Workload) -> usize {
+    use Workload::*;
+    match workload {
+        ClassicGroup | ConsumerGroup => dice::range(2..=3),
+        IdempotentProducer | TransactionalProducer | CommittedReader | Commits => {
+            dice::range(1..=3)
+        }
+        _ => 1,
+    }
+}
+
+fn start(workload: Workload, number: usize, client: Client) -> LocalBoxFuture<'static, ()> {
+    match workload {
+        Workload::IdempotentProducer => produce::run(client).boxed_local(),
+        Workload::TransactionalProducer => transactions::run(client).boxed_local(),
+        Workload::UncommittedReader => read::run(client, false).boxed_local(),
+        Workload::CommittedReader => read::run(client, true).boxed_local(),
+        Workload::ClassicGroup => members::classic::run(client, number).boxed_local(),
+        Workload::ConsumerGroup => members::consumer::run(client, number).boxed_local(),
+        Workload::Commits => commits::run(client).boxed_local(),
+        Workload::GrpcProducer => grpc::publish(client).boxed_local(),
+        Workload::GrpcReader => grpc::subscribe(client).boxed_local(),
+        Workload::Reassignments => admin::reassign(client).boxed_local(),
+        Workload::Elections => admin::elect(client).boxed_local(),
+        Workload::QuorumChanges => admin::change_quorum(client).boxed_local(),
+        Workload::Upgrade => grpc::upgrade(client).boxed_local(),
+    }
+}

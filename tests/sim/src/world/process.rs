@@ -1,0 +1,225 @@
+//! One run of a node's program, and the environment that it gets.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::time::Duration;
+
+use ottla_log::SimDisk;
+use ottla_log::unit::{Next, Scheduler, Unit};
+use ottla_model::TimestampMs;
+use ottla_node::config::NodeConfig;
+use ottla_node::env::{Randomness, Runtime, Spawner, WallClock};
+use ottla_node::{Departure, Env, Hooks, Node};
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, oneshot};
+
+use super::dice::{self, Delay};
+use super::net::Interface;
+use super::os;
+use super::thread::Thread;
+use super::units::Units;
+
+/// The main thread only starts and stops the node, so it seldom needs to run.
+const MAIN_DELAY: Delay = Delay {
+    usual: 20,
+    rare: 20,
+};
+
+/// A machine's time of day: how many milliseconds it is ahead of the simulation's.
+#[derive(Debug, Default)]
+pub struct Clock(pub AtomicI64);
+
+impl Clock {
+    pub fn now(&self) -> TimestampMs {
+        TimestampMs((os::EPOCH_MS + os::now()).cast_signed() + self.0.load(Relaxed))
+    }
+}
+
+impl WallClock for Clock {
+    fn since_epoch(&self) -> Duration {
+        Duration::from_millis(self.now().0.cast_unsigned())
+    }
+}
+
+#[derive(Debug)]
+struct Dice;
+
+impl Randomness for Dice {
+    fn fill(&self, bytes: &mut [u8]) {
+        dice::fill(bytes);
+    }
+}
+
+/// How a process ended by itself.
+#[derive(Debug)]
+pub enum Exit {
+    Stopped,
+    DidNotStart(String),
+    Failed(String),
+}
+
+/// How long threads wait for the CPU, and units for the disk.
+#[derive(Debug, Clone, Copy)]
+pub struct Timing {
+    pub thread: Delay,
+    pub disk: Delay,
+}
+
+pub struct Process {
+    pub interface: Interface,
+    pub units: Arc<Units>,
+    threads: Arc<Threads>,
+    env: Arc<Env>,
+    disk: SimDisk,
+    sigterm: Arc<Notify>,
+    exit: oneshot::Receiver<Exit>,
+}
+
+impl Process {
+    pub fn start(
+        config: NodeConfig,
+        disk: &SimDisk,
+        clock: &Arc<Clock>,
+        interface: Interface,
+        timing: Timing,
+    ) -> Process {
+        let units = Arc::new(Units::new(timing.disk));
+        let threads = Arc::new(Threads {
+            all: Mutex::default(),
+            delay: timing.thread,
+            units: Arc::clone(&units),
+        });
+        let env = Env {
+            disk: Arc::new(disk.clone()),
+            clock: clock.clone(),
+            network: Arc::new(interface.clone()),
+            random: Arc::new(Dice),
+            spawner: threads.clone(),
+        };
+        let (sigterm, (exits, exit)) = (Arc::new(Notify::new()), oneshot::channel());
+        threads
+            .add(MAIN_DELAY)
+            .spawn(main(env.clone(), config, Arc::clone(&sigterm), exits));
+        Process {
+            interface,
+            units,
+            threads,
+            env: Arc::new(env),
+            disk: disk.clone(),
+            sigterm,
+            exit,
+        }
+    }
+
+    /// Runs for one millisecond. Nothing happens after the disk has lost power.
+    pub fn run(&mut self) -> Option<Exit> {
+        let is_alive = || !self.disk.is_without_power();
+        self.env.enter(|| {
+            self.units.run(is_alive);
+            for thread in self.threads.due().iter().filter(|_| is_alive()) {
+                thread.run();
+            }
+        });
+        self.exit.try_recv().ok()
+    }
+
+    /// Asks for a controlled shutdown.
+    pub fn terminate(&self) {
+        self.sigterm.notify_one();
+    }
+
+    pub fn tasks(&self) -> usize {
+        let threads = self.threads.all.lock();
+        threads
+            .iter()
+            .map(|it| it.thread.runtime.metrics().num_alive_tasks())
+            .sum()
+    }
+}
+
+/// What `ottla server` does.
+async fn main(env: Env, config: NodeConfig, sigterm: Arc<Notify>, exit: oneshot::Sender<Exit>) {
+    let node = match Node::start_in(env, config, Hooks::default()).await {
+        Ok(node) => node,
+        Err(error) => return drop(exit.send(Exit::DidNotStart(error.to_string()))),
+    };
+    tokio::select! {
+        reason = node.wait_failed() => {
+            let _ = exit.send(Exit::Failed(reason));
+            // A process that exits runs no destructors.
+            std::future::pending::<()>().await;
+        }
+        () = sigterm.notified() => {
+            node.shutdown(Departure::FromTheCluster).await;
+            let _ = exit.send(Exit::Stopped);
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Threads {
+    all: Mutex<Vec<Scheduled>>,
+    delay: Delay,
+    units: Arc<Units>,
+}
+
+#[derive(Debug)]
+struct Scheduled {
+    thread: Arc<Thread>,
+    delay: Delay,
+    next_at: u64,
+}
+
+impl Threads {
+    fn add(&self, delay: Delay) -> Handle {
+        let thread = Arc::new(Thread::new());
+        let handle = thread.runtime.handle().clone();
+        self.all.lock().push(Scheduled {
+            thread,
+            delay,
+            next_at: 0,
+        });
+        handle
+    }
+
+    /// The threads that get the CPU now, in their order.
+    fn due(&self) -> Vec<Arc<Thread>> {
+        let mut all = self.all.lock();
+        let due = all
+            .iter_mut()
+            .filter(|it| it.next_at <= os::now())
+            .map(|it| {
+                it.next_at = os::now() + 1 + it.delay.draw();
+                Arc::clone(&it.thread)
+            });
+        dice::shuffled(due.collect())
+    }
+}
+
+impl Spawner for Threads {
+    fn runtime(&self, _: &str, _: Arc<Env>) -> io::Result<Runtime> {
+        Ok(Runtime::borrowed(self.add(self.delay)))
+    }
+
+    fn blocking(&self, call: Box<dyn FnOnce() + Send>) {
+        let call = Box::new(BlockingCall(Handle::current(), Some(call)));
+        let started = self.units.start("blocking call", Arc::default(), call);
+        started.expect("simulated units always start");
+    }
+
+    fn scheduler(&self) -> Arc<dyn Scheduler> {
+        self.units.clone()
+    }
+}
+
+struct BlockingCall(Handle, Option<Box<dyn FnOnce() + Send>>);
+
+impl Unit for BlockingCall {
+    fn step(&mut self) -> Next {
+        let _runtime = self.0.enter();
+        self.1.take().into_iter().for_each(|call| call());
+        Next::Never
+    }
+}

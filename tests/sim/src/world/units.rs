@@ -1,0 +1,171 @@
+//! The units and blocking calls of one process, stepped by the seed. A step takes no time; the time
+//! that the disk would take passes before it.
+
+use std::fmt;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ottla_log::unit::{Next, Scheduler, Signal, Unit};
+use parking_lot::Mutex;
+
+use super::dice::{self, Delay};
+use super::{os, trace};
+
+/// The most steps of a process in one millisecond.
+const STEPS_MAX: usize = 64;
+
+pub struct Units(Mutex<State>);
+
+struct State {
+    all: Vec<Started>,
+    next_number: u64,
+    disk_delay: Delay,
+    /// How long the running step has slept.
+    slept: Duration,
+}
+
+struct Started {
+    number: u64,
+    name: &'static str,
+    signal: Arc<Signal>,
+    /// `None` during a step.
+    unit: Option<Box<dyn Unit>>,
+    state: Waits,
+}
+
+#[derive(Clone, Copy)]
+enum Waits {
+    /// For its signal, at most until this time.
+    ForSignal(u64),
+    /// It has work, and does it at this time.
+    ForDisk(u64),
+}
+
+impl fmt::Debug for Units {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Units")
+    }
+}
+
+impl Units {
+    pub fn new(disk_delay: Delay) -> Units {
+        Units(Mutex::new(State {
+            all: Vec::new(),
+            next_number: 0,
+            disk_delay,
+            slept: Duration::ZERO,
+        }))
+    }
+
+    pub fn set_disk_delay(&self, delay: Delay) {
+        self.0.lock().disk_delay = delay;
+    }
+
+    /// Does the steps that are due, as long as `is_alive` holds.
+    pub fn run(&self, is_alive: impl Fn() -> bool) {
+        for _ in 0..STEPS_MAX {
+            let Some(number) = self.choose(|_, at| at <= os::now()).filter(|_| is_alive()) else {
+                return;
+            };
+            self.step(number);
+            self.0.lock().slept = Duration::ZERO;
+        }
+    }
+
+    /// One of the units that have work, and that `may_step` accepts with the time of that work.
+    fn choose(&self, may_step: impl Fn(&dyn Unit, u64) -> bool) -> Option<u64> {
+        let State {
+            all, disk_delay, ..
+        } = &mut *self.0.lock();
+        let mut numbers = Vec::new();
+        for started in all {
+            let Some(unit) = &started.unit else { continue };
+            if let Waits::ForSignal(until) = started.state
+                && (started.signal.take() || until <= os::now())
+            {
+                started.state = Waits::ForDisk(os::now() + disk_delay.draw());
+            }
+            if matches!(started.state, Waits::ForDisk(at) if may_step(&**unit, at)) {
+                numbers.push(started.number);
+            }
+        }
+        (!numbers.is_empty()).then(|| dice::pick(&numbers))
+    }
+
+    fn step(&self, number: u64) {
+        let mut unit = {
+            let mut state = self.0.lock();
+            let started = state.find(number);
+            trace::hash(started.name);
+            started.unit.take().expect("a unit between two steps")
+        };
+        let next = unit.step();
+        let mut state = self.0.lock();
+        let ended = os::now() + millis(state.slept);
+        let waits = match next {
+            Next::Now => Waits::ForDisk(ended + state.disk_delay.draw()),
+            Next::OnSignal(timeout) => {
+                Waits::ForSignal(timeout.map_or(u64::MAX, |it| ended.saturating_add(millis(it))))
+            }
+            Next::Never => {
+                state.all.retain(|it| it.number != number);
+                // Dropping a unit may wait for others.
+                return drop(state);
+            }
+        };
+        let started = state.find(number);
+        (started.unit, started.state) = (Some(unit), waits);
+    }
+}
+
+impl State {
+    fn find(&mut self, number: u64) -> &mut Started {
+        let found = self.all.iter_mut().find(|it| it.number == number);
+        found.expect("a unit that has not ended")
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX)
+}
+
+impl Scheduler for Units {
+    fn start(
+        &self,
+        name: &'static str,
+        signal: Arc<Signal>,
+        unit: Box<dyn Unit>,
+    ) -> io::Result<()> {
+        let mut state = self.0.lock();
+        state.next_number += 1;
+        let (number, at) = (state.next_number, os::now() + state.disk_delay.draw());
+        state.all.push(Started {
+            number,
+            name,
+            signal,
+            unit: Some(unit),
+            state: Waits::ForDisk(at),
+        });
+        Ok(())
+    }
+
+    /// A sleep delays the caller's next step. A wait for another unit runs that one at once.
+    fn wait(&self, signal: &Signal, timeout: Option<Duration>) {
+        while !signal.take() {
+            if let Some(timeout) = timeout {
+                return self.0.lock().slept += timeout;
+            }
+            let number = self.choose(|unit, _| unit.is_waited_for());
+            self.step(number.expect("a deadlock: the units that a call waits for have no work"));
+        }
+    }
+
+    fn now(&self) -> Instant {
+        Instant::now() + self.0.lock().slept
+    }
+
+    fn threads(&self, _: usize) -> usize {
+        1
+    }
+}
