@@ -212,7 +212,12 @@ struct Opened {
 async fn open(config: ControllerNodeConfig, fatal: OnFatal) -> Result<Opened, StartError> {
     let disk = Arc::clone(&config.disk);
     let dir = config.data_dir.join("controller");
-    make_dir(&disk, &config.data_dir, &dir)?;
+    disk.create_synced_path(&dir)
+        .map_err(|source| StartError::Io {
+            action: "create",
+            path: dir.clone(),
+            source,
+        })?;
     let why = match open_dir(&disk, &dir, config.clone(), Arc::clone(&fatal)).await {
         Err(error) if error.is_damage() && config.quorum.can_lose_one() => error,
         opened => return opened,
@@ -269,25 +274,6 @@ async fn open_dir(
         feed,
         history,
         identity,
-    })
-}
-
-fn make_dir(disk: &Arc<dyn Disk>, data_dir: &Path, dir: &Path) -> Result<(), StartError> {
-    let make = || {
-        disk.create_dir_all(dir)?;
-        disk.sync_dir(data_dir)?;
-        match data_dir
-            .parent()
-            .filter(|parent| !parent.as_os_str().is_empty())
-        {
-            Some(parent) => disk.sync_dir(parent),
-            None => Ok(()),
-        }
-    };
-    make().map_err(|source| StartError::Io {
-        action: "create",
-        path: dir.to_owned(),
-        source,
     })
 }
 

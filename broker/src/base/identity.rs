@@ -79,7 +79,7 @@ impl BrokerIdentity {
             path: path.clone(),
             source,
         };
-        disk.create_dir_all(dir)
+        disk.create_synced_path(dir)
             .map_err(|source| IdentityError::Io {
                 path: dir.to_path_buf(),
                 source,
@@ -166,6 +166,17 @@ mod tests {
     use ottla_log::RealDisk;
 
     use super::*;
+
+    #[test]
+    fn a_new_directory_survives_a_power_failure() {
+        let (disk, dir) = (ottla_log::SimDisk::new(), Path::new("/var/ottla/broker"));
+        let made = BrokerIdentity::open(&disk, dir, NodeId(1), 7).unwrap();
+        disk.crash();
+        assert_eq!(
+            BrokerIdentity::open(&disk, dir, NodeId(1), 8).unwrap(),
+            made
+        );
+    }
 
     #[test]
     fn a_directory_keeps_its_identity_and_refuses_another_node() {

@@ -30,21 +30,22 @@ pub struct QuorumReplica {
     pub directory: DirectoryId,
     pub host: String,
     pub port: u16,
-    /// The end of its log, in entries.
+    /// The high watermark less the Raft entries that it lacks; -1 if that is unknown. Kafka's clients
+    /// compare the two, and an entry has several offsets.
     pub log_end: i64,
     /// Milliseconds since the leader last heard from it, if that is known.
     pub silent_ms: Option<i64>,
 }
 
-impl From<v1::QuorumReplica> for QuorumReplica {
-    fn from(wire: v1::QuorumReplica) -> QuorumReplica {
+impl QuorumReplica {
+    fn new(wire: v1::QuorumReplica, high_watermark: i64) -> QuorumReplica {
         let endpoint = wire.endpoint.unwrap_or_default();
         QuorumReplica {
             node: wire.node_id,
             directory: wire.directory_id.parse().unwrap_or(DirectoryId::ZERO),
             host: endpoint.host,
             port: u16::try_from(endpoint.port).unwrap_or_default(),
-            log_end: wire.log_end,
+            log_end: wire.lag.map_or(-1, |lag| (high_watermark - lag).max(0)),
             silent_ms: wire.last_contact_ms,
         }
     }
@@ -116,7 +117,8 @@ impl Controllers {
     /// The state of the quorum.
     pub async fn quorum(&self, deadline: Instant) -> Result<Quorum, ApiError> {
         let wire = self.inspect_quorum(deadline).await?;
-        let replicas = |all: Vec<v1::QuorumReplica>| all.into_iter().map(Into::into).collect();
+        let replica = |it| QuorumReplica::new(it, wire.high_watermark);
+        let replicas = |all: Vec<v1::QuorumReplica>| all.into_iter().map(replica).collect();
         Ok(Quorum {
             leader: wire.leader_id,
             leader_epoch: wire.leader_epoch,

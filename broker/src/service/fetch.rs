@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use ottla_access::{LimitKey, Operation};
+use ottla_broker_core::partition::Partition;
 use ottla_broker_core::producers::Aborted;
 use ottla_metadata::MetadataImage;
 use ottla_model::error::ApiError;
@@ -244,6 +245,17 @@ async fn read(
             return broker.explained(replica.id, error).into();
         }
     };
+    // The high watermark is not stored. In a leader epoch from before a restart it would fall.
+    let is_behind =
+        || replica.with_core(Partition::latest_offset) == Err(ErrorCode::OffsetNotAvailable);
+    if !replica.is_writable() && is_behind() {
+        let message = format!(
+            "the leader of {} has restarted, and waits for its followers",
+            name()
+        );
+        let error = ApiError::new(ErrorCode::OffsetNotAvailable, message);
+        return broker.explained(replica.id, error).into();
+    }
     let mut readable = FetchedPart {
         readable: Some(bounds.log_start..bounds.limit),
         stable: bounds.stable,

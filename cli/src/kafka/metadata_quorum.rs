@@ -149,7 +149,10 @@ fn replication(
         [
             replica.node_id.to_string(),
             replica.directory_id.clone(),
-            replica.log_end.to_string(),
+            // In the unit of the high watermark, as DescribeQuorum has it.
+            (quorum.high_watermark - (leader.log_end - replica.log_end))
+                .max(0)
+                .to_string(),
             (leader.log_end - replica.log_end).to_string(),
             contact.clone(),
             contact,
@@ -250,7 +253,7 @@ CurrentObservers:       []
         let leader = [
             "2",
             "directory-2",
-            "100",
+            "90",
             "0",
             "0 ms ago",
             "0 ms ago",

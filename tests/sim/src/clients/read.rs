@@ -10,7 +10,9 @@ use ottla_kafka::messages::offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
 use ottla_model::ErrorCode as E;
-use ottla_model::batch::{Record, decode_records, next_batch, validate_stored_batch};
+use ottla_model::batch::{
+    Record, UnpackedBatch, decode_records, next_batch, validate_stored_batch,
+};
 
 use super::produce::ID_HEADER;
 use super::{Client, Failure, Leader, expect};
@@ -173,10 +175,7 @@ impl Cursor {
             aborting.extend(begun.map(|it| it.producer_id));
             let producer = header.producer_id.0;
             if header.attributes.is_control() {
-                if records
-                    .first()
-                    .is_some_and(|it| it.key.as_deref() == Some(&ABORT))
-                {
+                if is_abort_marker(&bytes.slice_ref(batch)) {
                     aborting.remove(&producer);
                 }
             } else if self.is_committed
@@ -223,6 +222,15 @@ impl Cursor {
         self.delivered.push(offset);
         self.position = offset + 1;
     }
+}
+
+/// By its record, which is what Kafka's clients read.
+fn is_abort_marker(batch: &Bytes) -> bool {
+    let mut is_abort = false;
+    if let Ok(batch) = UnpackedBatch::open(batch, batch.len()) {
+        let _ = batch.for_each(&mut |record| is_abort = record.key == Some(&ABORT));
+    }
+    is_abort
 }
 
 /// ListOffsets names the topic by name.
