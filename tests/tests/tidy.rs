@@ -277,3 +277,19 @@ fn queues_are_bounded() {
         }
     }
 }
+
+#[test]
+fn every_kafka_request_is_fuzzed() {
+    let target =
+        std::fs::read_to_string(root().join("tests/fuzz/src/bin/kafka_frames.rs")).unwrap();
+    let is_messages = |path: &Path| name(path).starts_with("proto/kafka/src/messages/");
+    for (_, text) in sources().iter().filter(|(path, _)| is_messages(path)) {
+        for api in text.split("api!(").skip(1) {
+            let request = api.split(',').nth(2).unwrap().trim();
+            assert!(
+                target.contains(&format!("::{request},")),
+                "add {request} to the fuzz target"
+            );
+        }
+    }
+}
