@@ -14,7 +14,7 @@ use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 
 use super::altered::{Entry, alter, checked};
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, message, number};
 use crate::service::access::{self, Part};
 

@@ -3,7 +3,7 @@
 use ottla_access::Resource;
 use ottla_kafka::messages::metadata::NO_OPERATIONS;
 
-use super::apis::Call;
+use super::call::Call;
 
 /// The operations on a resource that the client may use, if it asks for them.
 pub fn operations(call: &Call, resource: Resource<'_>, is_asked: bool) -> i32 {
@@ -26,6 +26,7 @@ mod tests {
         let call = Call {
             broker: std::sync::Arc::clone(&lone.broker),
             caller: crate::fixture::caller(),
+            api: "Metadata",
             version: 0,
             correlation_id: 0,
             budget: crate::base::memory::CallBudget::of_stream(&lone.broker.unread, None),

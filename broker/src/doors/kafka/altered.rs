@@ -6,7 +6,7 @@ use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 use tokio::time::{Duration, Instant};
 
-use super::apis::Call;
+use super::call::Call;
 use crate::service::access::{self, Part};
 
 /// How long a change may take. Its request has no timeout.

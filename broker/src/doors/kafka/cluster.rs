@@ -16,7 +16,7 @@ use ottla_model::admin::{AdminRequest, UnregisterBroker};
 use tokio::time::Instant;
 
 use super::allowed::operations;
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, message, number};
 use super::metadata::{cluster_id, controller, partition_ref, text};
 use crate::cluster::quorum::Quorum;

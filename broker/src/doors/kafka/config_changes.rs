@@ -14,22 +14,14 @@ use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, TopicName};
 use tokio::time::{Duration, Instant};
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::configs::{resource, unsupported};
 use super::errors::{self, message};
-use super::{loggers, throttles};
+use super::{loggers, operation, throttles};
 use crate::service::topics::change;
 
 /// How long a change of settings may take. Its request has no timeout.
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Kafka's numbers for changes of a setting.
-pub mod operation {
-    pub const SET: i8 = 0;
-    pub const DELETE: i8 = 1;
-    pub const APPEND: i8 = 2;
-    pub const SUBTRACT: i8 = 3;
-}
 
 /// A resource's type and name.
 type Named<'a> = (i8, &'a Text);

@@ -12,7 +12,7 @@ use ottla_model::ErrorCode;
 use ottla_model::config::{ConfigType, Scope, Setting};
 use ottla_model::error::ApiError;
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, message, number};
 use super::loggers;
 use super::metadata::{missing, text};

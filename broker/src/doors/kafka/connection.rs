@@ -17,7 +17,8 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::apis::{Answer, Answering, Api, Call, PROTOCOL, api, unknown_api_versions};
+use super::apis::{Api, api, unknown_api_versions};
+use super::call::{Answer, Answering, Call, PROTOCOL};
 use super::frames::{FrameError, FrameReader, LoginLimits, write_pieces};
 use super::login::raw_token;
 use super::pause::{Pause, Toll};
@@ -267,6 +268,7 @@ impl Client {
         let call = Call {
             broker: Arc::clone(&self.broker),
             caller: self.caller.clone(),
+            api: api.name,
             version,
             correlation_id: header.correlation_id,
             budget: self.budget.clone(),

@@ -11,7 +11,7 @@ use ottla_model::admin::{AdminReply, AdminRequest, ElectLeaders, Elected, Electi
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, TopicIdPartition};
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, message, number};
 use super::metadata::{partition_ref, text};
 use super::topics::{changed, deadline};

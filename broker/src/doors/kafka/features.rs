@@ -8,7 +8,7 @@ use ottla_kafka::messages::api_versions::{
     UpdateFeaturesResponse,
 };
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, number};
 
 /// Kafka's number for a level that a feature cannot have.

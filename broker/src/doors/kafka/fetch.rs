@@ -12,7 +12,7 @@ use ottla_model::batch::next_batch;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, Leaders, number};
 use super::metadata::{partition_ref, topic_ref};
 use super::retriable::Expects;

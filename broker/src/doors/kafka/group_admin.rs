@@ -21,7 +21,7 @@ use ottla_model::{ErrorCode, TopicId};
 use ottla_shell::env;
 
 use super::allowed::operations;
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, number};
 use super::groups::{client, name, names, outcome};
 use super::metadata::text;

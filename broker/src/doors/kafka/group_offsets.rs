@@ -14,7 +14,7 @@ use ottla_kafka::{Id, Text};
 use ottla_metadata::MetadataImage;
 use ottla_model::{ErrorCode, TopicId};
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, number};
 use super::groups::{name, names, outcome};
 use super::metadata::{id, partition_ref, text};

@@ -14,7 +14,7 @@ use ottla_kafka::messages::groups::{
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, message, number};
 use super::metadata::text;
 use super::retriable::Expects;

@@ -11,7 +11,7 @@ use ottla_kafka::messages::cluster::{
     LogDirTopic, LogDirsTopic,
 };
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, number};
 use super::metadata::partition_ref;
 use crate::service::brokers::ReplicaStatus;

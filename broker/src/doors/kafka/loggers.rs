@@ -7,9 +7,9 @@ use ottla_kafka::messages::configs::{DescribedConfig, IncrementalConfig};
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 
-use super::apis::Call;
-use super::config_changes::operation;
+use super::call::Call;
 use super::metadata::text;
+use super::operation;
 use crate::base::config::LogFilter;
 
 const ROOT: &str = "root";

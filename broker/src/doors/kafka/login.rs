@@ -10,7 +10,7 @@ use ottla_kafka::messages::sasl::{
 };
 use ottla_model::ErrorCode;
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, message, number};
 use crate::base::Caller;
 use crate::service::Broker;

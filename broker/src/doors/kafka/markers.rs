@@ -7,7 +7,7 @@ use ottla_kafka::messages::transactions::{
 };
 use ottla_model::{ErrorCode, ProducerEpoch, ProducerId};
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::groups::outcome;
 use super::metadata::partition_ref;
 use crate::service::hanging;

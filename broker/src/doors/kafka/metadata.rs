@@ -16,7 +16,7 @@ use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicName};
 
 use super::allowed::operations;
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, number};
 use crate::service::advertised;
 use crate::service::brokers::beside_partitions;

@@ -9,7 +9,7 @@ use ottla_kafka::messages::offsets::{
 };
 use ottla_model::{LeaderEpoch, Offset, TimestampMs};
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, number};
 use super::fetch::leader_epoch;
 use super::metadata::partition_ref;

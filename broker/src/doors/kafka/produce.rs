@@ -14,7 +14,7 @@ use ottla_kafka::messages::produce::{
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 
-use super::apis::{Answer, Answering, Call};
+use super::call::{Answer, Answering, Call};
 use super::errors::{self, Leaders, message};
 use super::groups::name;
 use super::metadata::{partition_ref, topic_ref};

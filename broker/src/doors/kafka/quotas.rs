@@ -11,7 +11,7 @@ use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 
 use super::altered::{Entry, alter, checked, validate};
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, message, number};
 use crate::service::access::{self, Part};
 

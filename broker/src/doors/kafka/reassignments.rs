@@ -14,7 +14,7 @@ use ottla_model::admin::{AdminReply, AdminRequest, Reassign};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId};
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, message, number};
 use super::metadata::{partition_ref, text};
 use super::topics::deadline;

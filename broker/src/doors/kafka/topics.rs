@@ -18,7 +18,7 @@ use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId, TopicName};
 use tokio::time::Instant;
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::configs;
 use super::errors::{self, message, number};
 use super::metadata::{id, text, topic_ref};

@@ -19,7 +19,7 @@ use ottla_kafka::messages::transactions::{
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicIdPartition};
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, number};
 use super::group_offsets::{resolve, resolved};
 use super::groups::{name, names};

@@ -9,7 +9,7 @@ use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId};
 use tokio::time::Instant;
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, number};
 use super::metadata::cluster_id;
 use super::topics::deadline;

@@ -1,8 +1,10 @@
 //! Every API asks the rules: whoever has no right is refused or sees nothing, and whoever has just
 //! the right one is served. An API without a row fails the test.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_access::{AccessChange, Host, Operation, Pattern, PatternKind, Permission};
 use ottla_access::{Principal, ResourceKind, Rule, Who};
 use ottla_metadata::AccessChanged;
@@ -10,6 +12,8 @@ use ottla_shell::metrics::Metrics;
 use tokio::time::timeout;
 
 use super::*;
+use crate::base::Caller;
+use crate::base::memory::CallBudget;
 use crate::fixture::{LoneBroker, SUPER_USER, caller};
 
 mod rows;
@@ -75,6 +79,7 @@ async fn call(lone: &LoneBroker, metrics: &Metrics, api: &Api, row: &Row, user: 
             principal: Some(Principal::user(user)),
             ..caller()
         },
+        api: api.name,
         version,
         correlation_id: 0,
         budget: CallBudget::of_stream(&lone.broker.unread, None),

@@ -1,4 +1,9 @@
+use std::sync::Arc;
+
+use bytes::Bytes;
+
 use super::*;
+use crate::base::memory::CallBudget;
 
 /// The APIs of a Kafka 4 broker that exist here: key, name, first and last version. Kafka
 /// advertises versions 0 to 2 of `Produce` too, because clients infer their codecs from them.
@@ -113,6 +118,7 @@ async fn a_response_tells_how_long_its_client_must_pause() {
     let call = Call {
         broker: Arc::clone(&lone.broker),
         caller: crate::fixture::caller(),
+        api: "ApiVersions",
         version: 3,
         correlation_id: 7,
         budget: CallBudget::of_stream(&lone.broker.unread, None),
