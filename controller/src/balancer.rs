@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_controller_core::Request;
 use ottla_controller_core::balance::{self, Move, Pace};
 use ottla_metadata::LEVEL_0_2;
-use ottla_model::admin::Reassign;
+use ottla_model::admin::{AdminRequest, Reassign};
 use ottla_shell::env::spawn_blocking;
 use tokio::time::sleep;
 
@@ -84,7 +84,7 @@ impl Balancer {
             id: it.id,
             replicas: Some(it.to),
         });
-        let request = Request::Reassign(moves.collect());
+        let request = Request::Admin(AdminRequest::Reassign(moves.collect()));
         // If this controller is not active any more, the next one plans.
         match self.decisions.ask(request, TIMEOUT).await {
             Ok(_) => tracing::info!(partitions = count, "moving partitions between brokers"),

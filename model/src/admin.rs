@@ -31,7 +31,8 @@ pub enum AdminRequest {
     },
 }
 
-/// The result of a change. It holds once the change is committed.
+/// The result of a change. It holds once the change is committed. With `validate_only`, it says
+/// what would have changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AdminReply {
     Done,

@@ -1,5 +1,5 @@
-//! Admin requests and their replies on the wire. Only the format is checked here; the active
-//! controller checks the content.
+//! Admin requests and their replies on the wire, between clients and brokers and between brokers
+//! and the active controller. Only the format is checked here; the controller checks the content.
 
 use bytes::Bytes;
 use ottla_model::admin::{
@@ -60,11 +60,7 @@ fn replica_assignments(assignments: &[Vec<NodeId>]) -> Vec<v1::ReplicaAssignment
     assignments.iter().map(replicas).collect()
 }
 
-/// Reads a request to create a topic.
-///
-/// # Errors
-/// If the name is not valid, or the replication factor is out of range.
-pub fn create_topic(wire: v1::CreateTopicRequest) -> Converted<CreateTopic> {
+fn create_topic(wire: v1::CreateTopicRequest) -> Converted<CreateTopic> {
     let v1::CreateTopicRequest {
         name: text,
         partitions,
@@ -90,19 +86,7 @@ pub fn create_topic(wire: v1::CreateTopicRequest) -> Converted<CreateTopic> {
     })
 }
 
-/// Reads a request to create an internal topic.
-///
-/// # Errors
-/// If the name is not valid.
-pub fn create_internal_topic(wire: v1::CreateInternalTopicRequest) -> Converted<TopicName> {
-    name(wire.name)
-}
-
-/// Reads a request to change a topic's settings.
-///
-/// # Errors
-/// If the name is not valid.
-pub fn alter_topic(wire: v1::AlterTopicRequest) -> Converted<AlterTopic> {
+fn alter_topic(wire: v1::AlterTopicRequest) -> Converted<AlterTopic> {
     let v1::AlterTopicRequest {
         name: text,
         set,
@@ -117,8 +101,7 @@ pub fn alter_topic(wire: v1::AlterTopicRequest) -> Converted<AlterTopic> {
     })
 }
 
-/// Reads a request to change settings of the cluster.
-pub fn alter_cluster(wire: v1::AlterClusterRequest) -> AlterCluster {
+fn alter_cluster(wire: v1::AlterClusterRequest) -> AlterCluster {
     let v1::AlterClusterRequest {
         set,
         unset,
@@ -131,8 +114,7 @@ pub fn alter_cluster(wire: v1::AlterClusterRequest) -> AlterCluster {
     }
 }
 
-/// Reads a request to change settings of a group.
-pub fn alter_group(wire: v1::AlterGroupConfigsRequest) -> AlterGroup {
+fn alter_group(wire: v1::AlterGroupConfigsRequest) -> AlterGroup {
     AlterGroup {
         group: wire.group,
         set: configs(wire.set),
@@ -141,11 +123,7 @@ pub fn alter_group(wire: v1::AlterGroupConfigsRequest) -> AlterGroup {
     }
 }
 
-/// Reads a request to add partitions.
-///
-/// # Errors
-/// If the name is not valid.
-pub fn create_partitions(wire: v1::CreatePartitionsRequest) -> Converted<CreatePartitions> {
+fn create_partitions(wire: v1::CreatePartitionsRequest) -> Converted<CreatePartitions> {
     let v1::CreatePartitionsRequest {
         name: text,
         total,
@@ -162,11 +140,7 @@ pub fn create_partitions(wire: v1::CreatePartitionsRequest) -> Converted<CreateP
     })
 }
 
-/// Reads a request to delete a topic.
-///
-/// # Errors
-/// If the name or an id is not valid.
-pub fn delete_topic(wire: v1::DeleteTopicRequest) -> Converted<DeleteTopic> {
+fn delete_topic(wire: v1::DeleteTopicRequest) -> Converted<DeleteTopic> {
     let v1::DeleteTopicRequest {
         name: text,
         topic_id: asked,
@@ -179,19 +153,45 @@ pub fn delete_topic(wire: v1::DeleteTopicRequest) -> Converted<DeleteTopic> {
     })
 }
 
-/// Reads a request to remove a broker.
-pub fn unregister_broker(wire: v1::UnregisterBrokerRequest) -> UnregisterBroker {
+fn unregister_broker(wire: v1::UnregisterBrokerRequest) -> UnregisterBroker {
     let v1::UnregisterBrokerRequest { broker_id, force } = wire;
     let broker = NodeId(broker_id);
     UnregisterBroker { broker, force }
 }
 
-/// Reads a request to drain a broker.
-pub fn drain_broker(wire: v1::DrainBrokerRequest) -> DrainBroker {
+fn drain_broker(wire: v1::DrainBrokerRequest) -> DrainBroker {
     let v1::DrainBrokerRequest { broker_id, undo } = wire;
     DrainBroker {
         broker: NodeId(broker_id),
         drains: !undo,
+    }
+}
+
+fn elect_leaders(
+    wire: v1::ElectLeadersRequest,
+    find: impl Fn(&v1::TopicPartition) -> Converted<TopicIdPartition>,
+) -> Converted<ElectLeaders> {
+    let ids: Vec<_> = wire.partitions.iter().map(find).collect::<Converted<_>>()?;
+    Ok(ElectLeaders {
+        partitions: Some(ids).filter(|ids| !ids.is_empty()),
+        unclean: wire.unclean,
+    })
+}
+
+/// The response for a topic that was created under this name.
+pub fn topic_created(created: &TopicCreated, name: String) -> v1::CreateTopicResponse {
+    v1::CreateTopicResponse {
+        topic_id: id_bytes(created.topic),
+        name,
+        partitions: created.partitions,
+        replication_factor: created.replication_factor,
+    }
+}
+
+/// The response for a topic that was deleted.
+pub fn topic_deleted(topic: TopicId) -> v1::DeleteTopicResponse {
+    v1::DeleteTopicResponse {
+        topic_id: id_bytes(topic),
     }
 }
 
@@ -209,11 +209,7 @@ pub fn upgraded(upgraded: Upgraded) -> v1::UpgradeClusterResponse {
     }
 }
 
-/// Reads a request to move partitions.
-///
-/// # Errors
-/// If an id is not valid.
-pub fn reassign(wire: v1::ReassignPartitionsRequest) -> Converted<Vec<Reassign>> {
+fn reassign(wire: v1::ReassignPartitionsRequest) -> Converted<Vec<Reassign>> {
     let partitions = wire.partitions.into_iter().map(|wire| {
         let topic = topic_id(&wire.topic_id, "partitions.topic_id")?;
         let replicas: Vec<NodeId> = wire.replicas.into_iter().map(NodeId).collect();
@@ -262,17 +258,17 @@ fn elect_wire(elect: &ElectLeaders) -> v1::ElectLeadersRequest {
 }
 
 /// The results of elections. They name partitions by the ids of their topics.
-pub fn elected(elections: &[Election]) -> v1::ElectLeadersResponse {
-    let count = elections.iter().filter(|it| it.result.is_ok()).count();
+pub fn elected(elected: &Elected) -> v1::ElectLeadersResponse {
     let result = |election: &Election| v1::ElectionResult {
         partition: Some(partition_by_id(election.id)),
         error: election.result.as_ref().err().map(v1::Error::from),
     };
+    let results = |elections: &[Election]| v1::ElectionResults {
+        partitions: elections.iter().map(result).collect(),
+    };
     v1::ElectLeadersResponse {
-        elected: i32::try_from(count).unwrap_or(i32::MAX),
-        results: Some(v1::ElectionResults {
-            partitions: elections.iter().map(result).collect(),
-        }),
+        elected: elected.count,
+        results: elected.partitions.as_deref().map(results),
     }
 }
 
@@ -318,8 +314,40 @@ fn create_topic_wire(create: &CreateTopic) -> v1::CreateTopicRequest {
     }
 }
 
+/// Reads a request of a client, or one that a broker forwards. `find` resolves a partition that
+/// the message may name by its topic's name.
+///
+/// # Errors
+/// If the request is empty, a name, id or number is not valid, or `find` fails.
+pub fn decode_request(
+    wire: Option<Ask>,
+    find: impl Fn(&v1::TopicPartition) -> Converted<TopicIdPartition>,
+) -> Converted<AdminRequest> {
+    let Some(wire) = wire else {
+        let message = "the request is empty";
+        return Err(ApiError::new(ErrorCode::InvalidRequest, message).in_field("request"));
+    };
+    Ok(match wire {
+        Ask::CreateTopic(wire) => AdminRequest::CreateTopic(create_topic(wire)?),
+        Ask::CreateInternalTopic(wire) => AdminRequest::CreateInternalTopic(name(wire.name)?),
+        Ask::AlterTopic(wire) => AdminRequest::AlterTopic(alter_topic(wire)?),
+        Ask::AlterCluster(wire) => AdminRequest::AlterCluster(alter_cluster(wire)),
+        Ask::AlterGroupConfigs(wire) => AdminRequest::AlterGroup(alter_group(wire)),
+        Ask::CreatePartitions(wire) => AdminRequest::CreatePartitions(create_partitions(wire)?),
+        Ask::DeleteTopic(wire) => AdminRequest::DeleteTopic(delete_topic(wire)?),
+        Ask::UnregisterBroker(wire) => AdminRequest::UnregisterBroker(unregister_broker(wire)),
+        Ask::DrainBroker(wire) => AdminRequest::DrainBroker(drain_broker(wire)),
+        Ask::UpgradeCluster(wire) => AdminRequest::Upgrade {
+            validate_only: wire.validate_only,
+        },
+        Ask::AlterAccess(wire) => AdminRequest::AlterAccess(access::changes(wire.changes)?),
+        Ask::ReassignPartitions(wire) => AdminRequest::Reassign(reassign(wire)?),
+        Ask::ElectLeaders(wire) => AdminRequest::ElectLeaders(elect_leaders(wire, find)?),
+    })
+}
+
 /// The message for the active controller.
-pub fn to_wire(request: &AdminRequest) -> Ask {
+pub fn encode_request(request: &AdminRequest) -> Ask {
     match request {
         AdminRequest::CreateTopic(create) => Ask::CreateTopic(create_topic_wire(create)),
         AdminRequest::CreateInternalTopic(name) => {
@@ -385,11 +413,48 @@ pub fn to_wire(request: &AdminRequest) -> Ask {
     }
 }
 
+/// The controller's answer to a request. `None` if the reply is not one to this request.
+pub fn encode_reply(request: &AdminRequest, reply: &AdminReply) -> Option<Answer> {
+    use {AdminReply as Reply, AdminRequest as Request};
+    Some(match (request, reply) {
+        (
+            Request::CreateTopic(CreateTopic { name, .. }) | Request::CreateInternalTopic(name),
+            Reply::TopicCreated(created),
+        ) => Answer::CreateTopic(topic_created(created, name.to_string())),
+        (Request::AlterTopic(_), Reply::Done) => Answer::AlterTopic(v1::AlterTopicResponse {}),
+        (Request::AlterCluster(_) | Request::AlterGroup(_), Reply::Done) => {
+            Answer::AlterCluster(v1::AlterClusterResponse {})
+        }
+        (Request::CreatePartitions(_), Reply::Done) => {
+            Answer::CreatePartitions(v1::CreatePartitionsResponse {})
+        }
+        (Request::DeleteTopic(_), Reply::TopicDeleted(topic)) => {
+            Answer::DeleteTopic(topic_deleted(*topic))
+        }
+        (Request::UnregisterBroker(_), Reply::Done) => {
+            Answer::UnregisterBroker(v1::UnregisterBrokerResponse {})
+        }
+        (Request::DrainBroker(_), Reply::Done) => Answer::DrainBroker(v1::DrainBrokerResponse {}),
+        (Request::Upgrade { .. }, Reply::Upgraded(levels)) => {
+            Answer::UpgradeCluster(upgraded(levels.clone()))
+        }
+        (Request::AlterAccess(_), Reply::Done) => Answer::AlterAccess(v1::AlterAccessResponse {}),
+        (Request::Reassign(_), Reply::Reassigned(results)) => {
+            let results = results.iter().cloned().map(partition_result).collect();
+            Answer::ReassignPartitions(v1::ReassignPartitionsResponse { results })
+        }
+        (Request::ElectLeaders(_), Reply::Elected(results)) => {
+            Answer::ElectLeaders(elected(results))
+        }
+        _ => return None,
+    })
+}
+
 /// Reads the controller's answer.
 ///
 /// # Errors
 /// The controller's error, or one that says that the answer is none to an admin request.
-pub fn from_wire(answer: Option<Answer>) -> Converted<AdminReply> {
+pub fn decode_reply(answer: Option<Answer>) -> Converted<AdminReply> {
     Ok(match answer {
         Some(Answer::Error(error)) => return Err(ApiError::from(&error)),
         Some(Answer::CreateTopic(created)) => AdminReply::TopicCreated(TopicCreated {
@@ -423,3 +488,46 @@ pub fn from_wire(answer: Option<Answer>) -> Converted<AdminReply> {
         }
     })
 }
+
+/// The reply to a request that must not be sent: an election in no partition. On the wire, an
+/// empty list stands for all partitions.
+pub fn reply_if_empty(request: &AdminRequest) -> Option<AdminReply> {
+    let AdminRequest::ElectLeaders(elect) = request else {
+        return None;
+    };
+    let is_empty = elect.partitions.as_ref().is_some_and(Vec::is_empty);
+    is_empty.then(|| {
+        AdminReply::Elected(Elected {
+            count: 0,
+            partitions: Some(Vec::new()),
+        })
+    })
+}
+
+/// Whether a reply comes from a controller of an earlier version that does not know the request.
+pub fn is_unsupported(request: &AdminRequest, reply: &Converted<AdminReply>) -> bool {
+    match (request, reply) {
+        // It elected preferred leaders instead, which happens from time to time anyway.
+        (AdminRequest::ElectLeaders(elect), Ok(AdminReply::Elected(elected))) => {
+            elect.unclean && elected.partitions.is_none()
+        }
+        (_, Ok(_)) => false,
+        // Every version knows these.
+        (
+            AdminRequest::CreateTopic(_)
+            | AdminRequest::AlterTopic(_)
+            | AdminRequest::CreatePartitions(_)
+            | AdminRequest::DeleteTopic(_)
+            | AdminRequest::UnregisterBroker(_)
+            | AdminRequest::ElectLeaders(_),
+            Err(_),
+        ) => false,
+        // It finds the request empty.
+        (_, Err(error)) => {
+            error.code == ErrorCode::InvalidRequest && error.field.as_deref() == Some("request")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -4,7 +4,7 @@
 
 use ottla_access::Principal;
 use ottla_metadata::MetadataImage;
-use ottla_model::admin::{AdminReply, AdminRequest, Elected};
+use ottla_model::admin::{AdminReply, AdminRequest};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, MetadataOffset};
 use ottla_proto::{admin, v1};
@@ -42,12 +42,8 @@ pub async fn decide(
     author: Option<&Principal>,
     request: AdminRequest,
 ) -> Result<AdminReply, Refused> {
-    // On the wire, an empty list stands for all partitions.
-    if names_no_partition(&request) {
-        return Ok(AdminReply::Elected(Elected {
-            count: 0,
-            partitions: Some(Vec::new()),
-        }));
+    if let Some(reply) = admin::reply_if_empty(&request) {
+        return Ok(reply);
     }
     let left = deadline.saturating_duration_since(Instant::now());
     let timeout_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
@@ -57,7 +53,7 @@ pub async fn decide(
     let call = |mut client: ControllerClient, is_repeat| {
         let request = v1::DecideRequest {
             timeout_ms,
-            request: Some(admin::to_wire(repeatable.attempt(is_repeat))),
+            request: Some(admin::encode_request(repeatable.attempt(is_repeat))),
             principal: author.clone(),
         };
         async move {
@@ -67,14 +63,11 @@ pub async fn decide(
     };
     let (response, is_repeat) = controllers.call_or_repeat(deadline, call).await?;
     let recognizes_repeats = response.recognizes_repeats;
-    let reply = match admin::from_wire(response.response) {
-        Ok(reply) => reply,
-        Err(error) if is_unknown_to_it(&repeatable.first, &error) => return Err(too_old().into()),
-        Err(error) => return Err(refusal(error, is_repeat, recognizes_repeats)),
-    };
-    if is_another_election(&repeatable.first, &reply) {
+    let reply = admin::decode_reply(response.response);
+    if admin::is_unsupported(&repeatable.first, &reply) {
         return Err(too_old().into());
     }
+    let reply = reply.map_err(|error| refusal(error, is_repeat, recognizes_repeats))?;
     let known = image.wait_for(MetadataOffset(response.metadata_offset));
     // On a timeout, the change is committed, and this broker applies it later.
     let _ = timeout_at(deadline, known).await;
@@ -85,36 +78,6 @@ fn too_old() -> ApiError {
     let message = "the active controller runs an earlier version, which does not know this \
                    request; upgrade all controllers first";
     ApiError::new(ErrorCode::UnsupportedVersion, message)
-}
-
-fn names_no_partition(request: &AdminRequest) -> bool {
-    let AdminRequest::ElectLeaders(elect) = request else {
-        return false;
-    };
-    elect.partitions.as_ref().is_some_and(Vec::is_empty)
-}
-
-/// Whether a controller of an earlier version was asked for an unclean election. It elected
-/// preferred leaders, which happens from time to time anyway.
-fn is_another_election(request: &AdminRequest, reply: &AdminReply) -> bool {
-    let is_unclean = matches!(request, AdminRequest::ElectLeaders(elect) if elect.unclean);
-    is_unclean && matches!(reply, AdminReply::Elected(elected) if elected.partitions.is_none())
-}
-
-/// Whether a controller of an earlier version received a request that it does not know. It finds
-/// the request empty.
-fn is_unknown_to_it(request: &AdminRequest, error: &ApiError) -> bool {
-    let is_new = matches!(
-        request,
-        AdminRequest::AlterCluster(_)
-            | AdminRequest::AlterGroup(_)
-            | AdminRequest::CreateInternalTopic(_)
-            | AdminRequest::AlterAccess(_)
-            | AdminRequest::Reassign(_)
-            | AdminRequest::DrainBroker(_)
-            | AdminRequest::Upgrade { .. }
-    );
-    is_new && error.code == ErrorCode::InvalidRequest && error.field.as_deref() == Some("request")
 }
 
 /// A request, in the form of its first attempt and of later ones.

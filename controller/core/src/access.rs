@@ -3,11 +3,11 @@
 use ottla_access::AccessChange;
 use ottla_metadata::{AccessChanged, ChangeAuthored, LEVEL_0_2};
 use ottla_model::ErrorCode;
+use ottla_model::admin::AdminReply;
 use ottla_model::error::ApiError;
 
 use crate::draft::Draft;
 use crate::release::check_nodes;
-use crate::request::Reply;
 
 /// What a node must know before these records are used.
 const WHAT: &str = "permissions, credentials and quotas";
@@ -21,7 +21,7 @@ pub(crate) fn alter(
     draft: &mut Draft,
     random: u128,
     changes: Vec<AccessChange>,
-) -> Result<Reply, ApiError> {
+) -> Result<AdminReply, ApiError> {
     check_nodes(draft.image(), LEVEL_0_2, WHAT)?;
     if changes.len() > CHANGES_MAX {
         let message = format!("a request has at most {CHANGES_MAX} changes of access");
@@ -47,7 +47,7 @@ pub(crate) fn alter(
         }
         draft.push(AccessChanged(change))?;
     }
-    Ok(Reply::Done)
+    Ok(AdminReply::Done)
 }
 
 /// Notes who made the changes of this decision, if there are any and every node knows the record.

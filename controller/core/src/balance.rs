@@ -430,15 +430,14 @@ fn target(partition: &PartitionImage) -> Vec<NodeId> {
 
 #[cfg(test)]
 mod tests {
-    use ottla_model::admin::{CreateTopic, Reassign};
+    use ottla_model::admin::{AdminRequest, CreateTopic, Reassign};
 
     use super::*;
     use crate::fixture::{Fixture, create, nodes};
-    use crate::request::Request;
 
     /// A topic whose partitions have these replicas.
     fn topic(fixture: &mut Fixture, name: &str, replicas: &[&[i32]]) {
-        fixture.must(Request::CreateTopic(CreateTopic {
+        fixture.must(AdminRequest::CreateTopic(CreateTopic {
             assignments: replicas.iter().map(|it| nodes(it)).collect(),
             ..create(name)
         }));
@@ -532,7 +531,7 @@ mod tests {
             .unwrap()
             .0;
         let to = |replicas: &[i32]| {
-            Request::Reassign(vec![Reassign {
+            AdminRequest::Reassign(vec![Reassign {
                 id,
                 replicas: Some(nodes(replicas)),
             }])

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_metadata::{ConfigChanged, ConfigResource, LEVEL_0_3, MetadataImage, overrides};
-use ottla_model::admin::AlterCluster;
+use ottla_model::admin::{AdminReply, AlterCluster};
 use ottla_model::config::{ClusterConfig, GroupConfig, Overrides, Scope, TopicConfig};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId};
@@ -11,7 +11,6 @@ use ottla_model::{ErrorCode, NodeId};
 use crate::draft::Draft;
 use crate::internal_topic;
 use crate::release::check_level;
-use crate::request::Reply;
 use crate::settings::Changes;
 use crate::topic_config::Reconfiguration;
 
@@ -21,7 +20,7 @@ pub(crate) fn alter_cluster(
     draft: &mut Draft,
     gone: &BTreeSet<NodeId>,
     request: &AlterCluster,
-) -> Result<Reply, ApiError> {
+) -> Result<AdminReply, ApiError> {
     let image = draft.image();
     let changes = Changes::check(image, Scope::Cluster, &request.set, &request.unset)?;
     let before = overrides(&image.configs);
@@ -34,7 +33,7 @@ pub(crate) fn alter_cluster(
     if !request.validate_only {
         write(draft, gone, change)?;
     }
-    Ok(Reply::Done)
+    Ok(AdminReply::Done)
 }
 
 /// The value that most brokers have for a setting; the current one wins a tie. Brokers without the

@@ -14,14 +14,10 @@ use crate::config::ControllerConfig;
 use crate::contacts::Contact;
 use crate::damage::report_damage;
 use crate::draft::Draft;
-use crate::election::{elect_leaderless, elect_preferred, elect_requested};
-use crate::reassignment::reassign;
+use crate::election::{elect_leaderless, elect_preferred};
 use crate::request::{RegisterBroker, Reply, Request};
 use crate::session::{GiveWay, Sessions, cut_off_after};
-use crate::{
-    access, cluster_config, draining, fencing, group_config, internal_topic, producer_ids, quorum,
-    registration, release, topic, topic_config, unregistration,
-};
+use crate::{access, admin, fencing, producer_ids, quorum, registration};
 
 #[cfg(test)]
 mod tests;
@@ -363,33 +359,16 @@ impl Active {
                 fencing::begin_controlled_shutdown(draft, gone, broker, broker_epoch)?;
                 Ok(Answer::noting(Note::ShuttingDown(broker)))
             }
-            Request::UnregisterBroker(request) => {
-                let sessions = &self.sessions;
-                unregistration::unregister_broker(draft, sessions, now, gone, &request)
-                    .map(Answer::from)
+            Request::Admin(request) => {
+                let reply = admin::decide(draft, &self.sessions, now, gone, random, request);
+                plain(reply.map(Reply::Admin))
             }
-            Request::CreateTopic(request) => plain(topic::create_topic(draft, random, request)),
-            Request::CreateInternalTopic(name) => {
-                plain(internal_topic::create(draft, random, &name))
-            }
-            Request::AlterTopic(request) => plain(topic_config::alter_topic(draft, gone, &request)),
-            Request::AlterCluster(it) => plain(cluster_config::alter_cluster(draft, gone, &it)),
-            Request::AlterGroup(request) => plain(group_config::alter_group(draft, request)),
-            Request::AlterAccess(changes) => plain(access::alter(draft, random, changes)),
             Request::Authored { principal, change } => {
                 let answer = self.answer(now, random, *change, draft)?;
                 access::note_author(draft, principal)?;
                 Ok(answer)
             }
-            Request::CreatePartitions(request) => {
-                plain(topic::create_partitions(draft, random, request))
-            }
-            Request::DeleteTopic(request) => topic::delete_topic(draft, request).map(Answer::from),
-            Request::ElectLeaders(request) => plain(elect_requested(draft, gone, request)),
             Request::AlterPartitions(request) => plain(alter_partitions(draft, gone, &request)),
-            Request::Reassign(requests) => plain(reassign(draft, gone, &requests)),
-            Request::Drain(request) => plain(draining::drain(draft, &request)),
-            Request::Upgrade { validate_only } => plain(release::upgrade(draft, validate_only)),
             Request::ReportDamage(request) => plain(report_damage(draft, gone, &request)),
             Request::ChangeQuorum(change) => plain(quorum::change(draft, change)),
             Request::AllocateProducerIds {

@@ -2,22 +2,21 @@
 
 use ottla_metadata::{BrokerChanged, Cause, LEVEL_0_2};
 use ottla_model::ErrorCode;
-use ottla_model::admin::DrainBroker;
+use ottla_model::admin::{AdminReply, DrainBroker};
 use ottla_model::error::ApiError;
 
 use crate::draft::Draft;
 use crate::release::check_nodes;
-use crate::request::Reply;
 
-/// Answers [`crate::Request::Drain`]. May be repeated.
-pub(crate) fn drain(draft: &mut Draft, request: &DrainBroker) -> Result<Reply, ApiError> {
+/// Answers `AdminRequest::DrainBroker`. May be repeated.
+pub(crate) fn drain(draft: &mut Draft, request: &DrainBroker) -> Result<AdminReply, ApiError> {
     let DrainBroker { broker, drains } = *request;
     let Some(registration) = draft.image().broker(broker) else {
         let message = format!("broker {broker} is not registered");
         return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, message).in_field("broker_id"));
     };
     if registration.draining == drains {
-        return Ok(Reply::Done);
+        return Ok(AdminReply::Done);
     }
     check_nodes(draft.image(), LEVEL_0_2, "drained brokers")?;
     let others = draft.image().brokers.values();
@@ -34,19 +33,19 @@ pub(crate) fn drain(draft: &mut Draft, request: &DrainBroker) -> Result<Reply, A
         draining: Some(drains),
         cause: Cause::Requested,
     })?;
-    Ok(Reply::Done)
+    Ok(AdminReply::Done)
 }
 
 #[cfg(test)]
 mod tests {
     use ottla_model::NodeId;
+    use ottla_model::admin::AdminRequest;
 
     use super::*;
     use crate::fixture::Fixture;
-    use crate::request::Request;
 
-    fn request(broker: i32, drains: bool) -> Request {
-        Request::Drain(DrainBroker {
+    fn request(broker: i32, drains: bool) -> AdminRequest {
+        AdminRequest::DrainBroker(DrainBroker {
             broker: NodeId(broker),
             drains,
         })

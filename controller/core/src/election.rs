@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 
 use ottla_metadata::{Cause, MetadataImage, PartitionChanged, PartitionImage};
-use ottla_model::admin::{ElectLeaders, Election};
+use ottla_model::admin::{AdminReply, ElectLeaders, Elected, Election};
 use ottla_model::error::ApiError;
 use ottla_model::limits::METADATA_RECORDS_PER_REQUEST_MAX;
 use ottla_model::{ErrorCode, NodeId, TopicIdPartition};
 
 use crate::draft::Draft;
 use crate::partition_change::{Surroundings, Wish, decide};
-use crate::request::Reply;
 
 /// The record that makes a requested change to a partition. `gone` are brokers that are about to be
 /// fenced, and are therefore not elected.
@@ -94,12 +93,12 @@ pub(crate) fn elect_preferred(
     Ok(moved)
 }
 
-/// Answers [`crate::Request::ElectLeaders`].
+/// Answers `AdminRequest::ElectLeaders`.
 pub(crate) fn elect_requested(
     draft: &mut Draft,
     gone: &BTreeSet<NodeId>,
     request: ElectLeaders,
-) -> Result<Reply, ApiError> {
+) -> Result<AdminReply, ApiError> {
     let ElectLeaders {
         partitions,
         unclean,
@@ -138,7 +137,10 @@ pub(crate) fn elect_requested(
             elections.push(Election { id, result });
         }
     }
-    Ok(Reply::Elected(elections))
+    Ok(AdminReply::Elected(Elected {
+        count: i32::try_from(count).unwrap_or(i32::MAX),
+        partitions: Some(elections),
+    }))
 }
 
 /// Elects the leader of one partition. The inner error says why there is no other leader.

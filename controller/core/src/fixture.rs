@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_metadata::{Endpoint, LEVEL_FEATURE, MetadataImage, MetadataRecord, PartitionImage};
-use ottla_model::admin::CreateTopic;
+use ottla_model::admin::{AdminRequest, CreateTopic};
 use ottla_model::error::ApiError;
 use ottla_model::name::TopicName;
 use ottla_model::{
@@ -61,12 +61,15 @@ impl Fixture {
         self.core.scratch()
     }
 
-    pub fn decide(&mut self, request: Request) -> Result<(Reply, Vec<MetadataRecord>), ApiError> {
+    pub fn decide(
+        &mut self,
+        request: impl Into<Request>,
+    ) -> Result<(Reply, Vec<MetadataRecord>), ApiError> {
         let mut records = Vec::new();
         self.random += 0x1_0000_0001_0000_0001;
         let result = self
             .core
-            .decide(self.now, self.random, request, &mut records);
+            .decide(self.now, self.random, request.into(), &mut records);
         if result.is_err() {
             assert!(records.is_empty(), "refused and yet decided {records:?}");
         }
@@ -76,21 +79,23 @@ impl Fixture {
 
     /// The records of a request that is not refused.
     #[track_caller]
-    pub fn must(&mut self, request: Request) -> Vec<MetadataRecord> {
+    pub fn must(&mut self, request: impl Into<Request>) -> Vec<MetadataRecord> {
         self.decide(request).unwrap().1
     }
 
     #[track_caller]
-    pub fn refused(&mut self, request: Request) -> ApiError {
+    pub fn refused(&mut self, request: impl Into<Request>) -> ApiError {
         self.decide(request).expect_err("must be refused")
     }
 
     pub fn set_config(&mut self, name: &str, value: &str) {
-        self.must(Request::AlterCluster(ottla_model::admin::AlterCluster {
-            set: vec![(name.to_owned(), value.to_owned())],
-            unset: Vec::new(),
-            validate_only: false,
-        }));
+        self.must(AdminRequest::AlterCluster(
+            ottla_model::admin::AlterCluster {
+                set: vec![(name.to_owned(), value.to_owned())],
+                unset: Vec::new(),
+                validate_only: false,
+            },
+        ));
     }
 
     pub fn tick(&mut self) -> Vec<MetadataRecord> {
@@ -151,7 +156,7 @@ impl Fixture {
     /// Makes topic `name` with one partition on these brokers.
     pub fn topic(&mut self, name: &str, replicas: &[i32], configs: &[(&str, &str)]) -> TopicId {
         let own = |(name, value): &(&str, &str)| (String::from(*name), String::from(*value));
-        self.must(Request::CreateTopic(CreateTopic {
+        self.must(AdminRequest::CreateTopic(CreateTopic {
             assignments: vec![nodes(replicas)],
             configs: configs.iter().map(own).collect(),
             ..create(name)

@@ -2,16 +2,15 @@
 
 use ottla_metadata::ConfigResource;
 use ottla_model::ErrorCode;
-use ottla_model::admin::AlterGroup;
+use ottla_model::admin::{AdminReply, AlterGroup};
 use ottla_model::config::{GroupConfig, Scope};
 use ottla_model::error::ApiError;
 use ottla_model::limits::CONFIGURED_GROUPS_MAX;
 
 use crate::draft::Draft;
-use crate::request::Reply;
 use crate::settings::{Changes, invalid};
 
-pub(crate) fn alter_group(draft: &mut Draft, request: AlterGroup) -> Result<Reply, ApiError> {
+pub(crate) fn alter_group(draft: &mut Draft, request: AlterGroup) -> Result<AdminReply, ApiError> {
     let (image, group) = (draft.image(), request.group);
     if !(1..=i16::MAX as usize).contains(&group.len()) {
         let message = "a group id must have 1 to 32767 bytes";
@@ -39,19 +38,20 @@ pub(crate) fn alter_group(draft: &mut Draft, request: AlterGroup) -> Result<Repl
     for record in records.into_iter().filter(|_| !request.validate_only) {
         draft.push(record)?;
     }
-    Ok(Reply::Done)
+    Ok(AdminReply::Done)
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_model::admin::AdminRequest;
+
     use super::*;
-    use crate::Request;
     use crate::fixture::Fixture;
 
     const SESSION: &str = "consumer.session.timeout.ms";
 
-    fn alter(value: Option<&str>) -> Request {
-        Request::AlterGroup(AlterGroup {
+    fn alter(value: Option<&str>) -> AdminRequest {
+        AdminRequest::AlterGroup(AlterGroup {
             group: "g".to_owned(),
             set: Vec::from_iter(value.map(|it| (SESSION.to_owned(), it.to_owned()))),
             unset: Vec::from_iter(value.is_none().then(|| SESSION.to_owned())),
@@ -92,11 +92,13 @@ mod tests {
         );
         fixture.must(alter(Some("3001")));
         let name = "group.consumer.heartbeat.interval.ms".to_owned();
-        let refused = fixture.refused(Request::AlterCluster(ottla_model::admin::AlterCluster {
-            set: vec![(name, "4000".to_owned())],
-            unset: Vec::new(),
-            validate_only: false,
-        }));
+        let refused = fixture.refused(AdminRequest::AlterCluster(
+            ottla_model::admin::AlterCluster {
+                set: vec![(name, "4000".to_owned())],
+                unset: Vec::new(),
+                validate_only: false,
+            },
+        ));
         assert!(refused.message.contains("group g"), "{refused}");
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use ottla_metadata::{LEVEL_0_2, MetadataImage, TopicImage};
-use ottla_model::admin::AlterTopic;
+use ottla_model::admin::{AdminReply, AlterTopic, TopicCreated};
 use ottla_model::config::{ClusterConfig, Overrides, TRANSACTION_MIN_ISR, TopicConfig};
 use ottla_model::error::ApiError;
 use ottla_model::name::TopicName;
@@ -13,7 +13,6 @@ use ottla_model::{ErrorCode, NodeId, TopicId};
 use crate::draft::Draft;
 use crate::placement::place;
 use crate::release::check_level;
-use crate::request::Reply;
 use crate::topic::{check_replication_factor, seed, write_topic};
 use crate::topic_config::alter_topic;
 
@@ -51,7 +50,11 @@ const INTERNAL_TOPICS: &[InternalTopic] = &[
 ];
 
 /// Creates an internal topic.
-pub(crate) fn create(draft: &mut Draft, random: u128, name: &TopicName) -> Result<Reply, ApiError> {
+pub(crate) fn create(
+    draft: &mut Draft,
+    random: u128,
+    name: &TopicName,
+) -> Result<AdminReply, ApiError> {
     let known = INTERNAL_TOPICS.iter().find(|it| it.name == name.as_str());
     let wanted = known.ok_or_else(|| {
         let message = format!("there is no internal topic {name}");
@@ -68,11 +71,11 @@ pub(crate) fn create(draft: &mut Draft, random: u128, name: &TopicName) -> Resul
     let partitions = (wanted.partitions)(image.cluster_config());
     let assignments = place(image, None, partitions, factor, seed(random));
     let topic = TopicId::from_random(random);
-    let reply = Reply::TopicCreated {
+    let reply = AdminReply::TopicCreated(TopicCreated {
         topic,
         partitions: i32::try_from(partitions).unwrap_or(i32::MAX),
-        replication_factor: i16::try_from(factor).unwrap_or(i16::MAX),
-    };
+        replication_factor: i32::try_from(factor).unwrap_or(i32::MAX),
+    });
     let min_isr = transactions_min_isr(image);
     let min_isr = min_isr.as_deref().filter(|_| wanted.name == TRANSACTIONS);
     let configs = wanted.configs.iter().copied();
@@ -136,10 +139,9 @@ pub(crate) fn check_config(topic: &TopicImage, own: &Overrides<'_>) -> Result<()
 
 #[cfg(test)]
 mod tests {
-    use ottla_model::admin::{DrainBroker, Reassign};
+    use ottla_model::admin::{AdminRequest, DrainBroker, Reassign};
 
     use super::*;
-    use crate::Request;
     use crate::balance::next_moves;
     use crate::fixture::Fixture;
 
@@ -147,7 +149,7 @@ mod tests {
     fn the_groups_topic_is_created_once() {
         let mut fixture = Fixture::with_brokers(3);
         let name = TopicName::new("__consumer_offsets").unwrap();
-        let create = || Request::CreateInternalTopic(name.clone());
+        let create = || AdminRequest::CreateInternalTopic(name.clone());
         fixture.must(create());
         let topic = fixture.image().topic_by_name(name.as_str()).unwrap();
         assert_eq!(topic.partition_count(), 50);
@@ -162,12 +164,12 @@ mod tests {
     fn only_known_internal_topics_are_created() {
         let mut fixture = Fixture::with_brokers(1);
         let name = TopicName::new("__mine").unwrap();
-        let refused = fixture.refused(Request::CreateInternalTopic(name));
+        let refused = fixture.refused(AdminRequest::CreateInternalTopic(name));
         assert_eq!(refused.code, ErrorCode::InvalidTopic);
     }
 
     fn create_transactions(fixture: &mut Fixture) -> TopicId {
-        fixture.must(Request::CreateInternalTopic(
+        fixture.must(AdminRequest::CreateInternalTopic(
             TopicName::new(TRANSACTIONS).unwrap(),
         ));
         fixture.image().topic_by_name(TRANSACTIONS).unwrap().id
@@ -180,7 +182,7 @@ mod tests {
         if let Some(it) = moves.into_iter().find(|it| it.id.partition.0 == 0) {
             let isr: Vec<_> = it.to.iter().map(|node| node.0).collect();
             let (id, replicas) = (it.id, Some(it.to));
-            fixture.must(Request::Reassign(vec![Reassign { id, replicas }]));
+            fixture.must(AdminRequest::Reassign(vec![Reassign { id, replicas }]));
             if fixture.partition(topic).is_reassigning() {
                 let result = fixture.alter(topic, &isr);
                 assert!(!fixture.partition(topic).is_reassigning(), "{result:?}");
@@ -204,7 +206,7 @@ mod tests {
         assert_eq!(balanced(&mut fixture, topic), (4, 3));
         for (drains, expected) in [(true, (3, 2)), (false, (4, 3))] {
             let broker = NodeId(4);
-            fixture.must(Request::Drain(DrainBroker { broker, drains }));
+            fixture.must(AdminRequest::DrainBroker(DrainBroker { broker, drains }));
             assert_eq!(balanced(&mut fixture, topic), expected);
         }
     }
@@ -230,7 +232,7 @@ mod tests {
             (vec![(policy(), "compact,delete".to_owned())], vec![]),
             (vec![], vec![policy()]),
         ] {
-            let refused = fixture.refused(Request::AlterTopic(AlterTopic {
+            let refused = fixture.refused(AdminRequest::AlterTopic(AlterTopic {
                 name: TopicName::new(TRANSACTIONS).unwrap(),
                 set,
                 unset,

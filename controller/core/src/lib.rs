@@ -5,6 +5,7 @@
 //! records change the cluster.
 
 mod access;
+mod admin;
 mod alter_partition;
 pub mod balance;
 mod beat;

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use ottla_metadata::{
     Cause, LEVEL_0_2, LeaderChange, MetadataImage, PartitionChanged, PartitionImage,
 };
-use ottla_model::admin::Reassign;
+use ottla_model::admin::{AdminReply, Reassign};
 use ottla_model::error::ApiError;
 use ottla_model::limits::METADATA_RECORDS_PER_REQUEST_MAX;
 use ottla_model::{ErrorCode, NodeId, TopicIdPartition};
@@ -18,18 +18,17 @@ use crate::draft::Draft;
 use crate::election::decide_state;
 use crate::partition_change::Wish;
 use crate::release::check_level;
-use crate::request::Reply;
 use crate::topic::assignment_fault;
 
 /// The records of one reassignment: its begin and, if nothing has to be copied, its end.
 const RECORDS_EACH: usize = 2;
 
-/// Answers [`crate::Request::Reassign`]: each partition succeeds or fails on its own.
+/// Answers `AdminRequest::Reassign`: each partition succeeds or fails on its own.
 pub(crate) fn reassign(
     draft: &mut Draft,
     gone: &BTreeSet<NodeId>,
     requests: &[Reassign],
-) -> Result<Reply, ApiError> {
+) -> Result<AdminReply, ApiError> {
     check_level(draft.image(), LEVEL_0_2, "partitions that move")?;
     let most = METADATA_RECORDS_PER_REQUEST_MAX / RECORDS_EACH;
     if requests.len() > most {
@@ -46,7 +45,7 @@ pub(crate) fn reassign(
             None => cancel(draft, gone, request.id),
         });
     }
-    Ok(Reply::Reassigned(results))
+    Ok(AdminReply::Reassigned(results))
 }
 
 fn partition_of(image: &MetadataImage, id: TopicIdPartition) -> Result<&PartitionImage, ApiError> {
@@ -179,18 +178,21 @@ fn without(nodes: &[NodeId], others: &[NodeId]) -> Vec<NodeId> {
 #[cfg(test)]
 mod tests {
     use ottla_model::TopicId;
+    use ottla_model::admin::AdminRequest;
 
     use super::*;
+    use crate::Reply;
     use crate::fixture::{Fixture, first, nodes};
-    use crate::request::Request;
 
     fn ask(fixture: &mut Fixture, topic: TopicId, to: Option<&[i32]>) -> Result<(), ErrorCode> {
         let request = Reassign {
             id: first(topic),
             replicas: to.map(nodes),
         };
-        match fixture.decide(Request::Reassign(vec![request])) {
-            Ok((Reply::Reassigned(results), _)) => results[0].clone().map_err(|error| error.code),
+        match fixture.decide(AdminRequest::Reassign(vec![request])) {
+            Ok((Reply::Admin(AdminReply::Reassigned(results)), _)) => {
+                results[0].clone().map_err(|error| error.code)
+            }
             other => panic!("{other:?}"),
         }
     }

@@ -6,11 +6,10 @@ use ottla_metadata::{
     FeatureLevelChanged, LEVEL_FEATURE, LEVEL_NEWEST, LEVELS, Level, MetadataImage, release,
 };
 use ottla_model::ErrorCode;
-use ottla_model::admin::Upgraded;
+use ottla_model::admin::{AdminReply, Upgraded};
 use ottla_model::error::ApiError;
 
 use crate::draft::Draft;
-use crate::request::Reply;
 
 /// Refuses `what`, which came with feature level `needed`, while the cluster is at an earlier one
 /// or a registered node does not know it.
@@ -74,7 +73,7 @@ fn older_node(image: &MetadataImage, than: (u32, u32)) -> Option<Older> {
 }
 
 /// Raises the feature level to the newest, or only checks whether that is possible.
-pub(crate) fn upgrade(draft: &mut Draft, validate_only: bool) -> Result<Reply, ApiError> {
+pub(crate) fn upgrade(draft: &mut Draft, validate_only: bool) -> Result<AdminReply, ApiError> {
     let image = draft.image();
     let before = image.level();
     let newest = newest();
@@ -95,7 +94,7 @@ pub(crate) fn upgrade(draft: &mut Draft, validate_only: bool) -> Result<Reply, A
     }
     let new = LEVELS.iter().filter(|level| level.number > before);
     let gains = new.flat_map(|level| level.gains.iter().map(|it| (*it).to_owned()));
-    let reply = Reply::Upgraded(Upgraded {
+    let reply = AdminReply::Upgraded(Upgraded {
         before,
         level: newest.number.max(before),
         gains: gains.collect(),

@@ -2,17 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use ottla_access::AccessChange;
 use ottla_metadata::{Cause, Endpoint, Predecessor, QuorumChanged};
-use ottla_model::admin::{
-    AlterCluster, AlterGroup, AlterTopic, CreatePartitions, CreateTopic, DeleteTopic, DrainBroker,
-    ElectLeaders, Election, Reassign, UnregisterBroker, Upgraded,
-};
+use ottla_model::admin::{AdminReply, AdminRequest};
 use ottla_model::error::ApiError;
-use ottla_model::name::TopicName;
 use ottla_model::{
     BrokerEpoch, ClusterId, DirectoryId, IncarnationId, LeaderEpoch, NodeId, PartitionEpoch,
-    ProducerId, TopicId, TopicIdPartition,
+    ProducerId, TopicIdPartition,
 };
 
 /// A request for a decision.
@@ -47,30 +42,14 @@ pub enum Request {
         broker: NodeId,
         broker_epoch: BrokerEpoch,
     },
-    UnregisterBroker(UnregisterBroker),
-    CreateTopic(CreateTopic),
-    CreateInternalTopic(TopicName),
-    AlterTopic(AlterTopic),
-    AlterCluster(AlterCluster),
-    AlterGroup(AlterGroup),
-    AlterAccess(Vec<AccessChange>),
+    /// A change that a client or the balancer requests.
+    Admin(AdminRequest),
     /// A change that a user makes, as `User:NAME`.
     Authored {
         principal: String,
         change: Box<Request>,
     },
-    CreatePartitions(CreatePartitions),
-    DeleteTopic(DeleteTopic),
-    ElectLeaders(ElectLeaders),
     AlterPartitions(AlterPartitions),
-    /// Moves partitions to other brokers, or cancels that.
-    Reassign(Vec<Reassign>),
-    /// Marks a broker to be emptied, or not any more.
-    Drain(DrainBroker),
-    /// Raises the feature level of the cluster.
-    Upgrade {
-        validate_only: bool,
-    },
     ReportDamage(ReportDamage),
     /// Adds a controller to the quorum, or removes it. The shell has checked the change with
     /// [`crate::quorum::plan`].
@@ -80,6 +59,12 @@ pub enum Request {
         broker: NodeId,
         broker_epoch: BrokerEpoch,
     },
+}
+
+impl From<AdminRequest> for Request {
+    fn from(request: AdminRequest) -> Request {
+        Request::Admin(request)
+    }
 }
 
 /// Registers the endpoint of a controller.
@@ -158,27 +143,13 @@ pub enum Reply {
         /// Its static settings that are not in effect because most brokers differ: `name=value`.
         outvoted: Vec<String>,
     },
-    /// With `validate_only`, what would have been created.
-    TopicCreated {
-        topic: TopicId,
-        partitions: i32,
-        replication_factor: i16,
-    },
-    TopicDeleted {
-        topic: TopicId,
-    },
+    /// The reply to [`Request::Admin`].
+    Admin(AdminReply),
     /// One answer per proposal, in order.
     PartitionsAltered(Vec<Result<(), ApiError>>),
-    /// One answer per partition, in order. A partition moves once its new replicas are in sync.
-    Reassigned(Vec<Result<(), ApiError>>),
     /// The ids from `first` on, `count` of them.
     ProducerIds {
         first: ProducerId,
         count: i64,
     },
-    /// One result for each partition that was named. Of all partitions, only those that needed an
-    /// election.
-    Elected(Vec<Election>),
-    /// With `validate_only`, what would have changed.
-    Upgraded(Upgraded),
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_metadata::{MetadataDelta, MetadataImage, MetadataRecord, PartitionImage, TopicImage};
-use ottla_model::admin::{AlterTopic, CreateTopic, DeleteTopic, ElectLeaders};
+use ottla_model::admin::{AdminRequest, AlterTopic, CreateTopic, DeleteTopic, ElectLeaders};
 use ottla_model::name::TopicName;
 use ottla_model::{
     DirectoryId, IncarnationId, Instant, LeaderEpoch, MetadataOffset, NodeId, TopicIdPartition,
@@ -67,22 +67,24 @@ impl World {
             cluster_id: CLUSTER,
         });
         // Short enough for leadership to return within a run.
-        world.request(Request::AlterCluster(ottla_model::admin::AlterCluster {
-            set: vec![("auto.leader.rebalance.delay.ms".into(), "5000".into())],
-            unset: Vec::new(),
-            validate_only: false,
-        }));
+        world.request(AdminRequest::AlterCluster(
+            ottla_model::admin::AlterCluster {
+                set: vec![("auto.leader.rebalance.delay.ms".into(), "5000".into())],
+                unset: Vec::new(),
+                validate_only: false,
+            },
+        ));
         (1..=BROKERS).for_each(|id| world.start(id));
         world
     }
 
     /// Decides, commits and checks. A refusal is fine: steps are random.
-    fn request(&mut self, request: Request) -> bool {
+    fn request(&mut self, request: impl Into<Request>) -> bool {
         let mut records = Vec::new();
         self.random += 0x1234_5678_9abc_def1_0000_0001;
         let reply = self
             .core
-            .decide(self.now, self.random, request, &mut records);
+            .decide(self.now, self.random, request.into(), &mut records);
         if let Err(error) = &reply {
             assert_ne!(
                 error.code,
@@ -357,7 +359,7 @@ impl World {
         let name = format!("t{}", pick % 6);
         if self.committed.topic_by_name(&name).is_some() && factor.is_multiple_of(3) {
             let name = TopicName::new(name).unwrap();
-            self.request(Request::DeleteTopic(DeleteTopic {
+            self.request(AdminRequest::DeleteTopic(DeleteTopic {
                 name,
                 topic: None,
                 repeated_for: None,
@@ -367,14 +369,14 @@ impl World {
                 "min.insync.replicas".to_owned(),
                 (1 + factor / 3 % 3).to_string(),
             )];
-            self.request(Request::AlterTopic(AlterTopic {
+            self.request(AdminRequest::AlterTopic(AlterTopic {
                 name: TopicName::new(name).unwrap(),
                 set,
                 unset: Vec::new(),
                 validate_only: false,
             }));
         } else {
-            self.request(Request::CreateTopic(CreateTopic {
+            self.request(AdminRequest::CreateTopic(CreateTopic {
                 partitions: Some(i32::from(pick % 4) + 1),
                 replication_factor: Some(i16::from(factor % 4)),
                 ..create(&name)
@@ -385,7 +387,7 @@ impl World {
     /// Another controller takes over; what was decided and not committed is lost.
     fn fail_over(&mut self) {
         let mut lost = Vec::new();
-        let request = Request::CreateTopic(create("lost"));
+        let request = AdminRequest::CreateTopic(create("lost")).into();
         let _ = self
             .core
             .decide(self.now, self.random + 7, request, &mut lost);
@@ -425,7 +427,7 @@ impl World {
             11 if b.is_multiple_of(4) => self.fail_over(),
             13 => drop(self.cut.insert(id)),
             12 => {
-                self.request(Request::ElectLeaders(ElectLeaders {
+                self.request(AdminRequest::ElectLeaders(ElectLeaders {
                     partitions: None,
                     unclean: false,
                 }));

@@ -8,7 +8,7 @@ use ottla_metadata::{
     ConfigChanged, ConfigResource, LEVEL_0_3, MetadataImage, PartitionCreated, TopicCreated,
     TopicDeleted, TopicImage,
 };
-use ottla_model::admin::{CreatePartitions, CreateTopic, DeleteTopic};
+use ottla_model::admin::{self, AdminReply, CreatePartitions, CreateTopic, DeleteTopic};
 use ottla_model::config::Scope;
 use ottla_model::error::ApiError;
 use ottla_model::limits::{
@@ -20,7 +20,6 @@ use ottla_model::{ErrorCode, NodeId, PartitionIndex, TopicId};
 use crate::draft::Draft;
 use crate::placement::{place, usable_brokers};
 use crate::release::check_level;
-use crate::request::Reply;
 use crate::settings::Changes;
 
 #[cfg(test)]
@@ -31,7 +30,7 @@ pub(crate) fn create_topic(
     draft: &mut Draft,
     random: u128,
     request: CreateTopic,
-) -> Result<Reply, ApiError> {
+) -> Result<AdminReply, ApiError> {
     if let Some(reply) = created_before(draft.image(), &request) {
         return Ok(reply);
     }
@@ -43,11 +42,11 @@ pub(crate) fn create_topic(
         Some(request_id) => id_for_request(request_id, random as u64),
         None => TopicId::from_random(random),
     };
-    let reply = Reply::TopicCreated {
+    let reply = AdminReply::TopicCreated(admin::TopicCreated {
         topic,
         partitions: i32::try_from(assignments.len()).unwrap_or(i32::MAX),
-        replication_factor: i16::try_from(assignments[0].len()).unwrap_or(i16::MAX),
-    };
+        replication_factor: i32::try_from(assignments[0].len()).unwrap_or(i32::MAX),
+    });
     if !request.validate_only {
         write_topic(draft, topic, request.name, configs.values(), assignments)?;
     }
@@ -80,14 +79,16 @@ fn id_for_request(request_id: u64, random: u64) -> TopicId {
 }
 
 /// The answer to a repeated request whose first attempt created the topic.
-fn created_before(image: &MetadataImage, request: &CreateTopic) -> Option<Reply> {
+fn created_before(image: &MetadataImage, request: &CreateTopic) -> Option<AdminReply> {
     let own = id_for_request(request.request_id?, 0);
     let topic = image.topic_by_name(request.name.as_str())?;
     let replicas = topic.partitions.front().map_or(0, |it| it.replicas.len());
-    (topic.id.as_bytes()[..8] == own.as_bytes()[..8]).then(|| Reply::TopicCreated {
-        topic: topic.id,
-        partitions: i32::try_from(topic.partition_count()).unwrap_or(i32::MAX),
-        replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
+    (topic.id.as_bytes()[..8] == own.as_bytes()[..8]).then(|| {
+        AdminReply::TopicCreated(admin::TopicCreated {
+            topic: topic.id,
+            partitions: i32::try_from(topic.partition_count()).unwrap_or(i32::MAX),
+            replication_factor: i32::try_from(replicas).unwrap_or(i32::MAX),
+        })
     })
 }
 
@@ -96,14 +97,14 @@ pub(crate) fn create_partitions(
     draft: &mut Draft,
     random: u128,
     request: CreatePartitions,
-) -> Result<Reply, ApiError> {
+) -> Result<AdminReply, ApiError> {
     let image = draft.image();
     let topic = find_topic(image, &request.name)?;
     let (id, present) = (topic.id, topic.partition_count());
     let total = check_partition_count(request.total).map_err(|error| error.in_field("total"))?;
     let before = request.repeated_from.map(usize::try_from);
     if total <= present && before.is_some_and(|before| before.is_ok_and(|it| it < total)) {
-        return Ok(Reply::Done);
+        return Ok(AdminReply::Done);
     }
     if total <= present {
         let message = format!(
@@ -131,15 +132,18 @@ pub(crate) fn create_partitions(
     if !request.validate_only {
         push_partitions(draft, id, present, assignments)?;
     }
-    Ok(Reply::Done)
+    Ok(AdminReply::Done)
 }
 
 /// Deletes a topic with everything in it.
-pub(crate) fn delete_topic(draft: &mut Draft, request: DeleteTopic) -> Result<Reply, ApiError> {
+pub(crate) fn delete_topic(
+    draft: &mut Draft,
+    request: DeleteTopic,
+) -> Result<AdminReply, ApiError> {
     if let Some(topic) = request.repeated_for {
         let current = draft.image().topic_by_name(request.name.as_str());
         if current.is_none_or(|current| current.id != topic) {
-            return Ok(Reply::TopicDeleted { topic });
+            return Ok(AdminReply::TopicDeleted(topic));
         }
     }
     if !draft.image().cluster_config().deletes_topics {
@@ -154,7 +158,7 @@ pub(crate) fn delete_topic(draft: &mut Draft, request: DeleteTopic) -> Result<Re
         return Err(ApiError::new(ErrorCode::InconsistentTopicId, message).in_field("topic"));
     }
     draft.push(TopicDeleted { topic })?;
-    Ok(Reply::TopicDeleted { topic })
+    Ok(AdminReply::TopicDeleted(topic))
 }
 
 /// The topic of this name.

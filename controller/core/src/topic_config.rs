@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ottla_metadata::{
     Cause, ConfigChanged, ConfigResource, PartitionChanged, TopicImage, overrides,
 };
-use ottla_model::admin::AlterTopic;
+use ottla_model::admin::{AdminReply, AlterTopic};
 use ottla_model::config::{Scope, TopicConfig};
 use ottla_model::error::ApiError;
 use ottla_model::limits::METADATA_RECORDS_PER_REQUEST_MAX;
@@ -14,7 +14,6 @@ use ottla_model::{ErrorCode, NodeId, TopicId};
 use crate::draft::Draft;
 use crate::election::elect_leaderless;
 use crate::internal_topic;
-use crate::request::Reply;
 use crate::settings::Changes;
 use crate::topic::find_topic;
 
@@ -23,7 +22,7 @@ pub(crate) fn alter_topic(
     draft: &mut Draft,
     gone: &BTreeSet<NodeId>,
     request: &AlterTopic,
-) -> Result<Reply, ApiError> {
+) -> Result<AdminReply, ApiError> {
     let image = draft.image();
     let topic = find_topic(image, &request.name)?;
     let changes = Changes::check(image, Scope::Topic, &request.set, &request.unset)?;
@@ -36,7 +35,7 @@ pub(crate) fn alter_topic(
     if !request.validate_only {
         reconfiguration.write(draft, gone)?;
     }
-    Ok(Reply::Done)
+    Ok(AdminReply::Done)
 }
 
 /// Changed settings with their consequences. Where the ISR is large enough under the new

@@ -5,16 +5,15 @@
 use std::collections::BTreeSet;
 
 use ottla_metadata::{BrokerRegistration, BrokerUnregistered, Cause, MetadataImage};
-use ottla_model::admin::UnregisterBroker;
+use ottla_model::admin::{AdminReply, UnregisterBroker};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, Instant, NodeId, TopicIdPartition};
 
 use crate::damage::forget_all_replicas;
 use crate::draft::Draft;
-use crate::request::Reply;
 use crate::session::{Liveness, Sessions};
 
-/// Answers [`crate::Request::UnregisterBroker`]. The partitions change first and the broker last,
+/// Answers `AdminRequest::UnregisterBroker`. The partitions change first and the broker last,
 /// so that every prefix of the records is a state the cluster may be in.
 pub(crate) fn unregister_broker(
     draft: &mut Draft,
@@ -22,7 +21,7 @@ pub(crate) fn unregister_broker(
     now: Instant,
     gone: &BTreeSet<NodeId>,
     request: &UnregisterBroker,
-) -> Result<Reply, ApiError> {
+) -> Result<AdminReply, ApiError> {
     let broker = request.broker;
     let Some(registration) = draft.image().broker(broker) else {
         let message = format!("broker {broker} is not registered");
@@ -38,7 +37,7 @@ pub(crate) fn unregister_broker(
         broker,
         broker_epoch: epoch,
     })?;
-    Ok(Reply::Done)
+    Ok(AdminReply::Done)
 }
 
 fn check_stopped(
@@ -101,13 +100,13 @@ mod tests {
     use std::time::Duration;
 
     use ottla_metadata::MetadataRecord;
+    use ottla_model::admin::AdminRequest;
 
     use super::*;
     use crate::fixture::Fixture;
-    use crate::request::Request;
 
-    fn unregister(broker: i32, force: bool) -> Request {
-        Request::UnregisterBroker(UnregisterBroker {
+    fn unregister(broker: i32, force: bool) -> AdminRequest {
+        AdminRequest::UnregisterBroker(UnregisterBroker {
             broker: NodeId(broker),
             force,
         })

@@ -7,7 +7,7 @@ use ottla_controller_core::{
     AlterPartition, AlterPartitions, RegisterBroker, Reply, ReportDamage, Request,
 };
 use ottla_metadata::{Endpoint, MetadataImage};
-use ottla_model::admin::ElectLeaders;
+use ottla_model::admin::AdminRequest;
 use ottla_model::error::ApiError;
 use ottla_model::limits::{LISTENERS_MAX, NODE_TEXT_BYTES_MAX};
 use ottla_model::{
@@ -17,6 +17,7 @@ use ottla_model::{
 use ottla_proto::admin::{self, partition_result};
 use ottla_proto::convert::topic_id_partition;
 use ottla_proto::v1;
+use ottla_proto::v1::decide_response::Response as Answer;
 
 type Converted<T> = Result<T, ApiError>;
 
@@ -185,14 +186,6 @@ pub fn partitions_altered(reply: Reply) -> Converted<v1::AlterPartitionsResponse
     Ok(v1::AlterPartitionsResponse { results })
 }
 
-pub fn reassigned(reply: Reply) -> Converted<v1::ReassignPartitionsResponse> {
-    let Reply::Reassigned(results) = reply else {
-        return Err(unexpected(&reply));
-    };
-    let results = results.into_iter().map(partition_result).collect();
-    Ok(v1::ReassignPartitionsResponse { results })
-}
-
 pub fn allocate_producer_ids(wire: v1::AllocateProducerIdsRequest) -> Request {
     let v1::AllocateProducerIdsRequest {
         broker_id,
@@ -214,71 +207,29 @@ pub fn producer_ids(reply: Reply) -> Converted<v1::AllocateProducerIdsResponse> 
     }
 }
 
-pub fn topic_created(reply: Reply, name: String) -> Converted<v1::CreateTopicResponse> {
-    match reply {
-        Reply::TopicCreated {
-            topic,
-            partitions,
-            replication_factor,
-        } => Ok(v1::CreateTopicResponse {
-            topic_id: topic.as_bytes().to_vec().into(),
-            name,
-            partitions,
-            replication_factor: i32::from(replication_factor),
-        }),
-        other => Err(unexpected(&other)),
-    }
-}
-
-pub fn topic_deleted(reply: Reply) -> Converted<v1::DeleteTopicResponse> {
-    match reply {
-        Reply::TopicDeleted { topic } => Ok(v1::DeleteTopicResponse {
-            topic_id: topic.as_bytes().to_vec().into(),
-        }),
-        other => Err(unexpected(&other)),
-    }
-}
-
-/// Partitions may be named by the topic's name; `image` knows their ids.
-pub fn elect_leaders(wire: v1::ElectLeadersRequest, image: &MetadataImage) -> Converted<Request> {
-    let v1::ElectLeadersRequest {
-        partitions,
-        unclean,
+/// A partition may be named by the topic's name; `image` knows its id.
+pub fn partition(wire: &v1::TopicPartition, image: &MetadataImage) -> Converted<TopicIdPartition> {
+    let v1::TopicPartition {
+        topic,
+        topic_id: id,
+        partition,
     } = wire;
-    let id = |wire: v1::TopicPartition| {
-        let v1::TopicPartition {
-            topic,
-            topic_id: id,
-            partition,
-        } = wire;
-        if !id.is_empty() {
-            return topic_id_partition(&id, partition, "partitions.topic_id");
-        }
-        let known = image.topic_by_name(&topic).ok_or_else(|| {
-            let message = format!("topic {topic} does not exist");
-            ApiError::new(ErrorCode::UnknownTopicOrPartition, message).in_field("partitions.topic")
-        })?;
-        Ok(TopicIdPartition::new(known.id, PartitionIndex(partition)))
+    if !id.is_empty() {
+        return topic_id_partition(id, *partition, "partitions.topic_id");
+    }
+    let known = image.topic_by_name(topic).ok_or_else(|| {
+        let message = format!("topic {topic} does not exist");
+        ApiError::new(ErrorCode::UnknownTopicOrPartition, message).in_field("partitions.topic")
+    })?;
+    Ok(TopicIdPartition::new(known.id, PartitionIndex(*partition)))
+}
+
+pub fn admin_answer(request: &AdminRequest, reply: &Reply) -> Converted<Answer> {
+    let answer = match reply {
+        Reply::Admin(reply) => admin::encode_reply(request, reply),
+        _ => None,
     };
-    let ids: Vec<_> = partitions.into_iter().map(id).collect::<Converted<_>>()?;
-    Ok(Request::ElectLeaders(ElectLeaders {
-        partitions: Some(ids).filter(|ids| !ids.is_empty()),
-        unclean,
-    }))
-}
-
-pub fn elected(reply: Reply) -> Converted<v1::ElectLeadersResponse> {
-    match reply {
-        Reply::Elected(elections) => Ok(admin::elected(&elections)),
-        other => Err(unexpected(&other)),
-    }
-}
-
-pub fn upgraded(reply: Reply) -> Converted<v1::UpgradeClusterResponse> {
-    match reply {
-        Reply::Upgraded(upgraded) => Ok(admin::upgraded(upgraded)),
-        other => Err(unexpected(&other)),
-    }
+    answer.ok_or_else(|| unexpected(reply))
 }
 
 /// Checks for a reply without content.

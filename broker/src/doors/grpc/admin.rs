@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_access::Operation;
-use ottla_model::admin::{AdminReply, AdminRequest, ElectLeaders};
+use ottla_model::admin::AdminReply;
 use ottla_model::config::{Scope, Setting};
 use ottla_model::error::ApiError;
 use ottla_proto::status::to_status;
 use ottla_proto::v1::admin_service_server::AdminService;
+use ottla_proto::v1::decide_request::Request as Wire;
 use ottla_proto::{admin, v1};
 use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
@@ -44,12 +45,17 @@ impl AdminRpc {
     async fn change<T>(
         &self,
         request: Request<T>,
-        read: impl FnOnce(T) -> Result<AdminRequest, ApiError>,
+        kind: impl FnOnce(T) -> Wire,
     ) -> Result<AdminReply, Status> {
         let broker = self.broker()?;
         let caller = caller(&request, Listener::Client);
         let deadline = deadline(&request);
-        let change = read(request.into_inner()).map_err(|error| to_status(&error))?;
+        let image = broker.image.current();
+        let change = admin::decode_request(Some(kind(request.into_inner())), move |named| {
+            let found = find(&image, named::partition_ref(named));
+            found.map_err(|error| error.in_field("partitions"))
+        });
+        let change = change.map_err(|error| to_status(&error))?;
         let changed = topics::change(broker, &caller, deadline, change).await;
         changed.map_err(|refused| refusal(&refused))
     }
@@ -80,15 +86,11 @@ impl AdminService for AdminRpc {
         request: Request<v1::CreateTopicRequest>,
     ) -> Result<Response<v1::CreateTopicResponse>, Status> {
         let name = request.get_ref().name.clone();
-        let read = |wire| admin::create_topic(wire).map(AdminRequest::CreateTopic);
-        let changed = self.change(request, read).await;
+        let changed = self.change(request, Wire::CreateTopic).await;
         match changed.map_err(|refused| about(&name, refused))? {
-            AdminReply::TopicCreated(created) => Ok(Response::new(v1::CreateTopicResponse {
-                topic_id: Bytes::copy_from_slice(created.topic.as_bytes()),
-                name,
-                partitions: created.partitions,
-                replication_factor: created.replication_factor,
-            })),
+            AdminReply::TopicCreated(created) => {
+                Ok(Response::new(admin::topic_created(&created, name)))
+            }
             _ => Err(unexpected()),
         }
     }
@@ -120,8 +122,7 @@ impl AdminService for AdminRpc {
         request: Request<v1::AlterTopicRequest>,
     ) -> Result<Response<v1::AlterTopicResponse>, Status> {
         let name = request.get_ref().name.clone();
-        let read = |wire| admin::alter_topic(wire).map(AdminRequest::AlterTopic);
-        let changed = self.change(request, read).await;
+        let changed = self.change(request, Wire::AlterTopic).await;
         changed.map_err(|refused| about(&name, refused))?;
         Ok(Response::new(v1::AlterTopicResponse {}))
     }
@@ -130,8 +131,7 @@ impl AdminService for AdminRpc {
         &self,
         request: Request<v1::AlterClusterRequest>,
     ) -> Result<Response<v1::AlterClusterResponse>, Status> {
-        let read = |wire| Ok(AdminRequest::AlterCluster(admin::alter_cluster(wire)));
-        self.change(request, read).await?;
+        self.change(request, Wire::AlterCluster).await?;
         Ok(Response::new(v1::AlterClusterResponse {}))
     }
 
@@ -158,8 +158,7 @@ impl AdminService for AdminRpc {
         &self,
         request: Request<v1::AlterGroupConfigsRequest>,
     ) -> Result<Response<v1::AlterGroupConfigsResponse>, Status> {
-        let read = |wire| Ok(AdminRequest::AlterGroup(admin::alter_group(wire)));
-        self.change(request, read).await?;
+        self.change(request, Wire::AlterGroupConfigs).await?;
         Ok(Response::new(v1::AlterGroupConfigsResponse {}))
     }
 
@@ -180,8 +179,7 @@ impl AdminService for AdminRpc {
         request: Request<v1::CreatePartitionsRequest>,
     ) -> Result<Response<v1::CreatePartitionsResponse>, Status> {
         let name = request.get_ref().name.clone();
-        let read = |wire| admin::create_partitions(wire).map(AdminRequest::CreatePartitions);
-        let changed = self.change(request, read).await;
+        let changed = self.change(request, Wire::CreatePartitions).await;
         changed.map_err(|refused| about(&name, refused))?;
         Ok(Response::new(v1::CreatePartitionsResponse {}))
     }
@@ -191,12 +189,9 @@ impl AdminService for AdminRpc {
         request: Request<v1::DeleteTopicRequest>,
     ) -> Result<Response<v1::DeleteTopicResponse>, Status> {
         let name = request.get_ref().name.clone();
-        let read = |wire| admin::delete_topic(wire).map(AdminRequest::DeleteTopic);
-        let changed = self.change(request, read).await;
+        let changed = self.change(request, Wire::DeleteTopic).await;
         match changed.map_err(|refused| about(&name, refused))? {
-            AdminReply::TopicDeleted(topic) => Ok(Response::new(v1::DeleteTopicResponse {
-                topic_id: Bytes::copy_from_slice(topic.as_bytes()),
-            })),
+            AdminReply::TopicDeleted(topic) => Ok(Response::new(admin::topic_deleted(topic))),
             _ => Err(unexpected()),
         }
     }
@@ -219,12 +214,7 @@ impl AdminService for AdminRpc {
         &self,
         request: Request<v1::UnregisterBrokerRequest>,
     ) -> Result<Response<v1::UnregisterBrokerResponse>, Status> {
-        let read = |wire| {
-            Ok(AdminRequest::UnregisterBroker(admin::unregister_broker(
-                wire,
-            )))
-        };
-        self.change(request, read).await?;
+        self.change(request, Wire::UnregisterBroker).await?;
         Ok(Response::new(v1::UnregisterBrokerResponse {}))
     }
 
@@ -232,8 +222,7 @@ impl AdminService for AdminRpc {
         &self,
         request: Request<v1::DrainBrokerRequest>,
     ) -> Result<Response<v1::DrainBrokerResponse>, Status> {
-        let read = |wire| Ok(AdminRequest::DrainBroker(admin::drain_broker(wire)));
-        self.change(request, read).await?;
+        self.change(request, Wire::DrainBroker).await?;
         Ok(Response::new(v1::DrainBrokerResponse {}))
     }
 
@@ -242,26 +231,10 @@ impl AdminService for AdminRpc {
         request: Request<v1::ElectLeadersRequest>,
     ) -> Result<Response<v1::ElectLeadersResponse>, Status> {
         let image = self.broker()?.image.current();
-        let read = |wire: v1::ElectLeadersRequest| {
-            let partitions = wire.partitions.iter().map(|named| {
-                let found = find(&image, named::partition_ref(named));
-                found.map_err(|error| error.in_field("partitions"))
-            });
-            let partitions = match wire.partitions.is_empty() {
-                true => None,
-                false => Some(partitions.collect::<Result<_, _>>()?),
-            };
-            Ok(AdminRequest::ElectLeaders(ElectLeaders {
-                partitions,
-                unclean: wire.unclean,
-            }))
-        };
-        let AdminReply::Elected(elected) = self.change(request, read).await? else {
+        let AdminReply::Elected(elected) = self.change(request, Wire::ElectLeaders).await? else {
             return Err(unexpected());
         };
-        let mut response = admin::elected(elected.partitions.as_deref().unwrap_or_default());
-        response.elected = elected.count;
-        response.results.take_if(|_| elected.partitions.is_none());
+        let mut response = admin::elected(&elected);
         for result in response
             .results
             .iter_mut()

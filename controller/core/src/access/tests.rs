@@ -1,6 +1,7 @@
 use ottla_access::{Entity, EntityName, Host, Limit, LimitKey, Operation, Pattern, PatternKind};
 use ottla_access::{Permission, ResourceKind, Rule, Who};
 use ottla_metadata::MetadataRecord;
+use ottla_model::admin::AdminRequest;
 
 use super::*;
 use crate::Request;
@@ -32,10 +33,10 @@ fn limit(key: LimitKey) -> AccessChange {
 fn only_what_changes_is_recorded() {
     let mut fixture = Fixture::with_brokers(1);
     let changes = vec![rule("t"), limit(LimitKey::ProducerByteRate), rule("t")];
-    let records = fixture.must(Request::AlterAccess(changes.clone()));
+    let records = fixture.must(AdminRequest::AlterAccess(changes.clone()));
     assert_eq!(records.len(), 2);
     assert!(matches!(records[0], MetadataRecord::AccessChanged(_)));
-    assert_eq!(fixture.must(Request::AlterAccess(changes)).len(), 0);
+    assert_eq!(fixture.must(AdminRequest::AlterAccess(changes)).len(), 0);
     assert_eq!(fixture.image().access.rules.len(), 1);
 }
 
@@ -43,7 +44,7 @@ fn only_what_changes_is_recorded() {
 fn one_bad_change_refuses_all_and_is_named() {
     let mut fixture = Fixture::with_brokers(1);
     let changes = vec![rule("t"), limit(LimitKey::ConnectionCreationRate)];
-    let error = fixture.refused(Request::AlterAccess(changes));
+    let error = fixture.refused(AdminRequest::AlterAccess(changes));
     assert_eq!(error.field.as_deref(), Some("changes[1]"));
     assert!(fixture.image().access.is_empty());
 }
@@ -56,7 +57,7 @@ fn a_node_that_cannot_read_the_records_keeps_them_out_of_the_log() {
     };
     old.version = "0.1.9".to_owned();
     fixture.must(Request::RegisterBroker(old));
-    let error = fixture.refused(Request::AlterAccess(vec![rule("t")]));
+    let error = fixture.refused(AdminRequest::AlterAccess(vec![rule("t")]));
     assert_eq!(error.code, ErrorCode::UnsupportedVersion);
     assert!(
         error.message.contains("broker 2 runs version 0.1.9"),

@@ -149,9 +149,10 @@ fn moving(image: &MetadataImage) -> impl Iterator<Item = (TopicIdPartition, &Par
 
 #[cfg(test)]
 mod tests {
+    use ottla_model::admin::AdminRequest;
+
     use super::*;
     use crate::fixture::Fixture;
-    use crate::request::Request;
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -214,7 +215,7 @@ mod tests {
                 id: it.id,
                 replicas: Some(it.to),
             });
-            fixture.must(Request::Reassign(moves.collect()));
+            fixture.must(AdminRequest::Reassign(moves.collect()));
             copied
         };
         (next(), next())

@@ -1,12 +1,13 @@
 use ottla_model::ErrorCode;
+use ottla_model::admin::AdminRequest;
 
 use super::*;
-use crate::Request;
 use crate::fixture::{Fixture, create};
+use crate::{Reply, Request};
 
-fn alter(set: &[(&str, &str)], unset: &[&str]) -> Request {
+fn alter(set: &[(&str, &str)], unset: &[&str]) -> AdminRequest {
     let own = |(name, value): &(&str, &str)| (String::from(*name), String::from(*value));
-    Request::AlterCluster(AlterCluster {
+    AdminRequest::AlterCluster(AlterCluster {
         set: set.iter().map(own).collect(),
         unset: unset.iter().map(|name| String::from(*name)).collect(),
         validate_only: false,
@@ -14,7 +15,7 @@ fn alter(set: &[(&str, &str)], unset: &[&str]) -> Request {
 }
 
 fn shape(fixture: &mut Fixture, topic: &str) -> (usize, usize) {
-    fixture.must(Request::CreateTopic(create(topic)));
+    fixture.must(AdminRequest::CreateTopic(create(topic)));
     let topic = fixture.image().topic_by_name(topic).unwrap();
     (topic.partition_count(), topic.partitions[0].replicas.len())
 }
@@ -67,8 +68,8 @@ fn a_default_holds_at_once_for_topics_without_a_value_of_their_own() {
     let mut fixture = Fixture::with_brokers(1);
     let mut own = create("own");
     own.configs = vec![("retention.ms".to_owned(), " 5".to_owned())];
-    fixture.must(Request::CreateTopic(own));
-    fixture.must(Request::CreateTopic(create("heir")));
+    fixture.must(AdminRequest::CreateTopic(own));
+    fixture.must(AdminRequest::CreateTopic(create("heir")));
     fixture.must(alter(&[("log.retention.hours", "3")], &[]));
     let retention = |name| {
         fixture
@@ -87,7 +88,7 @@ fn a_default_holds_at_once_for_topics_without_a_value_of_their_own() {
 #[test]
 fn a_default_has_the_consequences_of_a_topics_own_value() {
     let mut fixture = Fixture::with_brokers(3);
-    fixture.must(Request::CreateTopic(create("t")));
+    fixture.must(AdminRequest::CreateTopic(create("t")));
     let topic = fixture.image().topic_by_name("t").unwrap().id;
     let leader = fixture.partition(topic).leader.unwrap().0;
     let result = fixture.alter(topic, &[leader]);
@@ -113,7 +114,7 @@ fn configure(fixture: &mut Fixture, broker: i32, retention: Option<&str>) -> boo
 fn most_brokers_decide_a_static_setting_unless_a_command_has_set_it() {
     const WEEK: Option<i64> = Some(604_800_000);
     let mut fixture = Fixture::with_brokers(3);
-    fixture.must(Request::CreateTopic(create("t")));
+    fixture.must(AdminRequest::CreateTopic(create("t")));
     let retention = |it: &Fixture| it.image().topic_by_name("t").unwrap().config.retention_ms;
     for (broker, own, is_outvoted, expected) in [
         (1, Some("-1"), true, WEEK),

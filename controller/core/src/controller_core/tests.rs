@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use ottla_metadata::MetadataDelta;
-use ottla_model::admin::ElectLeaders;
+use ottla_model::admin::{AdminReply, AdminRequest, ElectLeaders};
 use ottla_model::{ClusterId, DirectoryId, TopicIdPartition};
 
 use super::*;
@@ -681,7 +681,7 @@ fn preferred_leaders_return_on_request() {
     assert_eq!(elect(&mut fixture, named(), false), unavailable);
     assert_eq!(elect(&mut fixture, None, false), unavailable);
     let unknown = first(ottla_model::TopicId::ZERO);
-    let error = fixture.refused(Request::ElectLeaders(ElectLeaders {
+    let error = fixture.refused(AdminRequest::ElectLeaders(ElectLeaders {
         partitions: Some(vec![first(topic), unknown]),
         unclean: false,
     }));
@@ -698,8 +698,11 @@ fn elect(
         partitions,
         unclean,
     };
-    match fixture.decide(Request::ElectLeaders(request)) {
-        Ok((Reply::Elected(elections), _)) => {
+    match fixture.decide(AdminRequest::ElectLeaders(request)) {
+        Ok((Reply::Admin(AdminReply::Elected(elected)), _)) => {
+            let elections = elected.partitions.unwrap();
+            let count = elections.iter().filter(|it| it.result.is_ok()).count();
+            assert_eq!(usize::try_from(elected.count), Ok(count));
             let results = elections.into_iter().map(|it| it.result);
             results.map(|it| it.map_err(|error| error.code)).collect()
         }
@@ -773,12 +776,27 @@ fn decisions_follow_each_other_before_anything_is_committed() {
     let committed = Arc::new(fixture.image().clone());
     let (now, core) = (fixture.now, &mut fixture.core);
     let mut out = Vec::new();
-    core.decide(now, 5, Request::CreateTopic(create("a")), &mut out)
-        .unwrap();
-    let again = core.decide(now, 6, Request::CreateTopic(create("a")), &mut out);
+    core.decide(
+        now,
+        5,
+        AdminRequest::CreateTopic(create("a")).into(),
+        &mut out,
+    )
+    .unwrap();
+    let again = core.decide(
+        now,
+        6,
+        AdminRequest::CreateTopic(create("a")).into(),
+        &mut out,
+    );
     assert_eq!(again.unwrap_err().code, ErrorCode::TopicAlreadyExists);
-    core.decide(now, 7, Request::CreateTopic(create("b")), &mut out)
-        .unwrap();
+    core.decide(
+        now,
+        7,
+        AdminRequest::CreateTopic(create("b")).into(),
+        &mut out,
+    )
+    .unwrap();
     let mut delta = MetadataDelta::new(Arc::clone(&committed));
     for record in &out {
         delta.replay(record).unwrap();
@@ -791,7 +809,7 @@ fn decisions_follow_each_other_before_anything_is_committed() {
 fn fencing_one_of_a_hundred_brokers_with_a_hundred_thousand_partitions_is_quick() {
     let mut fixture = Fixture::with_brokers(100);
     for topic in 0..20 {
-        fixture.must(Request::CreateTopic(ottla_model::admin::CreateTopic {
+        fixture.must(AdminRequest::CreateTopic(ottla_model::admin::CreateTopic {
             partitions: Some(5_000),
             ..create(&format!("t{topic}"))
         }));

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::Request;
 use crate::fixture::{Fixture, create, register, registration};
-use ottla_model::admin::CreateTopic;
+use ottla_model::admin::{AdminRequest, CreateTopic};
 
 /// Brokers 1.. with these racks (0 is none), all unfenced.
 fn cluster(racks: &[u8]) -> Fixture {
@@ -107,7 +107,7 @@ fn fenced_and_stopping_brokers_get_replicas_only_where_the_others_do_not_suffice
 fn small_topics_together_load_all_brokers_evenly() {
     let mut fixture = cluster(&[0; 5]);
     for topic in 0..50 {
-        fixture.must(Request::CreateTopic(create(&format!("t{topic}"))));
+        fixture.must(AdminRequest::CreateTopic(create(&format!("t{topic}"))));
     }
     let image = fixture.image();
     let leads: Vec<_> = (1..6).map(|id| image.leader_count(NodeId(id))).collect();
@@ -131,7 +131,7 @@ fn one_brokers_partitions_fail_over_to_many_others() {
 #[test]
 fn new_partitions_of_a_topic_balance_the_present_ones() {
     let mut fixture = cluster(&[0; 3]);
-    let records = fixture.must(Request::CreateTopic(CreateTopic {
+    let records = fixture.must(AdminRequest::CreateTopic(CreateTopic {
         assignments: vec![vec![NodeId(1)], vec![NodeId(1)]],
         ..create("t")
     }));

@@ -1,13 +1,13 @@
 use ottla_metadata::{LEVEL_0_2, MetadataRecord};
 use ottla_model::NodeId;
-use ottla_model::admin::DrainBroker;
+use ottla_model::admin::{AdminRequest, DrainBroker};
 
 use super::*;
 use crate::Request;
 use crate::fixture::{Fixture, register, registration};
 
-fn drain() -> Request {
-    Request::Drain(DrainBroker {
+fn drain() -> AdminRequest {
+    AdminRequest::DrainBroker(DrainBroker {
         broker: NodeId(1),
         drains: true,
     })
@@ -22,7 +22,7 @@ fn a_new_cluster_is_at_the_newest_level() {
 #[test]
 fn nothing_new_is_used_before_the_upgrade() {
     let mut fixture = Fixture::at_first_level(2);
-    let moves = fixture.refused(Request::Reassign(Vec::new()));
+    let moves = fixture.refused(AdminRequest::Reassign(Vec::new()));
     assert_eq!(moves.code, ErrorCode::UnsupportedVersion);
     let refused = fixture.refused(drain());
     assert_eq!(refused.code, ErrorCode::UnsupportedVersion);
@@ -30,16 +30,16 @@ fn nothing_new_is_used_before_the_upgrade() {
         refused.message.contains("ottla cluster upgrade"),
         "{refused:?}"
     );
-    let checked = fixture.must(Request::Upgrade {
+    let checked = fixture.must(AdminRequest::Upgrade {
         validate_only: true,
     });
     assert_eq!(checked, []);
-    let done = fixture.must(Request::Upgrade {
+    let done = fixture.must(AdminRequest::Upgrade {
         validate_only: false,
     });
     assert_eq!(done, [MetadataRecord::from(at_level(LEVEL_NEWEST))]);
     fixture.must(drain());
-    let again = fixture.must(Request::Upgrade {
+    let again = fixture.must(AdminRequest::Upgrade {
         validate_only: false,
     });
     assert_eq!(again, []);
@@ -53,7 +53,7 @@ fn every_node_must_know_the_level() {
     };
     old.version = "0.1.9".to_owned();
     fixture.must(Request::RegisterBroker(old.clone()));
-    let refused = fixture.refused(Request::Upgrade {
+    let refused = fixture.refused(AdminRequest::Upgrade {
         validate_only: false,
     });
     assert!(
@@ -96,7 +96,7 @@ fn settings_and_names_that_version_0_2_would_misread_wait_for_the_upgrade() {
         topic.configs = configs
             .map(|(name, value)| (String::from(*name), String::from(*value)))
             .collect();
-        Request::CreateTopic(topic)
+        AdminRequest::CreateTopic(topic)
     };
     let new = || {
         [
@@ -104,7 +104,7 @@ fn settings_and_names_that_version_0_2_would_misread_wait_for_the_upgrade() {
             topic("a", &[("compression.type", "zstd")]),
             topic("b", &[("max.message.bytes", "8388609")]),
             topic("c", &[("cleanup.policy", "")]),
-            Request::AlterCluster(ottla_model::admin::AlterCluster {
+            AdminRequest::AlterCluster(ottla_model::admin::AlterCluster {
                 set: vec![("log.retention.ms".to_owned(), "-1".to_owned())],
                 unset: Vec::new(),
                 validate_only: false,
@@ -119,7 +119,7 @@ fn settings_and_names_that_version_0_2_would_misread_wait_for_the_upgrade() {
         "old",
         &[("max.message.bytes", "8388608"), ("flush.ms", "1")],
     ));
-    fixture.must(Request::Upgrade {
+    fixture.must(AdminRequest::Upgrade {
         validate_only: false,
     });
     for request in new() {
@@ -141,7 +141,7 @@ fn listeners_and_static_settings_wait_for_the_upgrade() {
     for request in new() {
         assert_eq!(fixture.refused(request).code, ErrorCode::UnsupportedVersion);
     }
-    fixture.must(Request::Upgrade {
+    fixture.must(AdminRequest::Upgrade {
         validate_only: false,
     });
     for request in new() {

@@ -1,9 +1,9 @@
 use ottla_metadata::MetadataRecord;
-use ottla_model::admin::AlterTopic;
+use ottla_model::admin::{AdminRequest, AlterTopic};
 use ottla_model::limits::METADATA_RECORDS_PER_REQUEST_MAX;
 
 use super::*;
-use crate::Request;
+use crate::Reply;
 use crate::fixture::{Fixture, create, nodes};
 
 fn name(text: &str) -> TopicName {
@@ -16,15 +16,15 @@ fn pairs(list: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 #[track_caller]
-fn refused(fixture: &mut Fixture, request: Request, code: ErrorCode, field: &str, part: &str) {
+fn refused(fixture: &mut Fixture, request: AdminRequest, code: ErrorCode, field: &str, part: &str) {
     let error = fixture.refused(request);
     assert_eq!(error.code, code, "{error}");
     assert_eq!(error.field.as_deref(), Some(field), "{error}");
     assert!(error.message.contains(part), "{error}");
 }
 
-fn grow(total: i32, assignments: Vec<Vec<NodeId>>) -> Request {
-    Request::CreatePartitions(CreatePartitions {
+fn grow(total: i32, assignments: Vec<Vec<NodeId>>) -> AdminRequest {
+    AdminRequest::CreatePartitions(CreatePartitions {
         name: name("t"),
         total,
         assignments,
@@ -33,8 +33,8 @@ fn grow(total: i32, assignments: Vec<Vec<NodeId>>) -> Request {
     })
 }
 
-fn alter(set: &[(&str, &str)], unset: &[&str]) -> Request {
-    Request::AlterTopic(AlterTopic {
+fn alter(set: &[(&str, &str)], unset: &[&str]) -> AdminRequest {
+    AdminRequest::AlterTopic(AlterTopic {
         name: name("t"),
         set: pairs(set),
         unset: unset.iter().map(|name| String::from(*name)).collect(),
@@ -45,7 +45,7 @@ fn alter(set: &[(&str, &str)], unset: &[&str]) -> Request {
 #[test]
 fn names_that_ottla_keeps_for_itself_are_not_given_away() {
     let mut fixture = Fixture::with_brokers(1);
-    let request = Request::CreateTopic(create("__consumer_offsets"));
+    let request = AdminRequest::CreateTopic(create("__consumer_offsets"));
     refused(
         &mut fixture,
         request,
@@ -54,20 +54,22 @@ fn names_that_ottla_keeps_for_itself_are_not_given_away() {
         "reserved",
     );
     assert!(fixture.image().topics.is_empty());
-    fixture.must(Request::CreateTopic(create("__mine")));
+    fixture.must(AdminRequest::CreateTopic(create("__mine")));
 }
 
 #[test]
 fn a_topic_without_wishes_has_one_partition_and_up_to_three_replicas() {
     for (brokers, factor) in [(1, 1), (2, 2), (3, 3), (5, 3)] {
         let mut fixture = Fixture::with_brokers(brokers);
-        let (reply, records) = fixture.decide(Request::CreateTopic(create("t"))).unwrap();
+        let (reply, records) = fixture
+            .decide(AdminRequest::CreateTopic(create("t")))
+            .unwrap();
         let topic = fixture.image().topic_by_name("t").unwrap();
-        let expected = Reply::TopicCreated {
+        let expected = Reply::Admin(AdminReply::TopicCreated(admin::TopicCreated {
             topic: topic.id,
             partitions: 1,
             replication_factor: factor,
-        };
+        }));
         assert_eq!((reply, records.len()), (expected, 2));
         let partition = &topic.partitions[0];
         assert_eq!(partition.isr, partition.replicas);
@@ -78,7 +80,7 @@ fn a_topic_without_wishes_has_one_partition_and_up_to_three_replicas() {
 #[test]
 fn wishes_and_settings_are_kept() {
     let mut fixture = Fixture::with_brokers(3);
-    fixture.must(Request::CreateTopic(CreateTopic {
+    fixture.must(AdminRequest::CreateTopic(CreateTopic {
         partitions: Some(6),
         replication_factor: Some(2),
         configs: pairs(&[("retention.ms", "1000")]),
@@ -97,8 +99,8 @@ fn validate_only_decides_nothing() {
         validate_only: true,
         ..create("t")
     };
-    let (reply, records) = fixture.decide(Request::CreateTopic(only)).unwrap();
-    assert!(matches!(reply, Reply::TopicCreated { partitions: 1, .. }));
+    let (reply, records) = fixture.decide(AdminRequest::CreateTopic(only)).unwrap();
+    assert!(matches!(reply, Reply::Admin(AdminReply::TopicCreated(it)) if it.partitions == 1));
     assert_eq!(records, []);
     assert!(fixture.image().topics.is_empty());
 }
@@ -106,11 +108,11 @@ fn validate_only_decides_nothing() {
 #[test]
 fn a_taken_or_colliding_name_is_refused() {
     let mut fixture = Fixture::with_brokers(1);
-    fixture.must(Request::CreateTopic(create("a.b")));
+    fixture.must(AdminRequest::CreateTopic(create("a.b")));
     let (taken, collides) = (ErrorCode::TopicAlreadyExists, ErrorCode::InvalidTopic);
-    let again = Request::CreateTopic(create("a.b"));
+    let again = AdminRequest::CreateTopic(create("a.b"));
     refused(&mut fixture, again, taken, "name", "a.b already exists");
-    let like = Request::CreateTopic(create("a_b"));
+    let like = AdminRequest::CreateTopic(create("a_b"));
     refused(
         &mut fixture,
         like,
@@ -132,14 +134,14 @@ fn a_replication_factor_that_the_brokers_cannot_bear_is_refused_with_their_numbe
         (0, "at least 1"),
         (-1, "at least 1"),
     ] {
-        let request = Request::CreateTopic(CreateTopic {
+        let request = AdminRequest::CreateTopic(CreateTopic {
             replication_factor: Some(asked),
             ..create("t")
         });
         refused(&mut fixture, request, code, "replication_factor", part);
     }
     let mut empty = Fixture::founded();
-    let request = Request::CreateTopic(create("t"));
+    let request = AdminRequest::CreateTopic(create("t"));
     refused(
         &mut empty,
         request,
@@ -160,13 +162,13 @@ fn a_number_of_partitions_out_of_bounds_is_refused() {
         (100_001, invalid),
         (most, policy),
     ] {
-        let request = Request::CreateTopic(CreateTopic {
+        let request = AdminRequest::CreateTopic(CreateTopic {
             partitions: Some(asked),
             ..create("t")
         });
         refused(&mut fixture, request, code, "partitions", "");
     }
-    let records = fixture.must(Request::CreateTopic(CreateTopic {
+    let records = fixture.must(AdminRequest::CreateTopic(CreateTopic {
         partitions: Some(most - 1),
         ..create("t")
     }));
@@ -189,7 +191,7 @@ fn bad_settings_are_refused_by_name() {
         (vec![(ms, "1"), (ms, "2")], "configs[retention.ms]", "twice"),
         (vec![(ms, &long)], "configs[retention.ms]", "40000 bytes"),
     ] {
-        let request = Request::CreateTopic(CreateTopic {
+        let request = AdminRequest::CreateTopic(CreateTopic {
             configs: pairs(&configs),
             ..create("t")
         });
@@ -202,7 +204,7 @@ fn chosen_replicas_are_kept_or_refused_by_place() {
     let mut fixture = Fixture::with_brokers(3);
     fixture.fence(3);
     let assigned = |lists: &[&[i32]]| {
-        Request::CreateTopic(CreateTopic {
+        AdminRequest::CreateTopic(CreateTopic {
             assignments: lists.iter().map(|list| nodes(list)).collect(),
             ..create("t")
         })
@@ -227,7 +229,7 @@ fn chosen_replicas_are_kept_or_refused_by_place() {
 fn a_number_that_contradicts_the_assignments_is_refused() {
     let mut fixture = Fixture::with_brokers(2);
     let request = |partitions, replication_factor| {
-        Request::CreateTopic(CreateTopic {
+        AdminRequest::CreateTopic(CreateTopic {
             partitions,
             replication_factor,
             assignments: vec![nodes(&[1, 2])],
@@ -255,7 +257,7 @@ fn a_number_that_contradicts_the_assignments_is_refused() {
 #[test]
 fn a_topic_grows_and_never_shrinks() {
     let mut fixture = Fixture::with_brokers(3);
-    fixture.must(Request::CreateTopic(create("t")));
+    fixture.must(AdminRequest::CreateTopic(create("t")));
     assert_eq!(fixture.must(grow(4, Vec::new())).len(), 3);
     let topic = fixture.image().topic_by_name("t").unwrap();
     assert!(topic.partitions.iter().all(|p| p.replicas.len() == 3));
@@ -300,14 +302,14 @@ fn a_deleted_topic_is_gone_and_its_name_free() {
     let mut fixture = Fixture::with_brokers(1);
     let old = fixture.topic("t", &[1], &[]);
     let delete = |topic| {
-        Request::DeleteTopic(DeleteTopic {
+        AdminRequest::DeleteTopic(DeleteTopic {
             name: name("t"),
             topic,
             repeated_for: None,
         })
     };
     let (reply, records) = fixture.decide(delete(Some(old))).unwrap();
-    assert_eq!(reply, Reply::TopicDeleted { topic: old });
+    assert_eq!(reply, Reply::Admin(AdminReply::TopicDeleted(old)));
     assert_eq!(records, [MetadataRecord::from(TopicDeleted { topic: old })]);
     let code = ErrorCode::UnknownTopicOrPartition;
     refused(&mut fixture, delete(None), code, "name", "does not exist");
@@ -386,7 +388,7 @@ fn allowing_unclean_election_elects_at_once() {
 fn a_repeated_creation_finds_its_own_topic_and_no_other() {
     let mut fixture = Fixture::with_brokers(1);
     let create_as = |request_id| {
-        Request::CreateTopic(CreateTopic {
+        AdminRequest::CreateTopic(CreateTopic {
             partitions: Some(3),
             request_id,
             ..create("t")
@@ -406,7 +408,7 @@ fn a_repeated_creation_finds_its_own_topic_and_no_other() {
         assert_eq!(refused.code, ErrorCode::TopicAlreadyExists);
     }
     let delete = |repeated_for| {
-        Request::DeleteTopic(DeleteTopic {
+        AdminRequest::DeleteTopic(DeleteTopic {
             name: name("t"),
             topic: None,
             repeated_for,
@@ -422,7 +424,7 @@ fn a_repeated_deletion_succeeds_if_the_topic_is_gone_and_spares_its_successor() 
     let mut fixture = Fixture::with_brokers(1);
     let old = fixture.topic("t", &[1], &[]);
     let repeat = || {
-        Request::DeleteTopic(DeleteTopic {
+        AdminRequest::DeleteTopic(DeleteTopic {
             name: name("t"),
             topic: None,
             repeated_for: Some(old),
@@ -430,7 +432,7 @@ fn a_repeated_deletion_succeeds_if_the_topic_is_gone_and_spares_its_successor() 
     };
     // The first attempt did not arrive.
     assert_eq!(fixture.must(repeat()).len(), 1);
-    let deleted = Reply::TopicDeleted { topic: old };
+    let deleted = Reply::Admin(AdminReply::TopicDeleted(old));
     assert_eq!(fixture.decide(repeat()).unwrap(), (deleted.clone(), vec![]));
     let new = fixture.topic("t", &[1], &[]);
     assert_eq!(fixture.decide(repeat()).unwrap(), (deleted, vec![]));
@@ -442,7 +444,7 @@ fn a_repeated_growth_succeeds_if_the_partitions_are_there() {
     let mut fixture = Fixture::with_brokers(1);
     fixture.topic("t", &[1], &[]);
     let grow_from = |repeated_from| {
-        Request::CreatePartitions(CreatePartitions {
+        AdminRequest::CreatePartitions(CreatePartitions {
             name: name("t"),
             total: 3,
             assignments: Vec::new(),
