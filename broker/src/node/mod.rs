@@ -43,7 +43,7 @@ use crate::doors::grpc::{
     OperationsRpc, Paced, ProbeIdentity, ReplicaRpc, TransactionRpc, Watches,
 };
 use crate::doors::kafka;
-use crate::service::topics::change;
+use crate::service::admin::change;
 use crate::service::{Broker, BrokerCell};
 use crate::upkeep::producer_state;
 use recovery::{Starter, or_panic};

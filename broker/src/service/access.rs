@@ -12,8 +12,8 @@ use ottla_model::error::ApiError;
 use tokio::time::Instant;
 
 use super::Broker;
+use super::admin::change_permitted;
 use super::audit::audit;
-use super::topics::change_permitted;
 use crate::base::Caller;
 
 /// A part of what the cluster stores about access.

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use ottla_access::{Because, Decision, Operation, Resource, ResourceKind};
 use ottla_model::Instant;
-use ottla_model::admin::AdminRequest;
 use parking_lot::Mutex;
 
 use super::Broker;
@@ -71,51 +70,6 @@ fn changes(operation: Operation) -> bool {
         operation,
         Alter | AlterConfigs | ClusterAction | Create | Delete
     )
-}
-
-/// What a request changes. `None` for what is logged elsewhere, or changes nothing that people
-/// made.
-pub fn change_in_words(request: &AdminRequest) -> Option<String> {
-    let settings = |set: &[(String, String)], unset: &[String]| {
-        let set = set.iter().map(|(name, value)| format!("{name}={value}"));
-        let unset = unset.iter().map(|name| format!("{name} to its default"));
-        set.chain(unset).collect::<Vec<_>>().join(", ")
-    };
-    match request {
-        AdminRequest::CreateTopic(it) if !it.validate_only => {
-            Some(format!("topic {} created", it.name))
-        }
-        AdminRequest::AlterTopic(it) if !it.validate_only => {
-            let settings = settings(&it.set, &it.unset);
-            Some(format!("topic {}: {settings}", it.name))
-        }
-        AdminRequest::AlterCluster(it) if !it.validate_only => {
-            Some(format!("cluster: {}", settings(&it.set, &it.unset)))
-        }
-        AdminRequest::AlterGroup(it) if !it.validate_only => Some(format!(
-            "group {}: {}",
-            it.group,
-            settings(&it.set, &it.unset)
-        )),
-        AdminRequest::CreatePartitions(it) if !it.validate_only => {
-            Some(format!("topic {}: {} partitions", it.name, it.total))
-        }
-        AdminRequest::DeleteTopic(it) => Some(format!("topic {} deleted", it.name)),
-        AdminRequest::UnregisterBroker(it) => Some(format!("broker {} unregistered", it.broker)),
-        AdminRequest::DrainBroker(it) => Some(match it.drains {
-            true => format!("broker {} drained", it.broker),
-            false => format!("broker {} no longer drained", it.broker),
-        }),
-        AdminRequest::Upgrade {
-            validate_only: false,
-        } => Some("feature level raised".to_owned()),
-        AdminRequest::ElectLeaders(it) => Some(match it.unclean {
-            true => "leaders elected, unclean if none was in sync".to_owned(),
-            false => "preferred leaders elected".to_owned(),
-        }),
-        AdminRequest::Reassign(it) => Some(format!("{} partitions reassigned", it.len())),
-        _ => None,
-    }
 }
 
 /// What a client would be refused for, if the cluster were closed.

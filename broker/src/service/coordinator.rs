@@ -10,7 +10,7 @@ use ottla_model::{ErrorCode, PartitionIndex, TopicIdPartition, TopicName};
 use tokio::time::Instant;
 
 use super::Broker;
-use super::topics::change;
+use super::admin::change;
 use crate::base::Caller;
 
 /// How long the creation of the internal topic may take.

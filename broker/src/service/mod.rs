@@ -2,6 +2,7 @@
 //! the same rules. Each call names its caller.
 
 pub mod access;
+pub mod admin;
 pub mod advertised;
 pub mod audit;
 mod broker;

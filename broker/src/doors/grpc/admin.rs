@@ -22,7 +22,7 @@ use crate::base::{Caller, Listener};
 use crate::cluster::decisions::Refused;
 use crate::service::brokers::ReplicaStatus;
 use crate::service::lookup::{TopicRef, find};
-use crate::service::{Broker, BrokerCell, brokers, settings, topics};
+use crate::service::{self, Broker, BrokerCell, brokers, settings, topics};
 
 const DEFAULT_PATIENCE: Duration = Duration::from_secs(10);
 /// The part of a call's timeout that is reserved for the response.
@@ -56,7 +56,7 @@ impl AdminRpc {
             found.map_err(|error| error.in_field("partitions"))
         });
         let change = change.map_err(|error| to_status(&error))?;
-        let changed = topics::change(broker, &caller, deadline, change).await;
+        let changed = service::admin::change(broker, &caller, deadline, change).await;
         changed.map_err(|refused| refusal(&refused))
     }
 }

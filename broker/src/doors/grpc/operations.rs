@@ -16,7 +16,7 @@ use super::named;
 use crate::base::Listener;
 use crate::service::lookup::find;
 use crate::service::reassignments::{Moving, moving};
-use crate::service::{Broker, BrokerCell, topics};
+use crate::service::{self, Broker, BrokerCell};
 
 /// The service over one broker.
 #[derive(Clone)]
@@ -72,7 +72,7 @@ impl OperationsService for OperationsRpc {
         let wanted: Vec<_> = wanted.iter().map(|wire| reassign(&image, wire)).collect();
         let valid = wanted.iter().filter_map(|it| it.as_ref().ok().cloned());
         let valid = AdminRequest::Reassign(valid.collect());
-        let decided = topics::change(broker, &caller, deadline, valid).await;
+        let decided = service::admin::change(broker, &caller, deadline, valid).await;
         let AdminReply::Reassigned(decided) = decided.map_err(|refused| refusal(&refused))? else {
             return Err(unexpected());
         };
@@ -109,7 +109,7 @@ impl OperationsService for OperationsRpc {
         let deadline = deadline(&request);
         let validate_only = request.get_ref().validate_only;
         let change = AdminRequest::Upgrade { validate_only };
-        let changed = topics::change(broker, &caller, deadline, change).await;
+        let changed = service::admin::change(broker, &caller, deadline, change).await;
         match changed.map_err(|refused| refusal(&refused))? {
             AdminReply::Upgraded(upgraded) => Ok(Response::new(admin::upgraded(upgraded))),
             _ => Err(unexpected()),

@@ -20,9 +20,9 @@ use super::call::{Answer, Call};
 use super::errors::{self, message, number};
 use super::metadata::{cluster_id, controller, partition_ref, text};
 use crate::cluster::quorum::Quorum;
+use crate::service::admin::change;
 use crate::service::lookup::TopicRef;
 use crate::service::producers::active_producers;
-use crate::service::topics::change;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The topic by which Kafka's tools ask for the metadata log.

@@ -18,7 +18,7 @@ use super::call::{Answer, Call};
 use super::configs::{resource, unsupported};
 use super::errors::{self, message};
 use super::{loggers, operation, throttles};
-use crate::service::topics::change;
+use crate::service::admin::change;
 
 /// How long a change of settings may take. Its request has no timeout.
 const TIMEOUT: Duration = Duration::from_secs(30);

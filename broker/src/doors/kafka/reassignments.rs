@@ -18,8 +18,8 @@ use super::call::{Answer, Call};
 use super::errors::{self, message, number};
 use super::metadata::{partition_ref, text};
 use super::topics::deadline;
+use crate::service::admin::change;
 use crate::service::lookup::{TopicRef, find};
-use crate::service::topics::change;
 
 type Outcome = Result<(), ApiError>;
 

@@ -22,8 +22,9 @@ use super::call::{Answer, Call};
 use super::configs;
 use super::errors::{self, message, number};
 use super::metadata::{id, text, topic_ref};
+use crate::service::admin::{change, permit_change};
 use crate::service::settings;
-use crate::service::topics::{change, permit_change, permitted};
+use crate::service::topics::permitted;
 
 /// The longest time that a change may take.
 const PATIENCE_MAX: Duration = Duration::from_secs(120);
