@@ -23,5 +23,5 @@ pub use dial::Dialer;
 pub use held_stream::HeldStream;
 pub use peer::Peer;
 pub use places::{ListenerName, Place, Places};
-pub use told::{remedy, told};
+pub use told::{error_chain, remedy, told};
 pub use usage::{LastError, Usage, UsageCounts};

@@ -3,26 +3,29 @@
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
+use std::iter::successors;
 use std::sync::Arc;
 
-/// An error with its causes on one line, and the remedy if one is known.
+/// An error with its causes on one line, and the remedy if one is known. The remedies are for the
+/// operator of a node that ends or cannot start.
 pub fn told(error: &(dyn Error + 'static)) -> String {
+    let text = error_chain(error);
+    match successors(Some(error), |&it| it.source()).find_map(remedy_of) {
+        Some(remedy) => format!("{text}; {remedy}"),
+        None => text,
+    }
+}
+
+/// An error with its causes on one line.
+pub fn error_chain(error: &(dyn Error + 'static)) -> String {
     let mut text = error.to_string();
-    let mut remedy = remedy_of(error);
-    let mut source = error.source();
-    while let Some(cause) = source {
+    for cause in successors(error.source(), |&it| it.source()) {
         let said = cause.to_string();
         // A cause that its parent already quotes is not said twice.
         if !text.contains(&said) {
             text.push_str(": ");
             text.push_str(&said);
         }
-        remedy = remedy.or_else(|| remedy_of(cause));
-        source = cause.source();
-    }
-    if let Some(remedy) = remedy {
-        text.push_str("; ");
-        text.push_str(remedy);
     }
     text.replace('\n', " ")
 }

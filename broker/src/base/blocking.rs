@@ -5,8 +5,7 @@ use ottla_log::ReadError;
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 use ottla_shell::env::{self, BlockingError};
-
-use crate::base::chain;
+use ottla_shell::error_chain;
 
 /// Runs a read on a thread that may block.
 pub async fn read_blocking<T: Send + 'static>(
@@ -31,7 +30,7 @@ pub fn read_failed(error: &ReadError) -> ApiError {
         ReadError::OutOfRange { .. } => {
             ApiError::new(ErrorCode::OffsetOutOfRange, error.to_string())
         }
-        _ => ApiError::new(ErrorCode::StorageError, chain(error)),
+        _ => ApiError::new(ErrorCode::StorageError, error_chain(error)),
     }
 }
 

@@ -21,7 +21,7 @@ pub mod traffic;
 pub mod work;
 
 pub use caller::{Caller, Listener, certified};
-pub use errors::{Fatal, chain};
+pub use errors::Fatal;
 pub use login_policy::LoginPolicy;
 pub use measures::Measures;
 pub use offset_at::{Isolation, OffsetAt};

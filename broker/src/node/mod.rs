@@ -24,10 +24,10 @@ use ottla_proto::v1::log_service_server::LogServiceServer;
 use ottla_proto::v1::operations_service_server::OperationsServiceServer;
 use ottla_proto::v1::replica_service_server::ReplicaServiceServer;
 use ottla_proto::v1::transaction_service_server::TransactionServiceServer;
-use ottla_shell::Connection;
 use ottla_shell::env;
 use ottla_shell::listener::ServeKafka;
 use ottla_shell::metrics::Metrics;
+use ottla_shell::{Connection, error_chain};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -37,7 +37,7 @@ use tonic::service::{Routes, RoutesBuilder};
 
 use crate::base::config::BrokerConfig;
 use crate::base::stop::Stop;
-use crate::base::{Caller, Fatal, Listener, chain};
+use crate::base::{Caller, Fatal, Listener};
 use crate::doors::grpc::{
     AccessRpc, AdminRpc, ClusterRpc, Counted, GroupRpc, Health, HoldUntilSent, Identified, LogRpc,
     OperationsRpc, Paced, ProbeIdentity, ReplicaRpc, TransactionRpc, Watches,
@@ -342,7 +342,7 @@ impl BrokerNode {
             match stopped {
                 Ok(Ok(())) => self.mark_clean(epoch),
                 Ok(Err(error)) => {
-                    tracing::error!(error = %chain(&error), "the logs did not close cleanly")
+                    tracing::error!(error = %error_chain(&error), "the logs did not close cleanly")
                 }
                 Err(_) => tracing::error!("closing the logs panicked"),
             }

@@ -9,11 +9,11 @@ use std::time::Duration;
 use ottla_log::LogStore;
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
+use ottla_shell::error_chain;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::base::Fatal;
-use crate::base::chain;
 
 /// How often the free space is measured. Even at full load, much less than the reserve is written
 /// in between.
@@ -162,13 +162,14 @@ impl DiskSpace {
                         "the log directory was removed while it was in use: {}; restore it before \
                          the next start, or start with an empty one to refill from the other \
                          replicas",
-                        chain(&error)
+                        error_chain(&error)
                     ));
                     return;
                 }
                 Err(error) if !fails => {
                     fails = true;
-                    tracing::warn!(error = %chain(&error), "cannot measure the free disk space");
+                    tracing::warn!(error = %error_chain(&error),
+                        "cannot measure the free disk space");
                 }
                 Err(_) => {}
             }

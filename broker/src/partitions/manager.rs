@@ -10,9 +10,9 @@ use ottla_log::{
 use ottla_metadata::{MetadataImage, PartitionImage, TopicImage};
 use ottla_model::config::TopicConfig;
 use ottla_model::{IncarnationId, NodeId, Offset, TopicId, TopicIdPartition};
+use ottla_shell::error_chain;
 use parking_lot::{Mutex, RwLock};
 
-use crate::base::chain;
 use crate::base::config::BrokerConfig;
 use crate::cluster::image::ImageChange;
 use crate::partitions::journal_room::JournalRoom;
@@ -221,7 +221,7 @@ impl ReplicaManager {
             Err(LogError::Gone { .. }) => {}
             Err(error) => self.fail(format!(
                 "cannot set the damaged log of partition {id} aside: {}",
-                chain(&error)
+                error_chain(&error)
             )),
         }
     }
@@ -292,14 +292,14 @@ impl ReplicaManager {
         let log = self
             .store
             .get_or_create(id, log_settings(config))
-            .map_err(|error| chain(&error))?;
+            .map_err(|error| error_chain(&error))?;
         let producers = match load_producers(&log) {
             Ok(producers) => producers,
             Err(error) if error.is_damage() => {
-                self.context.damage.add(id, chain(&error));
+                self.context.damage.add(id, error_chain(&error));
                 return Ok(None);
             }
-            Err(error) => return Err(chain(&error)),
+            Err(error) => return Err(error_chain(&error)),
         };
         let state = LogState {
             log_start: log.log_start(),

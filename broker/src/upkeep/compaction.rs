@@ -9,10 +9,9 @@ use ottla_broker_core::partition::Partition;
 use ottla_log::unit::Next;
 use ottla_log::{CompactionNeed, Compactor, KnownProducers, LogError};
 use ottla_model::TopicIdPartition;
-use ottla_shell::Clock;
+use ottla_shell::{Clock, error_chain};
 
 use super::periodic::CaughtUp;
-use crate::base::chain;
 use crate::partitions::manager::ReplicaManager;
 use crate::partitions::replica::Replica;
 
@@ -135,7 +134,7 @@ impl Compaction {
                 replica.found_damaged(&source);
             }
             Err(error) => {
-                tracing::error!(partition = %id, error = %chain(&error),
+                tracing::error!(partition = %id, error = %error_chain(&error),
                     "compaction of a log failed; the log is unchanged");
                 self.paused.insert(id, Instant::now() + FAILURE_PAUSE);
             }

@@ -10,10 +10,9 @@ use ottla_log::{Damage, LogStore};
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, MetadataOffset, TopicIdPartition};
 use ottla_proto::v1;
-use ottla_shell::env;
+use ottla_shell::{env, error_chain};
 use tokio::time::{Instant, sleep};
 
-use crate::base::chain;
 use crate::cluster::controllers::Controllers;
 use crate::cluster::image::ImageStore;
 use crate::cluster::registration::Registration;
@@ -73,7 +72,7 @@ impl DamageReports {
         let (store, manager) = (Arc::clone(&self.store), Arc::clone(&self.manager));
         let forget = move || {
             if let Err(error) = store.forget_damage(&damage) {
-                let why = chain(&error);
+                let why = error_chain(&error);
                 manager.fail(format!("cannot clear the note of reported damage: {why}"));
                 return;
             }

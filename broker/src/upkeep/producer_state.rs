@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use ottla_log::LogStore;
 use ottla_log::unit::Next;
+use ottla_shell::error_chain;
 
-use crate::base::chain;
 use crate::base::stop::Stop;
 use crate::partitions::manager::ReplicaManager;
 use crate::partitions::replica::Replica;
@@ -52,7 +52,7 @@ fn save<'a>(replicas: impl Iterator<Item = &'a Arc<Replica>>) {
     }
     if let Some(error) = why {
         // The next start reads the logs instead.
-        tracing::warn!(partitions = failed, error = %chain(&error),
+        tracing::warn!(partitions = failed, error = %error_chain(&error),
             "cannot save the producer state; the next start will take longer");
     }
 }

@@ -10,9 +10,9 @@ use ottla_broker_core::partition::{Effect, Input, ProduceAck, ProduceError, Stam
 use ottla_log::LogError;
 use ottla_model::batch::stamp;
 use ottla_model::{ErrorCode, LeaderEpoch};
+use ottla_shell::error_chain;
 
 use super::{Inner, Replica, load_producers};
-use crate::base::chain;
 use crate::partitions::isr::IsrChange;
 use crate::partitions::pending::PendingAppends;
 use crate::partitions::replication::{Durable, FollowerLink};
@@ -112,7 +112,7 @@ impl Replica {
         inner.broken = true;
         match error {
             LogError::Read { source, .. } if source.is_damage() => self.found_damaged(source),
-            _ => (self.context.fatal)(format!("partition {}: {}", self.id, chain(error))),
+            _ => (self.context.fatal)(format!("partition {}: {}", self.id, error_chain(error))),
         }
     }
 

@@ -22,7 +22,7 @@ use ottla_model::batch::BatchHeader;
 use ottla_model::{
     ErrorCode, Instant, LeaderEpoch, NodeId, Offset, ProducerEpoch, ProducerId, TopicIdPartition,
 };
-use ottla_shell::Clock;
+use ottla_shell::{Clock, error_chain};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
@@ -33,7 +33,7 @@ pub use read::{FollowerRead, end_of};
 use waiters::Waiters;
 
 use crate::base::traffic::Traffic;
-use crate::base::{Fatal, Measures, chain};
+use crate::base::{Fatal, Measures};
 use crate::partitions::DamageFound;
 use crate::partitions::isr::IsrUpdates;
 use crate::partitions::pending::PendingAppends;
@@ -349,7 +349,7 @@ impl Replica {
 
     /// The log is damaged: the replica will be taken out of use.
     pub fn found_damaged(&self, error: &ReadError) {
-        self.context.damage.add(self.id, chain(error));
+        self.context.damage.add(self.id, error_chain(error));
     }
 
     /// The offsets that a consumer may read now.
