@@ -329,7 +329,7 @@ async fn traces_are_exported_with_mtls_and_headers() {
     let files = cluster.files(Some("own/node-1/node"));
     let tls = ServerTls::load(files, ClientCertificates::Required).unwrap();
     let accepted = timeout(PATIENCE, collector.accept()).await.unwrap();
-    let stream = Transport::encrypt(accepted.unwrap().0, &tls).await;
+    let stream = Transport::encrypt(Box::new(accepted.unwrap().0), &tls).await;
     let incoming = tokio_stream::once(stream.map(|it| HeldStream::new(it, ())));
     let (sender, mut headers) = tokio::sync::mpsc::unbounded_channel();
     let service = tower::service_fn(move |request: http::Request<Body>| {
