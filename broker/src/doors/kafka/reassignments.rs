@@ -14,12 +14,12 @@ use ottla_model::admin::{AdminReply, AdminRequest, Reassign};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId};
 
-use super::apis::{Answer, Call};
+use super::call::{Answer, Call};
 use super::errors::{self, message, number};
 use super::metadata::{partition_ref, text};
 use super::topics::deadline;
+use crate::service::admin::change;
 use crate::service::lookup::{TopicRef, find};
-use crate::service::topics::change;
 
 type Outcome = Result<(), ApiError>;
 
