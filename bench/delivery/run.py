@@ -1,21 +1,18 @@
-#!/usr/bin/env python3
 """What idempotence and transactions cost: the throughput of Apache's Java client without them, with
 idempotence, and in transactions, in turn, on one cluster of Ottla and one of Apache Kafka.
 
-    bench/delivery/run.py [--ottla target/release/ottla] [--rounds 5] [--seconds 8]"""
+    bench/run delivery [--ottla target/release/ottla] [--rounds 5] [--seconds 8]"""
 
 import argparse
 import statistics
-import sys
 from pathlib import Path
+
+import machine
+import peers
+from systems import SMALL_BATCH, Kafka, OttlaKafka
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
-sys.path.append(str(HERE.parent / "compare"))
-
-import machine  # noqa: E402
-import peers  # noqa: E402
-from systems import SMALL_BATCH, Kafka, OttlaKafka  # noqa: E402
 
 RECORD_BYTES = 1024
 PARTITIONS = 12

@@ -1,8 +1,7 @@
-#!/usr/bin/env python3
 """Measures consumer groups: how long many members take to share many partitions, and how long groups
 wait when their coordinator is killed with kill -9.
 
-    bench/groups/run.py [--ottla target/release/ottla] [--members 1000] [--offsets 3000000]
+    bench/run groups [--ottla target/release/ottla] [--members 1000] [--offsets 3000000]
 
 Builds the two programs that it needs with cargo. Offsets are spread over all three brokers, so each
 coordinates a third of them."""
@@ -10,13 +9,11 @@ coordinates a third of them."""
 import argparse
 import json
 import subprocess
-import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent.parent
-sys.path.insert(0, str(ROOT / "tests"))
+from harness import Cluster, fail, running_cluster
 
-from harness import Cluster, fail, running_cluster  # noqa: E402
+ROOT = Path(__file__).resolve().parent.parent.parent
 
 PARTITIONS = 1_000
 OFFSETS_TOPIC = "__consumer_offsets"

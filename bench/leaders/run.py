@@ -1,22 +1,19 @@
-#!/usr/bin/env python3
 """How soon all leaders have moved, and everybody knows it, when a broker dies that leads thousands of
 partitions. The broker is killed with kill -9. The time ends when another broker tells clients that none
 of the partitions is led by it.
 
-    bench/leaders/run.py [--partitions 10000] [--rounds 5] [--ottla target/release/ottla]"""
+    bench/run leaders [--partitions 10000] [--rounds 5] [--ottla target/release/ottla]"""
 
 import argparse
 import json
 import statistics
-import sys
 import time
 import urllib.request
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent.parent
-sys.path.insert(0, str(ROOT / "tests"))
+from harness import Cluster, fail, running_cluster
 
-from harness import Cluster, fail, running_cluster  # noqa: E402
+ROOT = Path(__file__).resolve().parent.parent.parent
 
 TOPICS = 10
 GIVE_UP_SECONDS = 60

@@ -1,8 +1,7 @@
-#!/usr/bin/env python3
 """Measures the pause that Kafka's clients feel when the leader of their partition is killed with
 kill -9: the longest time between two acknowledgements, from each kill until the next one.
 
-    bench/pause/run.py [--kills 20] [--ottla target/release/ottla] [CLIENT…]
+    bench/run pause [--kills 20] [--ottla target/release/ottla] [CLIENT…]
 
 The clients have their default settings, and all write small records to one partition at the same
 time. Needs Java 17 or newer with Maven; the clients are downloaded on the first run."""
@@ -10,16 +9,14 @@ time. Needs Java 17 or newer with Maven; the clients are downloaded on the first
 import argparse
 import math
 import subprocess
-import sys
 import time
 from pathlib import Path
 
+import peers
+from harness import Cluster, fail, running_cluster
+
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "bench" / "compare")]
-
-import peers  # noqa: E402
-from harness import Cluster, fail, running_cluster  # noqa: E402
 
 TOPIC = "pause"
 # How long a killed broker stays down, and how long all run before the next kill. librdkafka waits

@@ -1,8 +1,7 @@
-#!/usr/bin/env python3
 """Measures quotas: how exactly clients are held to them, and what others feel of a client that wants
 ten times its quota.
 
-    bench/quotas/run.py [--short] [--ottla target/release/ottla] [CLIENT…]
+    bench/run quotas [--short] [--ottla target/release/ottla] [CLIENT…]
 
 Fails if a client gets 5 % more or less than its quota, or if the others' 99th percentile more than
 doubles. `--short` is for CI: it measures less, and not the others. Needs Java 17 or newer with
@@ -14,18 +13,17 @@ import json
 import signal
 import statistics
 import subprocess
-import sys
 import time
 from contextlib import contextmanager
 from pathlib import Path
 
+import peers
+from harness import TARGET, Cluster, fail, running_cluster
+
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "bench" / "compare")]
 
-import peers  # noqa: E402
-from harness import Cluster, fail, running_cluster  # noqa: E402
-
+SHAPE = ("--controllers", "1", "--brokers", "1")
 QUOTA = 5_000_000
 RECORD_BYTES = 1_000
 # How far from its quota a client may be, and how much slower others may get.
@@ -128,35 +126,38 @@ def measure_others(cluster: Cluster, folder: Path, rounds: int) -> None:
         fail(f"others are {slowdown:.2f} times slower")
 
 
+def measure(cluster: Cluster, clients: list[str], is_short: bool) -> None:
+    folder = TARGET / "clients"
+    folder.mkdir(parents=True, exist_ok=True)
+    seconds = 5 if is_short else 20
+    for topic in ("greedy", "others", "written", "read"):
+        cluster.run("topic", "create", topic, "--partitions", "3")
+    if not is_short:
+        measure_others(cluster, folder, rounds=7)
+    records = QUOTA * (seconds + SETTLE_SECONDS) // RECORD_BYTES
+    cluster.run("bench", "produce", "read", "--records", str(records), "--record-size",
+                str(RECORD_BYTES))
+    cluster.run("quota", "set", "--default-client-id", "--producer-byte-rate", str(QUOTA),
+                "--consumer-byte-rate", str(QUOTA))
+    wrong = []
+    for client in clients:
+        for bench, topic in (("produce", "written"), ("consume", "read")):
+            rate = measure_rate(cluster, folder, client, bench, topic, seconds)
+            print(f"{client} {bench}: {rate / QUOTA:.1%} of the quota", flush=True)
+            if abs(rate / QUOTA - 1) > ERROR_MAX:
+                wrong.append(f"{client} {bench}")
+    if wrong:
+        fail(f"not within {ERROR_MAX:.0%} of the quota: {', '.join(wrong)}")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--ottla", default=ROOT / "target" / "release" / "ottla")
     parser.add_argument("--short", action="store_true")
     parser.add_argument("clients", metavar="CLIENT", nargs="*", default=[*CLIENTS])
     options = parser.parse_args()
-    folder = ROOT / "target" / "clients"
-    folder.mkdir(parents=True, exist_ok=True)
-    seconds = 5 if options.short else 20
-    shape = ("--controllers", "1", "--brokers", "1")
-    with running_cluster(options.ottla, "ottla-quotas-", *shape) as cluster:
-        for topic in ("greedy", "others", "written", "read"):
-            cluster.run("topic", "create", topic, "--partitions", "3")
-        if not options.short:
-            measure_others(cluster, folder, rounds=7)
-        records = QUOTA * (seconds + SETTLE_SECONDS) // RECORD_BYTES
-        cluster.run("bench", "produce", "read", "--records", str(records), "--record-size",
-                    str(RECORD_BYTES))
-        cluster.run("quota", "set", "--default-client-id", "--producer-byte-rate", str(QUOTA),
-                    "--consumer-byte-rate", str(QUOTA))
-        wrong = []
-        for client in options.clients:
-            for bench, topic in (("produce", "written"), ("consume", "read")):
-                rate = measure_rate(cluster, folder, client, bench, topic, seconds)
-                print(f"{client} {bench}: {rate / QUOTA:.1%} of the quota", flush=True)
-                if abs(rate / QUOTA - 1) > ERROR_MAX:
-                    wrong.append(f"{client} {bench}")
-        if wrong:
-            fail(f"not within {ERROR_MAX:.0%} of the quota: {', '.join(wrong)}")
+    with running_cluster(options.ottla, "ottla-quotas-", *SHAPE) as cluster:
+        measure(cluster, options.clients, options.short)
 
 
 if __name__ == "__main__":

@@ -1,22 +1,19 @@
-#!/usr/bin/env python3
 """What encryption costs: Ottla and Apache Kafka, each with TLS for clients and between nodes, and
 without, in turn in one run. The systems and the load are those of bench/compare.
 
-    bench/tls/run.py [--ottla target/release/ottla] [--rounds 3] [--seconds 12]"""
+    bench/run tls [--ottla target/release/ottla] [--rounds 3] [--seconds 12]"""
 
 import argparse
 import statistics
 import subprocess
-import sys
 from pathlib import Path
+
+import machine
+import peers
+from systems import NODES, Kafka, Node, Ottla
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
-sys.path.append(str(HERE.parent / "compare"))
-
-import machine  # noqa: E402
-import peers  # noqa: E402
-from systems import NODES, Kafka, Node, Ottla  # noqa: E402
 
 RECORD_BYTES = 1024
 PARTITIONS = 12

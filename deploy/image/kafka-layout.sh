@@ -1,6 +1,6 @@
 #!/bin/bash
 # Lays out the image variant `kafka`: the tools, start scripts and directories of Kafka's images.
-# Runs as root inside the image, which has /usr/bin/ottla. tests/swap.py runs it, too.
+# Runs as root inside the image, which has /usr/bin/ottla. tests/system/swap/ runs it, too.
 set -euo pipefail
 umask 022
 here=$(cd "$(dirname "$0")" && pwd)

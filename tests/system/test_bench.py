@@ -1,19 +1,16 @@
-#!/usr/bin/env python3
 """`ottla bench` on a cluster of real processes: everything that was sent is acknowledged and read,
-a stall is felt by the records that were due meanwhile, and no topic is left behind.
+a stall is felt by the records that were due meanwhile, and no topic is left behind."""
 
-    tests/bench.py [--ottla target/release/ottla]"""
-
-import argparse
 import json
 import os
 import signal
 import subprocess
-import tempfile
 import time
-from pathlib import Path
 
-from harness import Cluster, fail
+import pytest
+from harness import fail
+
+pytestmark = pytest.mark.alone
 
 TIME_LIMIT = 120
 
@@ -29,10 +26,6 @@ def bench(cluster, *arguments, code=0):
 def expect(what, actual, expected):
     if actual != expected:
         fail(f"{what}: {actual} instead of {expected}")
-
-
-def topics(cluster):
-    return json.loads(cluster.run("topic", "list", "-o", "json"))
 
 
 def throughput(cluster):
@@ -64,7 +57,7 @@ def stall(cluster):
     for what was left of it."""
     command = cluster.command("bench", "latency", "--rate", "1000", "--duration", "4s",
                               "--warmup", "1s", "-o", "json")
-    running = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    running = cluster.spawn(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     # The first interval line comes when the warm-up is over.
     running.stderr.readline()
     brokers = [node["pid"] for node in cluster.with_role("broker")]
@@ -88,7 +81,7 @@ def stall(cluster):
 def stopped(cluster):
     """A run that is told to stop reports what it had measured, and clears up."""
     command = cluster.command("bench", "produce", "--duration", "1h", "-o", "json")
-    running = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    running = cluster.spawn(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     running.stderr.readline()
     running.send_signal(signal.SIGINT)
     out, errors = running.communicate(timeout=TIME_LIMIT)
@@ -98,20 +91,7 @@ def stopped(cluster):
     expect("acknowledged when stopped", result["acknowledged"]["records"], result["sent"])
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--ottla", default="target/release/ottla")
-    options = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="ottla-bench-") as folder:
-        cluster = Cluster(str(Path(options.ottla).resolve()), Path(folder))
-        try:
-            for story in (throughput, latency, stall, stopped):
-                story(cluster)
-                expect(f"topics after {story.__name__}", topics(cluster), [])
-                print(f"{story.__name__}: ok", flush=True)
-        finally:
-            cluster.stop()
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.parametrize("scenario", [throughput, latency, stall, stopped])
+def test_bench(cluster, scenario):
+    scenario(cluster)
+    expect("topics afterwards", cluster.topics(), [])

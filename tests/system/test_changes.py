@@ -1,15 +1,13 @@
-#!/usr/bin/env python3
 """What commands that change a running cluster say, and with which exit code: what is not there is
-not found, what is done already is not done again, and what was changed for a while is changed back.
+not found, what is done already is not done again, and what was changed for a while is changed back."""
 
-    tests/changes.py [--ottla target/release/ottla]"""
-
-import argparse
 import json
 import subprocess
-import time
 
-from harness import fail, running_cluster
+import pytest
+from harness import fail, wait_for
+
+pytestmark = pytest.mark.shape("--nodes", "4")
 
 NOT_FOUND = 4
 PARTLY = 7
@@ -25,7 +23,7 @@ def expect(cluster, code, part, *arguments):
     return done.stdout
 
 
-def refusals(cluster):
+def test_refusals(cluster):
     one, two = cluster.nodes[:2]
     add = ("quorum", "add")
     expect(cluster, 1, f"the client port of broker {one['id']}", *add, "9", one["client"])
@@ -45,7 +43,7 @@ def limit(cluster):
     return limits[0] if limits else None
 
 
-def moves(cluster):
+def test_moves(cluster):
     cluster.run("cluster", "alter", "--config", "balancer.enable=false")
     cluster.run("topic", "create", "everywhere", "--replication-factor", "4")
     plan = ("partition", "reassign", "plan", "--without", "4")
@@ -77,31 +75,13 @@ def moves(cluster):
     print("partitions that are there do not move, and a limit ends with the moves", flush=True)
 
 
-def audited(cluster):
+def test_reset_is_audited(cluster):
     """Who sets a group's offsets from outside is in the audit log of its coordinator."""
+    cluster.run("topic", "create", "orders", "--replica-assignment", "1:2,2:3")
     read = ("consume", "orders", "--group", "billing", "--from-beginning", "--max-messages", "1")
-    subprocess.run(cluster.command("produce", "orders"), input="1\n", text=True, check=True,
-                   capture_output=True)
+    cluster.produce("orders", ["1"])
     cluster.run(*read)
     cluster.run("group", "reset", "billing", "--to", "start", "--execute")
     logs = [cluster.data_dir / f"node-{node['id']}" / "node.log" for node in cluster.nodes]
-    deadline = time.monotonic() + 10
-    while not any("group billing: offsets were set" in log.read_text() for log in logs):
-        if time.monotonic() > deadline:
-            fail("no audit log names the reset of a group")
-        time.sleep(0.1)
-    print("the reset of a group is in the audit log", flush=True)
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--ottla", default="target/release/ottla")
-    arguments = parser.parse_args()
-    with running_cluster(arguments.ottla, "ottla-changes-", "--nodes", "4") as cluster:
-        refusals(cluster)
-        moves(cluster)
-        audited(cluster)
-
-
-if __name__ == "__main__":
-    main()
+    wait_for("an audit log names the reset of a group",
+             lambda: any("group billing: offsets were set" in log.read_text() for log in logs), 10)

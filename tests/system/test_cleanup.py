@@ -1,18 +1,15 @@
-#!/usr/bin/env python3
 """Compaction, retention and trimming under load while brokers are killed: the last value of every
-key survives, no offset ever changes its record, and nothing that was deleted comes back.
+key survives, no offset ever changes its record, and nothing that was deleted comes back."""
 
-    tests/cleanup.py [--ottla target/release/ottla] [--rounds 5]"""
-
-import argparse
 import json
 import subprocess
 import threading
 import time
 from pathlib import Path
 
-from harness import fail, running_cluster
+from harness import KEYED, Writer, fail, wait_for
 
+ROUNDS = 5
 KEYS = 200
 PARTITIONS = 3
 # Small segments and short intervals, so that every round compacts, retains and trims.
@@ -24,48 +21,21 @@ TRIMMED = ["segment.bytes=16384"]
 INTERVALS = {"retention_check_interval_ms": 300, "compaction_check_interval_ms": 300}
 
 
-class Writer:
-    """Versions of keys, each larger than the one before, until told to stop."""
-
-    all = []
-
-    def __init__(self, cluster, topic):
-        self.topic = topic
-        command = cluster.command("produce", topic, "-f", "%k\\t%v\\n", "--linger", "2ms")
-        self.producer = subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE,
-                                         text=True)
-        self.sent = 0
-        self.last = {}
-        self.stopping = threading.Event()
-        Writer.all.append(self)
-        self.thread = threading.Thread(target=self.write)
-        self.thread.start()
-
-    def write(self):
-        while not self.stopping.is_set():
-            for _ in range(100):
-                key = f"k{self.sent * self.sent % KEYS if self.sent % 2 else self.sent % KEYS}"
-                self.producer.stdin.write(f"{key}\t{self.sent:0>60}\n")
-                self.last[key] = self.sent
-                self.sent += 1
-            self.producer.stdin.flush()
-            time.sleep(0.05)
-
-    def stop(self):
-        self.stopping.set()
-        self.thread.join()
-        self.producer.stdin.close()
-        if self.producer.wait(timeout=180) != 0:
-            fail(f"producing to {self.topic} ended with {self.producer.returncode}: "
-                 f"{self.producer.stderr.read()}")
+def key_of(version):
+    return f"k{version * version % KEYS if version % 2 else version % KEYS}"
 
 
-class Audit:
+def write_versions(cluster, topic):
+    """Versions of keys, each larger than the one before."""
+    return Writer(cluster, command=cluster.command("produce", topic, *KEYED, "--linger", "2ms"),
+                  line=lambda version: f"{key_of(version)}\t{version:0>60}", interval=0.05)
+
+
+class History:
     """What was ever read of a topic; every further reading must agree with it."""
 
-    def __init__(self, topic, writer):
+    def __init__(self, topic):
         self.topic = topic
-        self.writer = writer
         self.records = {}
         self.newest = {}
         self.starts = {}
@@ -111,15 +81,6 @@ class Audit:
         self.starts[partition] = max(offset, self.starts.get(partition, 0))
 
 
-def wait_for_load(writers, records):
-    goals = [writer.sent + records for writer in writers]
-    deadline = time.monotonic() + 60
-    while any(writer.sent < goal for writer, goal in zip(writers, goals)):
-        if time.monotonic() > deadline:
-            fail(f"the writers stand at {[writer.sent for writer in writers]} records")
-        time.sleep(0.01)
-
-
 def starts(cluster, topic):
     """Where each partition's leader says that its log starts."""
     found = {}
@@ -156,14 +117,10 @@ def kill_some(cluster, number):
 
 
 def wait_for_text(file, text):
-    deadline = time.monotonic() + 60
-    while not (file.exists() and text in file.read_bytes()):
-        if time.monotonic() > deadline:
-            fail(f"{file} does not contain {text}")
-        time.sleep(0.05)
+    wait_for(f"{text} in {file}", lambda: file.exists() and text in file.read_bytes(), 60, 0.05)
 
 
-def settings_changed_meanwhile(cluster):
+def test_settings_changed_meanwhile(cluster):
     """A broker starts with the metadata on its disk, and must not apply the retention of that copy."""
     cluster.run("topic", "create", "extended", "--partitions", "1", "--replication-factor", "1",
                 "--config", "retention.ms=1")
@@ -183,16 +140,18 @@ def settings_changed_meanwhile(cluster):
         fail("a restarted broker deleted a record because of an outdated retention.ms")
 
 
-def run(cluster, rounds):
+def test_cleanup_while_brokers_are_killed(cluster):
     cluster.reconfigure_brokers(INTERVALS)
     for topic, settings in [("compacted", COMPACTED), ("retained", RETAINED), ("trimmed", TRIMMED)]:
         configs = [part for setting in settings for part in ("--config", setting)]
         cluster.run("topic", "create", topic, "--partitions", str(PARTITIONS),
                     "--replication-factor", "3", *configs)
-    writers = {topic: Writer(cluster, topic) for topic in ["compacted", "retained", "trimmed"]}
-    audits = {topic: Audit(topic, writer) for topic, writer in writers.items()}
-    for number in range(rounds):
-        wait_for_load(writers.values(), 2_000)
+    writers = {topic: write_versions(cluster, topic) for topic in ["compacted", "retained", "trimmed"]}
+    audits = {topic: History(topic) for topic in writers}
+    for number in range(ROUNDS):
+        goals = {writer: writer.sent + 2_000 for writer in writers.values()}
+        for writer, goal in goals.items():
+            writer.wait_for_more(goal - writer.sent)
         for partition, start in starts(cluster, "retained").items():
             audits["retained"].started_at(partition, start)
         trimming = threading.Thread(target=trim, args=(cluster, audits["trimmed"]))
@@ -218,10 +177,11 @@ def run(cluster, rounds):
 def finish(cluster, writers, audits):
     """All was acknowledged: of each key the last version that was sent must be there."""
     audit, writer = audits["compacted"], writers["compacted"]
+    last = {key_of(version): version for version in range(writer.sent)}
     deadline = time.monotonic() + 120
     while True:
         kept = audit.check(cluster, keeps_keys=True)
-        for key, version in writer.last.items():
+        for key, version in last.items():
             if audit.newest.get(key, (0, -1))[1] != version:
                 fail(f"{key}: the last version sent is {version}, the last one kept is "
                      f"{audit.newest.get(key)}")
@@ -239,21 +199,3 @@ def finish(cluster, writers, audits):
     audits["trimmed"].check(cluster, keeps_keys=False)
     print(f"of {writer.sent} records compaction kept {len(kept)}, of {writers['retained'].sent} "
           f"retention {len(retained)}; trimmed up to {audits['trimmed'].starts}")
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--ottla", default="target/release/ottla")
-    parser.add_argument("--rounds", type=int, default=5)
-    arguments = parser.parse_args()
-    with running_cluster(arguments.ottla, "ottla-cleanup-") as cluster:
-        try:
-            settings_changed_meanwhile(cluster)
-            run(cluster, arguments.rounds)
-        finally:
-            for writer in Writer.all:
-                writer.stopping.set()
-
-
-if __name__ == "__main__":
-    main()

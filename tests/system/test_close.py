@@ -1,56 +1,23 @@
-#!/usr/bin/env python3
 """Closes a running cluster node by node, and then renews its certificates, while clients write: nothing
-fails, and nothing is lost or doubled.
+fails, and nothing is lost or doubled."""
 
-    tests/close.py [--ottla target/release/ottla]"""
-
-import argparse
 import os
 import socket
 import ssl
 import subprocess
-import threading
-import time
-from collections import Counter
 from pathlib import Path
 
-from harness import fail, running_cluster
+import pytest
+from harness import Writer, audit, fail, wait_for
 
-ROOT = Path(__file__).resolve().parent.parent
 TOPIC = "orders"
 # The pause between two records, in seconds.
 PACE = 0.002
 
 
-class Writer:
-    """A producer that writes numbers until it is told to finish. It fails if a write does."""
-
-    numbers = iter(range(10**9))
-
-    def __init__(self, cluster):
-        self.process = subprocess.Popen(cluster.command("produce", TOPIC), text=True,
-                                        stdin=subprocess.PIPE, stdout=subprocess.DEVNULL,
-                                        stderr=subprocess.PIPE)
-        self.written = []
-        self.finishing = False
-        self.thread = threading.Thread(target=self.write)
-        self.thread.start()
-
-    def write(self):
-        while not self.finishing and self.process.poll() is None:
-            number = str(next(Writer.numbers))
-            self.process.stdin.write(f"{number}\n")
-            self.process.stdin.flush()
-            self.written.append(number)
-            time.sleep(PACE)
-
-    def finish(self):
-        self.finishing = True
-        self.thread.join()
-        _, errors = self.process.communicate(timeout=60)
-        if self.process.returncode != 0:
-            fail(f"a producer ended with {self.process.returncode}: {errors}")
-        return self.written
+def write(cluster, name):
+    return Writer(cluster, command=cluster.command("produce", TOPIC), line=f"{name}-{{}}".format,
+                  burst=1, interval=PACE)
 
 
 def roll(cluster, change):
@@ -79,11 +46,8 @@ def renew(cluster, make):
     before = {node: certificate(address) for node, address in addresses.items()}
     for node in cluster.nodes:
         make(node, "--force")
-    deadline = time.monotonic() + 60
-    while any(certificate(addresses[node]) == old for node, old in before.items()):
-        if time.monotonic() > deadline:
-            fail("a node still uses its old certificate")
-        time.sleep(0.2)
+    wait_for("every node uses its new certificate",
+             lambda: all(certificate(addresses[node]) != old for node, old in before.items()), 60, 0.2)
 
 
 def refused(command, environment):
@@ -92,52 +56,41 @@ def refused(command, environment):
         fail(f"{' '.join(command)} was served: {done.stdout}")
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--ottla", default=ROOT / "target" / "release" / "ottla")
-    options = parser.parse_args()
+@pytest.mark.shape("--nodes", "3")
+def test_running_cluster_is_closed(cluster):
     open_to_all = dict(os.environ)
-    with running_cluster(options.ottla, "ottla-close-", "--nodes", "3") as cluster:
-        certs = cluster.data_dir / "certs"
+    certs = cluster.data_dir / "certs"
 
-        def make(node, *more):
-            cluster.local("certs", "node", certs, "--id", str(node["id"]), "--host", "127.0.0.1",
-                          *more)
+    def make(node, *more):
+        cluster.local("certs", "node", certs, "--id", str(node["id"]), "--host", "127.0.0.1",
+                      *more)
 
-        def transition(node, config):
-            files = certs / f"node-{node['id']}"
-            return (f'{config}\n[security]\nmode = "transition"\n'
-                    f'certificate = "{files}/node.crt"\nkey = "{files}/node.key"\n'
-                    f'authorities = "{files}/ca.crt"\n')
+    def transition(node, config):
+        files = certs / f"node-{node['id']}"
+        return (f'{config}\n[security]\nmode = "transition"\n'
+                f'certificate = "{files}/node.crt"\nkey = "{files}/node.key"\n'
+                f'authorities = "{files}/ca.crt"\n')
 
-        cluster.local("certs", "init", certs)
-        for node in cluster.nodes:
-            make(node)
-        cluster.run("topic", "create", TOPIC, "--partitions", "6")
-        plain = Writer(cluster)
-        roll(cluster, transition)
-        print("every node accepts encrypted connections", flush=True)
+    cluster.local("certs", "init", certs)
+    for node in cluster.nodes:
+        make(node)
+    cluster.run("topic", "create", TOPIC, "--partitions", "6")
+    plain = write(cluster, "plain")
+    roll(cluster, transition)
+    print("every node accepts encrypted connections", flush=True)
 
-        cluster.local("certs", "user", certs, "admin")
-        os.environ["OTTLA_CLIENT_CONFIG"] = str(certs / "admin" / "client.toml")
-        known = Writer(cluster)
-        written = plain.finish()
-        roll(cluster, lambda _, config: config.replace('mode = "transition"\n', ""))
-        print("every node is closed", flush=True)
-        refused(cluster.command("topic", "list"), open_to_all)
-        renew(cluster, make)
-        # Every connection is new, and made with the new certificates.
-        roll(cluster, lambda _, config: config)
-        written += known.finish()
-        print("every node uses a new certificate", flush=True)
+    cluster.local("certs", "user", certs, "admin")
+    os.environ["OTTLA_CLIENT_CONFIG"] = str(certs / "admin" / "client.toml")
+    known = write(cluster, "known")
+    written = [f"plain-{number}" for number in range(plain.stop(60))]
+    roll(cluster, lambda _, config: config.replace('mode = "transition"\n', ""))
+    print("every node is closed", flush=True)
+    refused(cluster.command("topic", "list"), open_to_all)
+    renew(cluster, make)
+    # Every connection is new, and made with the new certificates.
+    roll(cluster, lambda _, config: config)
+    written += [f"known-{number}" for number in range(known.stop(60))]
+    print("every node uses a new certificate", flush=True)
 
-        read = Counter(cluster.run("consume", TOPIC, "--from-beginning", "--until-end").split())
-        lost = [number for number in written if number not in read]
-        twice = [number for number, count in read.items() if count > 1]
-        if len(written) < 1_000 or lost or twice:
-            fail(f"{len(written)} written, lost {lost[:5]}, twice {twice[:5]}")
-        print(f"close: ok, {len(written)} records written, each there once")
-
-
-if __name__ == "__main__":
-    main()
+    audit(TOPIC, written, cluster.run("consume", TOPIC, "--from-beginning", "--until-end").split())
+    assert len(written) >= 1_000

@@ -1,24 +1,20 @@
-#!/usr/bin/env python3
 """The images and the Compose cluster on a Docker engine: every node becomes healthy, clients on this
 machine reach the brokers, and records survive a killed broker and a cluster that is made anew.
 
-Starts an engine of its own, in a network namespace, from Debian's `docker.io`. Says so and ends with 77
-where no engine can run.
+Starts an engine of its own, in a network namespace, from Debian's `docker.io`. Says so and ends the
+run with 77 where no engine can run."""
 
-    tests/containers.py [--ottla PROGRAM] [--operator PROGRAM]"""
-
-import argparse
 import os
 import shutil
 import subprocess
-import sys
-import tempfile
 import time
 from pathlib import Path
 
-from harness import fail
+import pytest
+from harness import ROOT, fail
 
-ROOT = Path(__file__).resolve().parent.parent
+pytestmark = pytest.mark.long
+
 RECORDS = 1_000
 
 
@@ -78,6 +74,20 @@ def compose_program():
     return folder / "bin/docker-compose"
 
 
+@pytest.fixture
+def engine(directory):
+    if not shutil.which("dockerd"):
+        fail("there is no dockerd: install Debian's package docker.io")
+    engine = Engine(directory)
+    try:
+        if engine.starts():
+            yield engine
+            return
+    finally:
+        engine.stop()
+    pytest.exit(f"no Docker engine can run here\n{engine.log.read_text()[-500:]}", returncode=77)
+
+
 def operator(engine, program):
     engine.call(ROOT / "deploy/operator/build.sh", "ottla-operator:latest", program)
     engine.call("docker", "run", "--rm", "ottla-operator:latest", "--version")
@@ -117,27 +127,6 @@ def story(engine, directory, ottla):
     compose("down", "--volumes")
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--ottla", default=ROOT / "target/release/ottla", type=Path)
-    parser.add_argument("--operator", default=ROOT / "target/operator/debug/ottla-operator",
-                        type=Path)
-    arguments = parser.parse_args()
-    if not shutil.which("dockerd"):
-        fail("there is no dockerd: install Debian's package docker.io")
-    directory = Path(tempfile.mkdtemp(prefix="ottla-containers-"))
-    engine = Engine(directory)
-    try:
-        if not engine.starts():
-            said = engine.log.read_text()[-500:]
-            print(f"no Docker engine can run here\n{said}", file=sys.stderr)
-            sys.exit(77)
-        operator(engine, arguments.operator.resolve())
-        story(engine, directory, arguments.ottla.resolve())
-    finally:
-        engine.stop()
-        shutil.rmtree(directory, ignore_errors=True)
-
-
-if __name__ == "__main__":
-    main()
+def test_containers(engine, directory, ottla, pytestconfig):
+    operator(engine, pytestconfig.option.operator)
+    story(engine, directory, ottla)

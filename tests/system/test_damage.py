@@ -1,12 +1,8 @@
-#!/usr/bin/env python3
 """Damaged files in a live cluster of real processes: bits flipped, files cut off, blocks zeroed, in
 every kind of file that brokers and controllers keep. No damaged byte is served, the replica refills,
 health returns, and `ottla log verify` is clean. With the only copy damaged the partition stays
-offline.
+offline."""
 
-    tests/damage.py [--ottla target/release/ottla] [--seed N] [STORY ...]"""
-
-import argparse
 import json
 import os
 import random
@@ -15,7 +11,8 @@ import subprocess
 import time
 from pathlib import Path
 
-from harness import fail, running_cluster
+import pytest
+from harness import KEYED, audit, fail, wait_for
 
 TOPIC = "damage"
 RECORDS = 30_000
@@ -23,39 +20,25 @@ RECORDS = 30_000
 VALUE = "v" * 300
 
 
+def line(number):
+    return f"k{number % 50}\t{number}-{VALUE}"
+
+
 def produce(cluster, topic, first, count):
-    lines = "".join(f"k{n % 50}\t{n}-{VALUE}\n" for n in range(first, first + count))
-    command = cluster.command("produce", topic, "-f", "%k\\t%v\\n")
-    done = subprocess.run(command, input=lines, capture_output=True, text=True, timeout=120)
-    if done.returncode != 0:
-        fail(f"ottla produce ended with {done.returncode}: {done.stderr.strip()}")
+    cluster.produce(topic, (line(n) for n in range(first, first + count)), *KEYED)
 
 
 def consume(cluster, topic, count, timeout="60s"):
-    command = cluster.command("consume", topic, "--from-beginning", "--max-messages", str(count),
-                              "--timeout", timeout, "-f", "%k\\t%v\\n")
-    return subprocess.run(command, capture_output=True, text=True, timeout=180)
+    return cluster.attempt("consume", topic, "--from-beginning", "--max-messages", str(count),
+                           "--timeout", timeout, *KEYED, timeout=180)
 
 
-def check_records(text):
-    """The numbers of the records; fails at the first byte that nobody wrote."""
-    seen = set()
-    for line in text.splitlines():
-        key, value = line.split("\t")
-        number, _, rest = value.partition("-")
-        if rest != VALUE or key != f"k{int(number) % 50}":
-            fail(f"a record that nobody wrote: {line[:80]}")
-        if int(number) in seen:
-            fail(f"record {number} came twice")
-        seen.add(int(number))
-    return seen
-
-
-def audit(cluster, count):
-    done = consume(cluster, TOPIC, count)
-    seen = check_records(done.stdout)
-    if len(seen) != count or done.returncode != 0:
-        fail(f"{count - len(seen)} of {count} records are missing; {done.stderr.strip()}")
+def read_back(cluster, count, topic=TOPIC):
+    """Every record is served once, and no byte that nobody wrote."""
+    done = consume(cluster, topic, count)
+    audit(topic, map(line, range(count)), done.stdout.splitlines())
+    if done.returncode != 0:
+        fail(f"ottla consume ended with {done.returncode}: {done.stderr.strip()}")
 
 
 def files_of(node, suffix):
@@ -139,7 +122,7 @@ def at_rest(cluster, random_of):
             produce(cluster, TOPIC, total, 500)
             total += 500
             cluster.healthy()
-            audit(cluster, total)
+            read_back(cluster, total)
 
 
 def while_running(cluster, random_of):
@@ -164,17 +147,14 @@ def while_running(cluster, random_of):
                   flush=True)
             wait_until_kept(node, path, inode)
         cluster.healthy()
-        audit(cluster, RECORDS)
+        read_back(cluster, RECORDS)
 
 
 def wait_until_kept(node, path, inode):
     """Waits until the damaged file stands in the quarantine."""
     quarantine = Path(node["data_dir"]) / "broker" / "log" / "quarantine"
-    deadline = time.monotonic() + 30
-    while not any(p.stat().st_ino == inode for p in quarantine.rglob(path.name)):
-        if time.monotonic() > deadline:
-            fail(f"node {node['id']} did not find {path} damaged")
-        time.sleep(0.05)
+    wait_for(f"node {node['id']} finds {path} damaged",
+             lambda: any(p.stat().st_ino == inode for p in quarantine.rglob(path.name)), 30, 0.05)
 
 
 def later_segment(path):
@@ -213,8 +193,7 @@ def the_only_copy(cluster, random_of):
     cluster.run("topic", "alter", "alone", "--config", "unclean.leader.election.enable=true")
     cluster.healthy()
     produce(cluster, "alone", 0, 100)
-    if len(check_records(consume(cluster, "alone", 100).stdout)) != 100:
-        fail("the partition that began anew does not serve")
+    read_back(cluster, 100, "alone")
     print("the only copy: offline, and health says so")
 
 
@@ -247,7 +226,7 @@ def controllers(cluster, random_of):
             total += 500
             cluster.restart(other)
             cluster.healthy()
-            audit(cluster, total)
+            read_back(cluster, total)
             for kept in Path(node["data_dir"]).glob("controller-damaged-*"):
                 shutil.rmtree(kept)
 
@@ -258,26 +237,11 @@ def controller_files(node, suffix):
             and p.is_file() and p.stat().st_size > 0]
 
 
-STORIES = [at_rest, while_running, the_only_copy, controllers]
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--ottla", default="target/release/ottla")
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("stories", nargs="*", choices=[*(s.__name__ for s in STORIES), []])
-    arguments = parser.parse_args()
-    for story in STORIES:
-        if arguments.stories and story.__name__ not in arguments.stories:
-            continue
-        with running_cluster(arguments.ottla, "ottla-damage-") as cluster:
-            cluster.run("topic", "create", TOPIC, "--partitions", "6", "--replication-factor", "3",
-                        "--config", "segment.bytes=262144")
-            produce(cluster, TOPIC, 0, RECORDS)
-            story(cluster, random.Random(arguments.seed))
-            cluster.stop()
-            verify(cluster)
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.parametrize("scenario", [at_rest, while_running, the_only_copy, controllers])
+def test_damage(cluster, scenario, pytestconfig):
+    cluster.run("topic", "create", TOPIC, "--partitions", "6", "--replication-factor", "3",
+                "--config", "segment.bytes=262144")
+    produce(cluster, TOPIC, 0, RECORDS)
+    scenario(cluster, random.Random(pytestconfig.option.seed or 1))
+    cluster.stop()
+    verify(cluster)

@@ -1,20 +1,17 @@
-#!/usr/bin/env python3
 """A disk that is really full: a small file system in memory under the brokers. Producers are refused
 with a clear error while consumers, deletion and the controllers go on; nothing acknowledged is lost;
 nodes start on the full disk; and it resumes by itself when there is room.
 
-    tests/full_disk.py [--ottla target/release/ottla]
-
 Needs the right to mount a tmpfs."""
 
-import argparse
 import json
+import math
+import shutil
 import subprocess
-import tempfile
 import time
-from pathlib import Path
 
-from harness import Cluster, fail
+import pytest
+from harness import audit, fail, run
 
 TOPIC = "filling"
 SIZE_MIB = 1300
@@ -71,9 +68,9 @@ def fill(cluster, acknowledged=0):
 
 
 def check(cluster, acknowledged):
-    missing = set(range(acknowledged)) - set(consume(cluster, TOPIC))
-    if missing:
-        fail(f"{len(missing)} acknowledged records are missing, the first is {min(missing)}")
+    # What was refused may be there in part, and is written again.
+    audit(TOPIC, range(acknowledged), consume(cluster, TOPIC), max_duplicated=math.inf,
+          allow_others=True)
 
 
 def restart_all(cluster):
@@ -84,7 +81,22 @@ def restart_all(cluster):
     settled(cluster)
 
 
-def story(cluster, directory):
+@pytest.fixture
+def small_disk(directory):
+    """Leaves the nodes' logs in the directory below it."""
+    disk = directory / "disk"
+    disk.mkdir()
+    run("mount", "-t", "tmpfs", "-o", f"size={SIZE_MIB}m", "tmpfs", disk)
+    try:
+        yield disk
+        for log in [*disk.glob("*.log"), *disk.glob("node-*/node.log")]:
+            shutil.copy(log, directory / f"{log.parent.name}-{log.name}")
+    finally:
+        run("umount", disk)
+
+
+def test_full_disk(small_disk, start_cluster):
+    cluster = start_cluster(data_dir=small_disk)
     cluster.run("topic", "create", TOPIC, "--partitions", "3", "--config", "segment.bytes=1048576")
     cluster.run("topic", "create", "other", "--partitions", "3")
     acknowledged = fill(cluster)
@@ -96,7 +108,7 @@ def story(cluster, directory):
     cluster.run("topic", "create", "meanwhile")
     print(f"full after {acknowledged} records: refused, read, and topics are created", flush=True)
     # Something else takes what was kept in reserve.
-    ballast = directory / "ballast"
+    ballast = small_disk / "ballast"
     # Unbuffered: what a buffer still holds would fail to be written when the file is closed.
     with open(ballast, "wb", buffering=0) as file:
         try:
@@ -136,29 +148,3 @@ def story(cluster, directory):
         fail("what was written after there was room is not read back")
     cluster.healthy()
     print("resumed after a topic was deleted", flush=True)
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--ottla", default="target/release/ottla")
-    arguments = parser.parse_args()
-    ottla = str(Path(arguments.ottla).resolve())
-    directory = Path(tempfile.mkdtemp(prefix="ottla-full-"))
-    mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={SIZE_MIB}m", "tmpfs",
-                              str(directory)], capture_output=True, text=True)
-    if mounted.returncode != 0:
-        directory.rmdir()
-        fail(f"a tmpfs cannot be mounted here: {mounted.stderr.strip()}")
-    try:
-        cluster = Cluster(ottla, directory)
-        try:
-            story(cluster, directory)
-        finally:
-            cluster.stop()
-    finally:
-        subprocess.run(["umount", str(directory)], check=False)
-        directory.rmdir()
-
-
-if __name__ == "__main__":
-    main()

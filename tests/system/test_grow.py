@@ -1,28 +1,20 @@
-#!/usr/bin/env python3
 """A cluster changes its brokers under load: one is added and gets its share by itself, one is drained,
 one is decommissioned. Meanwhile the source and the target of the moves and the active controller are
-killed once each. No record may be lost, doubled or reordered.
+killed once each. No record may be lost, doubled or reordered."""
 
-    tests/grow.py [--ottla target/release/ottla] [--load 30MB]"""
-
-import argparse
 import json
 import re
-import signal
 import subprocess
 import threading
 import time
 from pathlib import Path
 
-from faults import TOPIC, Writer, audit, wait_for_load
-from harness import fail, running_cluster
+from harness import TOPIC, Writer, audit_topic, fail, wait_for
+from harness.load import PARTITIONS, Producer, described, measured, prepare_load
 
-PARTITIONS = 24
 # Records that are there before anything moves, so that moves take a while.
 OLD = 300_000
 OLD_BYTES = 1_000
-# For how long producers are measured before the changes.
-USUAL_SECONDS = 10
 
 
 def add_broker(cluster):
@@ -52,45 +44,9 @@ def brokers(cluster):
     return {it["id"]: it for it in json.loads(cluster.run("broker", "list", "-o", "json"))}
 
 
-def wait_until(what, holds, within=180):
-    began = time.monotonic()
-    while not holds():
-        if time.monotonic() - began > within:
-            fail(f"after {within} s: {what}")
-        time.sleep(0.1)
-    return time.monotonic() - began
-
-
 def wait_for_moves(cluster):
     command = ("partition", "reassign", "status", "-o", "json")
-    wait_until("nothing moves yet", lambda: json.loads(cluster.run(*command)))
-
-
-def prepare_load(cluster):
-    """Makes the topic of the producers, which keeps little of what they write."""
-    cluster.reconfigure_brokers({"retention_check_interval_ms": 1_000})
-    cluster.run("topic", "create", "felt", "--partitions", str(PARTITIONS), "--config",
-                "segment.bytes=16MiB", "--config", "retention.bytes=48MiB")
-
-
-class Producer:
-    """Writes until it is stopped, at a rate or as fast as it can, and tells how long acknowledgements
-    took."""
-
-    def __init__(self, cluster, load):
-        rate = [] if load == "full" else ["--rate", load]
-        command = cluster.command("bench", "produce", "felt", *rate, "--warmup", "3s",
-                                  "--duration", "1h", "-o", "json")
-        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                                        text=True)
-
-    def stop(self):
-        self.process.send_signal(signal.SIGINT)
-        out, errors = self.process.communicate(timeout=60)
-        result = json.loads(out)
-        if result["failed"]:
-            fail(f"{result['failed']} records of a producer failed: {errors[-500:]}")
-        return result["acknowledged"]
+    wait_for("partitions move", lambda: json.loads(cluster.run(*command)), 180)
 
 
 def killed_soon(cluster, node_id, after):
@@ -115,74 +71,53 @@ def change(cluster, name, victim, work):
     print(f"{name}, with node {victim} killed: {time.monotonic() - began:.1f} s", flush=True)
 
 
-def measured(cluster, load):
-    """What producers feel while nothing changes."""
+def test_brokers_come_and_go(cluster, pytestconfig):
+    load = pytestconfig.option.load or "2MB"
+    prepare_load(cluster)
+    cluster.run("cluster", "alter", "--config", "balancer.delay.ms=1000")
+    for topic in [TOPIC, "old"]:
+        cluster.run("topic", "create", topic, "--partitions", str(PARTITIONS))
+    cluster.run("bench", "produce", "old", "--records", str(OLD), "--record-size",
+                str(OLD_BYTES))
+    writer = Writer(cluster)
+    writer.wait_for_more(3_000)
+    usual = measured(cluster, load)
     producer = Producer(cluster, load)
-    time.sleep(USUAL_SECONDS)
-    return producer.stop()
 
+    def spread():
+        new = cluster.nodes[-1]["id"]
+        share = 3 * PARTITIONS * 3 // 4
+        wait_for(f"broker {new} has its share",
+                 lambda: brokers(cluster)[new]["replicas"] >= share * 0.8, 180)
 
-def described(acknowledged):
-    latency = acknowledged["latency"]
-    return (f"{acknowledged['mb_per_second']:.1f} MB/s, p50 {latency['p50_ms']:.1f} ms, p99 "
-            f"{latency['p99_ms']:.1f} ms, at most {latency['max_ms']:.0f} ms")
+    source = cluster.leading_broker("old")
+    new = add_broker(cluster)
+    wait_for_moves(cluster)
+    change(cluster, "a broker was added", source, spread)
+    change(cluster, "a broker was drained", new["id"],
+           lambda: cluster.run("broker", "drain", str(source)))
+    if brokers(cluster)[source]["replicas"]:
+        fail(f"broker {source} still has replicas")
+    cluster.run("broker", "undrain", str(source))
 
+    def decommission():
+        command = cluster.command("broker", "decommission", str(new["id"]))
+        leaving = cluster.spawn(command, stderr=subprocess.PIPE, text=True)
+        for line in leaving.stderr:
+            if "Stop its process" in line:
+                cluster.stop_node(new["id"])
+        if leaving.wait(timeout=60) != 0:
+            fail(f"ottla broker decommission ended with {leaving.returncode}")
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--ottla", default="target/release/ottla")
-    parser.add_argument("--load", default="2MB", help="bytes or records per second, or full")
-    arguments = parser.parse_args()
-    with running_cluster(arguments.ottla, "ottla-grow-") as cluster:
-        prepare_load(cluster)
-        cluster.run("cluster", "alter", "--config", "balancer.delay.ms=1000")
-        for topic in [TOPIC, "old"]:
-            cluster.run("topic", "create", topic, "--partitions", str(PARTITIONS))
-        cluster.run("bench", "produce", "old", "--records", str(OLD), "--record-size",
-                    str(OLD_BYTES))
-        writer = Writer(cluster)
-        wait_for_load(writer, 3_000)
-        usual = measured(cluster, arguments.load)
-        producer = Producer(cluster, arguments.load)
-
-        def spread():
-            new = cluster.nodes[-1]["id"]
-            share = 3 * PARTITIONS * 3 // 4
-            wait_until(f"broker {new} has not got its share",
-                       lambda: brokers(cluster)[new]["replicas"] >= share * 0.8)
-
-        source = cluster.leading_broker("old")
-        new = add_broker(cluster)
-        wait_for_moves(cluster)
-        change(cluster, "a broker was added", source, spread)
-        change(cluster, "a broker was drained", new["id"],
-               lambda: cluster.run("broker", "drain", str(source)))
-        if brokers(cluster)[source]["replicas"]:
-            fail(f"broker {source} still has replicas")
-        cluster.run("broker", "undrain", str(source))
-
-        def decommission():
-            command = cluster.command("broker", "decommission", str(new["id"]))
-            leaving = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
-            for line in leaving.stderr:
-                if "Stop its process" in line:
-                    cluster.stop_node(new["id"])
-            if leaving.wait(timeout=60) != 0:
-                fail(f"ottla broker decommission ended with {leaving.returncode}")
-
-        change(cluster, "a broker was decommissioned", cluster.active_controller(), decommission)
-        if new["id"] in brokers(cluster):
-            fail(f"broker {new['id']} is still registered")
-        felt = producer.stop()
-        sent = writer.stop()
-        audit(cluster, sent)
-        command = cluster.command("consume", "old", "--from-beginning", "--until-end", "-f", "%p\\n")
-        count = subprocess.run(command, capture_output=True, text=True).stdout.count("\n")
-        if count != OLD:
-            fail(f"{count} of {OLD} old records are left")
-        print(f"{sent} records audited, {count} old ones are there")
-        print(f"producers: {described(felt)}; before the changes: {described(usual)}")
-
-
-if __name__ == "__main__":
-    main()
+    change(cluster, "a broker was decommissioned", cluster.active_controller(), decommission)
+    if new["id"] in brokers(cluster):
+        fail(f"broker {new['id']} is still registered")
+    felt = producer.stop()
+    sent = writer.stop()
+    audit_topic(cluster, sent)
+    command = cluster.command("consume", "old", "--from-beginning", "--until-end", "-f", "%p\\n")
+    count = subprocess.run(command, capture_output=True, text=True).stdout.count("\n")
+    if count != OLD:
+        fail(f"{count} of {OLD} old records are left")
+    print(f"{sent} records audited, {count} old ones are there")
+    print(f"producers: {described(felt)}; before the changes: {described(usual)}")

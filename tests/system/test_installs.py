@@ -1,34 +1,26 @@
-#!/usr/bin/env python3
 """Ottla as users install it, outside the checkout: `ottla dev` serves a Kafka client.
-
-    tests/installs.py [--ottla target/release/ottla] [PART…]
 
     wheel   pip install into a new environment; also the pytest fixture
     deb     dpkg --install on an overlay of this machine; needs root
-    git     cargo install from this repository's HEAD; compiles, so only if it is named"""
+    git     cargo install from this repository's HEAD; compiles, so it is a long test"""
 
-import argparse
 import contextlib
+import functools
 import json
 import os
 import select
 import shutil
 import subprocess
 import sys
-import tempfile
 import time
 import venv
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
-sys.path.append(str(ROOT / "tests" / "clients"))
+import pytest
+from harness import ROOT, fail, is_running
+from harness import run as run_command
 
-from harness import fail, is_running
-from run import install_python
-
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
-CLIENT = ROOT / "tests/swap/client.py"
-REQUIREMENTS = ROOT / "tests/clients/python/requirements.txt"
+CLIENT = ROOT / "tests/system/swap/client.py"
+REQUIREMENTS = ROOT / "tests/system/clients/python/requirements.txt"
 DEADLINE = 60
 
 SUITE = """
@@ -116,12 +108,7 @@ exec chroot root sh -ec '
     exec setpriv --reuid ottla --regid ottla --clear-groups ottla dev --output json'"""
 
 
-def run(*command, timeout=300, **options):
-    done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, check=False, **options)
-    if done.returncode != 0:
-        fail(f"{' '.join(map(str, command))} ended with {done.returncode}: "
-             f"{(done.stdout + done.stderr)[-5000:]}")
-    return done.stdout
+run = functools.partial(run_command, timeout=300)
 
 
 def only(directory, pattern):
@@ -131,7 +118,6 @@ def only(directory, pattern):
 
 def serves(directory, command, path="/usr/sbin:/usr/bin:/sbin:/bin"):
     """The command ends in `ottla dev --output json`, which prints the nodes once they serve."""
-    python = install_python(TARGET / "clients")
     with subprocess.Popen(command, cwd=directory, env={"PATH": str(path)}, stdout=subprocess.PIPE) as dev:
         try:
             printed, cluster = b"", None
@@ -143,7 +129,7 @@ def serves(directory, command, path="/usr/sbin:/usr/bin:/sbin:/bin"):
                 with contextlib.suppress(ValueError):
                     cluster = json.loads(printed)
             brokers = ",".join(sorted(node["client"] for node in cluster["nodes"]))
-            found = run(python, CLIENT, "exchange", json.dumps({"bootstrap.servers": brokers}),
+            found = run(sys.executable, CLIENT, "exchange", json.dumps({"bootstrap.servers": brokers}),
                         "orders", "user", "user")
             if found.strip() != brokers:
                 fail(f"the client found the brokers {found}, not {brokers}")
@@ -154,7 +140,7 @@ def serves(directory, command, path="/usr/sbin:/usr/bin:/sbin:/bin"):
             dev.kill()
 
 
-def wheel(directory, ottla):
+def test_wheel(directory, ottla):
     run(ROOT / "deploy/wheel/build.sh", ottla, directory)
     venv.create(directory / "venv", with_pip=True)
     programs = directory / "venv/bin"
@@ -182,7 +168,7 @@ def wheel(directory, ottla):
         time.sleep(0.05)
 
 
-def deb(directory, ottla):
+def test_deb(directory, ottla):
     # xz would take longer than the rest of this test.
     run(ROOT / "deploy/deb/build.sh", ottla, directory, env={**os.environ, "DPKG_DEB_COMPRESSOR_TYPE": "none"})
     (directory / "overlay").mkdir()
@@ -190,28 +176,10 @@ def deb(directory, ottla):
                        only(directory, "*.deb")])
 
 
-def git(directory, _):
+@pytest.mark.long
+def test_git(directory):
     revision = run("git", "-C", ROOT, "rev-parse", "HEAD").strip()
     # In a used target directory, cargo would take the binary of the checkout without compiling.
     run("cargo", "install", "--locked", "--git", ROOT.as_uri(), "--rev", revision, "--root", directory,
         "--target-dir", directory / "target", "ottla-cli", cwd=directory, timeout=3600)
     serves(directory, ["ottla", "dev", "--output", "json"], path=directory / "bin")
-
-
-def main():
-    parts = {it.__name__: it for it in (wheel, deb, git)}
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("--ottla", default=TARGET / "release/ottla", type=Path)
-    parser.add_argument("parts", nargs="*", metavar="PART")
-    arguments = parser.parse_args()
-    if unknown := set(arguments.parts) - set(parts):
-        parser.error(f"there is no part {', '.join(unknown)}")
-    for name in arguments.parts or ["wheel", "deb"]:
-        began = time.monotonic()
-        with tempfile.TemporaryDirectory(prefix="ottla-installs-") as directory:
-            parts[name](Path(directory), arguments.ottla.resolve())
-        print(f"{name}: ok ({time.monotonic() - began:.1f} s)", flush=True)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,30 +1,19 @@
-#!/usr/bin/env python3
 """A beginner's tutorial, typed with Apache Kafka's own tools and with those of Ottla, against the same
-cluster: both print the same and end with the same codes.
+cluster: both print the same and end with the same codes."""
 
-    tests/kafka_tools.py [--ottla target/release/ottla] [--kafka FOLDER] [--base-port PORT]
-
-Fetches Kafka's published jars through Maven into the folder."""
-
-import argparse
-import contextlib
+import functools
 import itertools
 import json
 import re
-import shutil
 import subprocess
-import sys
-import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT / "bench" / "compare"))
+import pytest
+from harness import fail, wait_for
+from harness.java import KAFKA_FOLDER, kafka_classpath
 
-import peers  # noqa: E402
-from harness import fail  # noqa: E402
-from harness import running_cluster as processes  # noqa: E402
+pytestmark = pytest.mark.long
 
 SECONDS_MAX = 60
 
@@ -272,9 +261,10 @@ def compare(step, expected, actual, patterns=()):
         fail(f"{step[1]} {step[2]}:\nApache: {expected}\nOttla:  {actual}")
 
 
-def tutorial(apache, ottla):
+def test_tutorial(sides):
     """Apache's tools do everything first, and leave nothing behind. Ottla's look at the same things, and
     then do everything again."""
+    apache, ottla = sides
     # The first question about a group creates the topic that holds groups.
     ottla.run("kafka-consumer-groups", "--describe --group none")
     results = []
@@ -292,8 +282,9 @@ def tutorial(apache, ottla):
         compare(step, result, ottla.run(*step[1:]), OF_A_RUN)
 
 
-def only_what_follows(apache, ottla):
+def test_only_what_follows(sides):
     """A consumer without --from-beginning prints only records that are written after its start."""
+    apache, ottla = sides
     ottla.run("kafka-topics", "--create --topic followed")
     ottla.run("kafka-console-producer", "--topic followed", "before\n")
     flags = "--topic followed --max-messages 1"
@@ -313,17 +304,16 @@ def only_what_follows(apache, ottla):
     ottla.run("kafka-topics", "--delete --topic followed")
 
 
-def groups_with_members(apache, ottla):
+def test_groups_with_members(sides):
     """Both see the same members, of Kafka's classic protocol and of the newer one, and neither changes the
     group while it has members."""
+    apache, ottla = sides
     ottla.run("kafka-topics", "--create --topic shared --partitions 2")
     members = [apache.start("kafka-console-consumer", "--topic shared --group of-apache"),
                ottla.start("kafka-console-consumer", "--topic shared --group of-ottla")]
     try:
-        deadline = time.monotonic() + SECONDS_MAX
-        while ottla.run("kafka-consumer-groups", "--list --state stable")[1].count("\n") < 3:
-            if time.monotonic() > deadline:
-                fail("a consumer did not join its group")
+        wait_until("both consumers have joined their groups",
+                   lambda: ottla.run("kafka-consumer-groups", "--list --state stable")[1].count("\n") >= 3)
         for group in ("of-apache", "of-ottla"):
             for flags in ("--describe --members", "--describe --members --verbose", "--describe --state",
                           "--describe --state --verbose", "--delete", "--delete-offsets --topic shared:0",
@@ -338,15 +328,12 @@ def groups_with_members(apache, ottla):
     ottla.run("kafka-topics", "--delete --topic shared")
 
 
-def wait_until(what, holds):
-    deadline = time.monotonic() + SECONDS_MAX
-    while not holds():
-        if time.monotonic() > deadline:
-            fail(f"waited in vain until {what}")
+wait_until = functools.partial(wait_for, within=SECONDS_MAX)
 
 
-def two_share_a_topic(apache, ottla):
+def test_two_share_a_topic(sides):
     """Two of Apache's consumers in one group read each record once, and both get some."""
+    apache, ottla = sides
     ottla.run("kafka-topics", "--create --topic halves --partitions 2")
     flags = "--topic halves --group pair --from-beginning"
     members = [apache.start("kafka-console-consumer", flags) for _ in range(2)]
@@ -372,29 +359,30 @@ def two_share_a_topic(apache, ottla):
     ottla.run("kafka-topics", "--delete --topic halves")
 
 
-def leader_killed(java, links, program):
+def test_leader_killed(java, links, start_cluster):
     """With three replicas, both go on when the leader is killed, and see the same."""
-    with processes(program, "ottla-kafka-leader-") as cluster:
-        sides = tools(java, links, cluster.bootstrap)
-        sides[0].run("kafka-topics", "--create --topic kept --partitions 1 --replication-factor 3")
-        sides[0].run("kafka-console-producer", "--topic kept", "before\n")
-        cluster.kill(cluster.leading_broker("kept"))
-        for side in sides:
-            side.run("kafka-console-producer", "--topic kept", f"{side.name}\n")
-        step = (LOOK, "kafka-console-consumer",
-                "--topic kept --partition 0 --offset earliest --max-messages 3")
-        read = [side.run(*step[1:]) for side in sides]
-        compare(step, *read)
-        if read[0][1] != "before\nApache\nOttla\n":
-            fail(f"after the leader was killed, this was read: {read[0]}")
-        step = (LOOK, "kafka-topics", "--describe --topic kept --under-replicated-partitions")
-        described = [side.run(*step[1:]) for side in sides]
-        compare(step, *described)
-        if "Topic: kept" not in described[0][1]:
-            fail(f"the lost replica is not told: {described[0]}")
+    cluster = start_cluster()
+    sides = tools(java, links, cluster.bootstrap)
+    sides[0].run("kafka-topics", "--create --topic kept --partitions 1 --replication-factor 3")
+    sides[0].run("kafka-console-producer", "--topic kept", "before\n")
+    cluster.kill(cluster.leading_broker("kept"))
+    for side in sides:
+        side.run("kafka-console-producer", "--topic kept", f"{side.name}\n")
+    step = (LOOK, "kafka-console-consumer",
+            "--topic kept --partition 0 --offset earliest --max-messages 3")
+    read = [side.run(*step[1:]) for side in sides]
+    compare(step, *read)
+    if read[0][1] != "before\nApache\nOttla\n":
+        fail(f"after the leader was killed, this was read: {read[0]}")
+    step = (LOOK, "kafka-topics", "--describe --topic kept --under-replicated-partitions")
+    described = [side.run(*step[1:]) for side in sides]
+    compare(step, *described)
+    if "Topic: kept" not in described[0][1]:
+        fail(f"the lost replica is not told: {described[0]}")
 
 
-def refusals(ottla):
+def test_refusals(sides):
+    _, ottla = sides
     for tool, flags, said in REFUSED:
         code, out, _, errors = ottla.run(tool, flags)
         if code != 1 or out or said not in errors or errors.count("\n") != 1:
@@ -409,58 +397,30 @@ def keep_classes(java, bootstrap, archive):
     return f"-XX:SharedArchiveFile={archive}"
 
 
-@contextlib.contextmanager
-def running_cluster(program, directory, base_port):
-    """Three brokers in one process; gives their addresses."""
-    command = [program, "dev", "--nodes", "3", "--data-dir", directory]
-    command += ["--base-port", base_port] if base_port else []
-    log = directory.with_suffix(".log")
-    cluster = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log.open("w"), text=True)
-    try:
-        # The table of nodes is printed once the cluster is healthy.
-        if not cluster.stdout.readline():
-            fail(f"ottla dev ended with {cluster.wait()}: {log.read_text()}")
-        nodes = json.loads((directory / "cluster.json").read_text())["nodes"]
-        yield ",".join(node["client"] for node in nodes)
-    finally:
-        cluster.terminate()
-        cluster.wait(timeout=SECONDS_MAX)
+@pytest.fixture(scope="module")
+def cluster(start_module_cluster):
+    cluster = start_module_cluster("--nodes", "3", processes=False)
+    # Partitions move only where the tutorial says so.
+    cluster.run("cluster", "alter", "--config", "balancer.enable=false")
+    return cluster
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--ottla", default="target/release/ottla")
-    parser.add_argument("--kafka", default="target/kafka", help="where Kafka's jars are kept")
-    parser.add_argument("--base-port")
-    arguments = parser.parse_args()
-    if shutil.which("java") is None:
-        fail("Java is not installed")
-    folder = Path(arguments.kafka).resolve()
-    peers.kafka(folder)
-    program = Path(arguments.ottla).resolve()
-    began = time.monotonic()
-    with tempfile.TemporaryDirectory(prefix="ottla-kafka-tools-") as directory:
-        directory = Path(directory)
-        subprocess.run([program, "install-kafka-tools", directory / "bin"], check=True,
-                       capture_output=True)
-        logging = directory / "log4j2.xml"
-        logging.write_text(LOGGING)
-        java = [*JAVA, f"-Dlog4j2.configurationFile={logging}", "-cp", f"{folder}/libs/*"]
-        with running_cluster(program, directory / "data", arguments.base_port) as bootstrap:
-            java += [keep_classes(java, bootstrap, directory / "classes.jsa")]
-            # Partitions move only where the tutorial says so.
-            subprocess.run([program, "cluster", "alter", "--config", "balancer.enable=false",
-                            "--bootstrap", bootstrap], check=True, capture_output=True)
-            apache, ottla = tools(java, directory / "bin", bootstrap)
-            tutorial(apache, ottla)
-            only_what_follows(apache, ottla)
-            groups_with_members(apache, ottla)
-            two_share_a_topic(apache, ottla)
-            refusals(ottla)
-        leader_killed(java, directory / "bin", program)
-    print(f"{len(TUTORIAL)} steps with Apache's tools and with Ottla's gave the same, in "
-          f"{time.monotonic() - began:.0f} s")
+@pytest.fixture(scope="module")
+def links(cluster):
+    cluster.local("install-kafka-tools", cluster.data_dir / "bin")
+    return cluster.data_dir / "bin"
 
 
-if __name__ == "__main__":
-    main()
+@pytest.fixture(scope="module")
+def java(cluster):
+    kafka_classpath()
+    logging = cluster.data_dir / "log4j2.xml"
+    logging.write_text(LOGGING)
+    # Classes are only kept if the class path has nothing but jars.
+    java = [*JAVA, f"-Dlog4j2.configurationFile={logging}", "-cp", f"{KAFKA_FOLDER}/libs/*"]
+    return [*java, keep_classes(java, cluster.bootstrap, cluster.data_dir / "classes.jsa")]
+
+
+@pytest.fixture(scope="module")
+def sides(cluster, java, links):
+    return tools(java, links, cluster.bootstrap)

@@ -1,29 +1,21 @@
-#!/usr/bin/env python3
 """A cluster with ACLs gets further listeners, one broker at a time: each has its own addresses and its own
-security on all three protocols. Also the limits of connections and fetches.
+security on all three protocols. Also the limits of connections and fetches."""
 
-    tests/listeners.py [--ottla target/release/ottla]"""
-
-import argparse
 import base64
+import functools
 import json
 import re
 import socket
 import struct
 import subprocess
-import sys
-import time
 import urllib.error
 import urllib.request
 from pathlib import Path
 
-from setups import TARGET, fail, results, running_cluster
-
-sys.path.append(str(Path(__file__).resolve().parent / "oracle"))
-
+import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
-from servers import free_ports
+from harness import fail, free_ports, wait_for
 
 PROTOCOLS = {"open": 'protocol = "PLAINTEXT"',
              "mtls": 'protocol = "SSL"\nclient_auth = "required"',
@@ -38,12 +30,7 @@ def expect(what, found, wanted):
         fail(f"{what}: {found}, not {wanted}")
 
 
-def until(what, condition):
-    deadline = time.monotonic() + 60
-    while not condition():
-        if time.monotonic() > deadline:
-            fail(f"timeout while waiting for {what}")
-        time.sleep(0.05)
+until = functools.partial(wait_for, within=60, interval=0.05)
 
 
 class Setup:
@@ -106,12 +93,24 @@ class Setup:
         return [it for it in ("public", "private") if f'"{it}"' in body]
 
 
-def addresses(setup):
+@pytest.fixture(scope="module")
+def setup(start_module_cluster):
+    cluster = start_module_cluster("--nodes", "3", "--secure")
+    subprocess.run(cluster.command("user", "add", "ann"), input=PASSWORD.encode(), check=True)
+    for topic, user in (("public", "ANONYMOUS"), ("private", "ann")):
+        cluster.run("topic", "create", topic, "--partitions", "3")
+        cluster.run("acl", "add", "--allow", f"User:{user}", "--operation", "all", "--topic-prefix", topic,
+                    "--group", "g")
+    setup = Setup(cluster)
     first, *others = setup.cluster.nodes
     setup.add_listeners(first)
     expect("brokers while only one has the listener", setup.brokers("open", {}), {1: setup.ports["open"][1]})
     for node in others:
         setup.add_listeners(node)
+    return setup
+
+
+def test_addresses(setup):
     for name, settings in (("open", {}), ("mtls", setup.admin), ("scram", SCRAM)):
         expect(f"brokers at {name}", setup.brokers(name, settings), setup.ports[name])
     listed = json.loads(setup.cluster.local("broker", "list", "-o", "json", "--bootstrap", setup.address("open")))
@@ -119,7 +118,7 @@ def addresses(setup):
            [f"127.0.0.1:{it}" for it in setup.ports["open"].values()])
 
 
-def security(setup):
+def test_security(setup):
     expect("anonymous writes", setup.write("open", {}, "public"), {None})
     expect("anonymous writes", setup.write("open", {}, "private"), {"TOPIC_AUTHORIZATION_FAILED"})
     expect("writes of a user", setup.write("scram", SCRAM, "private"), {None})
@@ -140,7 +139,7 @@ def security(setup):
     expect("gRPC without a login", subprocess.call(command, stderr=subprocess.DEVNULL) != 0, True)
 
 
-def large_fetches(setup):
+def test_large_fetches(setup):
     setup.cluster.run("topic", "create", "public-large", "--partitions", "1", "--replication-factor", "1")
     producer = Producer(setup.client("open", {}))
     for _ in range(120):
@@ -163,14 +162,14 @@ def large_fetches(setup):
         fail(f"with fetch.max.bytes=50000000, responses have {sizes} bytes")
 
 
-def description(setup):
+def test_description(setup):
     admin = AdminClient(setup.client("mtls", setup.admin))
-    [described] = results(admin.describe_configs([ConfigResource("broker", "1")]))
+    [described] = (it.result(60) for it in admin.describe_configs([ConfigResource("broker", "1")]).values())
     expect("the source of a setting in the file", described["fetch.max.bytes"].source, 4)
     expect("listeners", f"OPEN://{setup.address('open')}" in described["advertised.listeners"].value, True)
 
 
-def connections(setup):
+def test_connections(setup):
     setup.cluster.run("cluster", "alter", "--config", "max.connections.per.ip.overrides=127.0.0.9:2")
     opened = []
 
@@ -189,22 +188,3 @@ def connections(setup):
     until("a free connection", lambda: is_served("open"))
     until("a second one at another listener", lambda: is_served("scram"))
     expect("a third connection", is_served("open"), False)
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--ottla", default=TARGET / "release" / "ottla")
-    with running_cluster(parser.parse_args().ottla, "ottla-listeners-", "--nodes", "3", "--secure") as cluster:
-        subprocess.run(cluster.command("user", "add", "ann"), input=PASSWORD.encode(), check=True)
-        for topic, user in (("public", "ANONYMOUS"), ("private", "ann")):
-            cluster.run("topic", "create", topic, "--partitions", "3")
-            cluster.run("acl", "add", "--allow", f"User:{user}", "--operation", "all", "--topic-prefix", topic,
-                        "--group", "g")
-        setup = Setup(cluster)
-        for check in (addresses, security, large_fetches, description, connections):
-            check(setup)
-            print(f"listeners: {check.__name__} ok")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,18 +1,13 @@
-#!/usr/bin/env python3
 """The active controller is killed again and again while topics are created, grown and deleted: no
-call fails because its own first attempt succeeded and the response was lost.
+call fails because its own first attempt succeeded and the response was lost."""
 
-    controller/tests/lost_answers.py [--ottla target/debug/ottla] [--port 32000] [--kills 30]"""
-
-import argparse
 import random
-import shutil
-import tempfile
 import threading
 import time
-from pathlib import Path
 
-from cut_links import Cluster, fail
+import pytest
+from harness import fail
+from harness.links import active_controller, behind_relays
 
 CALLERS = 6
 
@@ -26,6 +21,7 @@ class Caller:
         self.stopping = threading.Event()
         self.thread = threading.Thread(target=self.call)
         self.thread.start()
+        cluster.callback(self.stop)
 
     def call(self):
         topics = 0
@@ -34,7 +30,7 @@ class Caller:
             name = f"t{self.number}-{topics}"
             for command in (["create", name, "--partitions", "1"],
                             ["alter", name, "--partitions", "2"], ["delete", name]):
-                done = self.cluster.run("topic", *command)
+                done = self.cluster.attempt("topic", *command)
                 self.calls += 1
                 if done.returncode != 0:
                     self.failures.append(f"topic {' '.join(command)}: {done.stderr.strip()}")
@@ -44,47 +40,23 @@ class Caller:
         self.thread.join()
 
 
-def story(cluster, kills):
-    cluster.wait_healthy()
+@pytest.mark.parametrize("kills", [8, pytest.param(30, marks=pytest.mark.long)])
+def test_lost_answers(cluster, kills):
+    behind_relays(cluster)
     callers = [Caller(cluster, number) for number in range(CALLERS)]
     killed = 0
     while killed < kills:
         time.sleep(1.5 + random.random())
-        active = cluster.active()
+        active = active_controller(cluster)
         if active is None:
             continue
-        cluster.processes[active].kill()
-        cluster.processes[active].wait()
+        node = cluster.kill(active)
         killed += 1
         time.sleep(0.7)
-        cluster.start(next(n for n in cluster.controllers if n["id"] == active))
+        cluster.restart(node)
     for caller in callers:
         caller.stop()
     failures = [failure for caller in callers for failure in caller.failures]
     print(f"{sum(caller.calls for caller in callers)} calls, {len(failures)} failed")
     if failures:
         fail("\n".join(failures[:10]))
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--ottla", default="target/debug/ottla")
-    parser.add_argument("--port", type=int, default=32000)
-    parser.add_argument("--kills", type=int, default=30)
-    options = parser.parse_args()
-    directory = Path(tempfile.mkdtemp(prefix="ottla-lost-"))
-    ottla = str(Path(options.ottla).resolve())
-    cluster = Cluster(ottla, directory, options.port, False, lambda _node: ottla)
-    try:
-        story(cluster, options.kills)
-    except BaseException:
-        print(f"the cluster's directory is kept: {directory}")
-        raise
-    finally:
-        cluster.stop()
-    shutil.rmtree(directory)
-    print("ok")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,29 +1,23 @@
-#!/usr/bin/env python3
 """A real Prometheus watches a cluster of real processes: the metrics are well formed, every panel of
 our dashboards and of Strimzi's for Kafka has data, and each alert fires for its cause and ends with
 it.
 
-    tests/observe.py [--ottla target/release/ottla] [STORY ...]
-
 Needs Debian's package prometheus, and fails without it."""
 
-import argparse
-import contextlib
 import json
 import os
 import re
 import shutil
-import socket
 import subprocess
 import tempfile
-import time
 import urllib.parse
 import urllib.request
 from pathlib import Path
 
-from harness import fail, running_cluster
+import pytest
+from harness import ROOT, fail, free_ports, wait_for
 
-OBSERVE = Path(__file__).resolve().parent.parent / "deploy" / "observe"
+OBSERVE = ROOT / "deploy" / "observe"
 TOPIC = "orders"
 GROUP = "billing"
 # The same rules, only faster.
@@ -78,24 +72,11 @@ def promtool(*arguments, text=None):
         fail(f"promtool {' '.join(arguments)}: {done.stdout}{done.stderr}")
 
 
-def wait_for(what, look, within=90):
-    deadline = time.monotonic() + within
-    while True:
-        found = look()
-        if found:
-            return found
-        if time.monotonic() > deadline:
-            fail(f"waited {within} s in vain for {what}")
-        time.sleep(0.5)
-
-
 class Prometheus:
     """A Prometheus that scrapes the cluster each second, and evaluates our rules as often."""
 
     def __init__(self, cluster, directory):
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", 0))
-            self.url = f"http://127.0.0.1:{free.getsockname()[1]}"
+        self.url = f"http://127.0.0.1:{free_ports(1)[0]}"
         rules = (OBSERVE / "alerts.yaml").read_text()
         for slow, fast in FASTER:
             rules, count = re.subn(slow, fast, rules)
@@ -136,7 +117,7 @@ class Prometheus:
         return {alert["metric"]["alertname"] for alert in alerts}
 
     def fires(self, *names):
-        wait_for(f"{names} to fire; now: {self.firing()}", lambda: set(names) <= self.firing())
+        wait_for(f"{names} to fire", lambda: set(names) <= self.firing(), interval=0.5, detail=self.firing)
         print(f"fired: {', '.join(names)}", flush=True)
 
     def is_quiet(self):
@@ -146,36 +127,39 @@ class Prometheus:
             expected = {"OttlaDiskFillsUp"} if disk.free / disk.total < 0.15 else set()
             return self.query("up") and self.firing() == expected
 
-        wait_for(f"all alerts to end; now: {self.firing()}", holds)
+        wait_for("all alerts to end", holds, interval=0.5, detail=self.firing)
 
     def stop(self):
         self.process.terminate()
         self.process.wait(timeout=30)
 
 
-@contextlib.contextmanager
-def watching(cluster):
-    directory = Path(tempfile.mkdtemp(prefix="ottla-prometheus-"))
+@pytest.fixture(scope="module")
+def cluster(start_module_cluster):
+    for tool in ("prometheus", "promtool"):
+        if not shutil.which(tool):
+            fail(f"there is no {tool}: install Debian's package prometheus")
+    cluster = start_module_cluster()
+    cluster.run("topic", "create", TOPIC, "--partitions", "3", "--replication-factor", "3")
+    produce(cluster, TOPIC, 1_000)
+    consume(cluster, 1_000)
+    return cluster
+
+
+@pytest.fixture(scope="module")
+def prometheus(cluster):
+    directory = cluster.data_dir / "prometheus"
+    directory.mkdir()
     prometheus = Prometheus(cluster, directory)
-    try:
-        up = f"count(up == 1) == {2 * len(cluster.nodes)}"
-        wait_for("all nodes to be scraped", lambda: prometheus.query(up))
-        prometheus.is_quiet()
-        yield prometheus
-    except BaseException:
-        print(f"Prometheus' directory is kept: {directory}")
-        raise
-    finally:
-        prometheus.stop()
-    shutil.rmtree(directory)
+    cluster.callback(prometheus.stop)
+    up = f"count(up == 1) == {2 * len(cluster.nodes)}"
+    wait_for("all nodes to be scraped", lambda: prometheus.query(up))
+    prometheus.is_quiet()
+    return prometheus
 
 
 def produce(cluster, topic, count):
-    command = cluster.command("produce", topic)
-    lines = "".join(f"record {n}\n" for n in range(count))
-    done = subprocess.run(command, input=lines, capture_output=True, text=True, timeout=120)
-    if done.returncode != 0:
-        fail(f"ottla produce ended with {done.returncode}: {done.stderr.strip()}")
+    cluster.produce(topic, (f"record {n}" for n in range(count)))
 
 
 def consume(cluster, count):
@@ -183,7 +167,7 @@ def consume(cluster, count):
                 "--timeout", "60s")
 
 
-def well_formed(cluster, _):
+def test_well_formed(cluster):
     """The text, the rules and the configuration pass Prometheus' own checks."""
     for node in cluster.nodes:
         promtool("check", "metrics", text=get(f"http://{address(node)}/metrics"))
@@ -196,7 +180,7 @@ def well_formed(cluster, _):
         promtool("test", "rules", str(test))
 
 
-def own_dashboards(cluster, prometheus):
+def test_own_dashboards(cluster, prometheus):
     """Every panel has data."""
     # One error, for the panel of errors.
     subprocess.run(cluster.command("topic", "delete", "missing"), capture_output=True)
@@ -250,7 +234,7 @@ READ = {
 }
 
 
-def kafka_dashboards(cluster, prometheus):
+def test_kafka_dashboards(cluster, prometheus):
     """What dashboards for Kafka ask has an answer, and a right one."""
     for form, names in READ.items():
         for name in names:
@@ -266,7 +250,18 @@ def kafka_dashboards(cluster, prometheus):
                  lambda: [float(it["value"][1]) for it in prometheus.query(text)] == [expected])
 
 
-def lost_broker(cluster, prometheus):
+def test_slow_group(cluster, prometheus):
+    """A group stops reading, and catches up."""
+    produce(cluster, TOPIC, 100)
+    prometheus.fires("OttlaGroupBehind")
+    lag = prometheus.query(f'sum(ottla_consumer_group_lag_records{{group="{GROUP}"}})')
+    if [it["value"][1] for it in lag] != ["100"]:
+        fail(f"the lag is not 100 records: {lag}")
+    consume(cluster, 100)
+    prometheus.is_quiet()
+
+
+def test_lost_broker(cluster, prometheus):
     """A broker dies that has the only copy of one topic, and a copy of one that needs all three."""
     cluster.run("topic", "create", "alone", "--partitions", "1", "--replication-factor", "1")
     cluster.run("topic", "create", "strict", "--partitions", "1", "--replication-factor", "3",
@@ -280,7 +275,7 @@ def lost_broker(cluster, prometheus):
     prometheus.is_quiet()
 
 
-def lost_controllers(cluster, prometheus):
+def test_lost_controllers(cluster, prometheus):
     """One controller dies, and then the majority."""
     active = cluster.active_controller()
     others = [node for node in cluster.with_role("controller") if node["id"] != active]
@@ -293,7 +288,7 @@ def lost_controllers(cluster, prometheus):
     prometheus.is_quiet()
 
 
-def damaged_copy(cluster, prometheus):
+def test_damaged_copy(cluster, prometheus):
     """The only copy of a partition is damaged, and the partition begins anew without it."""
     cluster.run("topic", "create", "fragile", "--partitions", "1", "--replication-factor", "1")
     produce(cluster, "fragile", 2_000)
@@ -311,7 +306,7 @@ def damaged_copy(cluster, prometheus):
     prometheus.is_quiet()
 
 
-def full_disk(cluster, prometheus):
+def test_full_disk(cluster, prometheus):
     """A broker must keep more in reserve than its disk has."""
     node = cluster.with_role("broker")[0]
     before = re.search(r"(?m)^disk_reserve_bytes = (\d+)", Path(node["config"]).read_text())[1]
@@ -323,41 +318,3 @@ def full_disk(cluster, prometheus):
         if reserve != before:
             prometheus.fires("OttlaDiskFull")
     prometheus.is_quiet()
-
-
-def slow_group(cluster, prometheus):
-    """A group stops reading, and catches up."""
-    produce(cluster, TOPIC, 100)
-    prometheus.fires("OttlaGroupBehind")
-    lag = prometheus.query(f'sum(ottla_consumer_group_lag_records{{group="{GROUP}"}})')
-    if [it["value"][1] for it in lag] != ["100"]:
-        fail(f"the lag is not 100 records: {lag}")
-    consume(cluster, 100)
-    prometheus.is_quiet()
-
-
-STORIES = [well_formed, own_dashboards, kafka_dashboards, slow_group, lost_broker,
-           lost_controllers, damaged_copy, full_disk]
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--ottla", default="target/release/ottla")
-    parser.add_argument("stories", nargs="*", choices=[*(s.__name__ for s in STORIES), []])
-    arguments = parser.parse_args()
-    for tool in ("prometheus", "promtool"):
-        if not shutil.which(tool):
-            fail(f"there is no {tool}: install Debian's package prometheus")
-    with running_cluster(arguments.ottla, "ottla-observe-") as cluster:
-        cluster.run("topic", "create", TOPIC, "--partitions", "3", "--replication-factor", "3")
-        produce(cluster, TOPIC, 1_000)
-        consume(cluster, 1_000)
-        with watching(cluster) as prometheus:
-            for story in STORIES:
-                if not arguments.stories or story.__name__ in arguments.stories:
-                    story(cluster, prometheus)
-                    print(f"{story.__name__}: as it should be", flush=True)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,13 +1,9 @@
-#!/usr/bin/env python3
 """A cluster goes from three controllers to five and back while clients write. The active controller
 is killed in the middle of a change, and so is a controller that was just added.
 
 Afterwards every acknowledged record is there once and in order, all nodes have the same metadata, and
-the controllers that were removed run on without starting an election.
+the controllers that were removed run on without starting an election."""
 
-    tests/quorum.py [--ottla target/debug/ottla] [--base-port 27000] [--load 30MB]"""
-
-import argparse
 import base64
 import json
 import signal
@@ -17,20 +13,14 @@ import subprocess
 import time
 from pathlib import Path
 
-from faults import TOPIC, Writer, audit, wait_for_load
-from grow import Producer, described, measured, prepare_load
-from harness import fail, running_cluster
+import pytest
+from harness import TOPIC, Writer, audit_topic, fail, wait_for
+from harness.load import Producer, described, measured, prepare_load
 
+BASE_PORT = 27000
 WRITERS_MAX_PAUSE_MS = 2_000
 # How long removed controllers run on, in seconds. They would start elections after 0.6.
 LEFT_ALONE = 3
-
-
-class SteadyWriter(Writer):
-    """Writes 500 records a second: this is about pauses, not about throughput."""
-
-    def __init__(self, cluster):
-        super().__init__(cluster, burst=10)
 
 
 class Latency:
@@ -39,8 +29,7 @@ class Latency:
     def __init__(self, cluster, seconds):
         command = cluster.command("bench", "latency", "--rate", "500", "--consumers", "0",
                                   "--warmup", "1s", "--duration", f"{seconds}s", "-o", "json")
-        self.bench = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                                      text=True)
+        self.bench = cluster.spawn(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
     def stop(self):
         """Ends it early. Gives the 99th percentile and the longest time, in milliseconds."""
@@ -72,8 +61,8 @@ def new_controller(cluster, node_id, port):
             "config": str(config), "data_dir": str(directory / "data")}
     cluster.nodes.append(node)
     cluster.restart(node)
-    until(f"controller {node_id} waits to be added", 10,
-          lambda: f"controller {node_id} is not in the quorum" in log_of(cluster, node_id))
+    wait_for(f"controller {node_id} waits to be added",
+             lambda: f"controller {node_id} is not in the quorum" in log_of(cluster, node_id), 10, 0.05)
     return node
 
 
@@ -84,25 +73,13 @@ def quorum(cluster):
     return json.loads(done.stdout) if done.returncode == 0 else None
 
 
-def until(what, within, holds):
-    """Waits until a condition holds; gives what it returned."""
-    deadline = time.monotonic() + within
-    while True:
-        found = holds()
-        if found:
-            return found
-        if time.monotonic() > deadline:
-            fail(f"not within {within} s: {what}")
-        time.sleep(0.05)
-
-
 def wait_for_voters(cluster, expected):
     def voters():
         now = quorum(cluster)
         ids = sorted(voter["node_id"] for voter in now["voters"]) if now else None
         return ids == expected and not now["observers"] and now
 
-    return until(f"the voters are {expected}", 20, voters)
+    return wait_for(f"the voters are {expected}", voters, 20, 0.05)
 
 
 def begin(cluster, *change):
@@ -134,7 +111,7 @@ def grow(cluster, first, second, free_port):
         fail(f"a dry run: {dry}")
     active = cluster.active_controller()
     adding = begin(cluster, "add", str(first["id"]), first["internal"])
-    until("the change begins", 10, lambda: "joins the quorum" in log_of(cluster, active))
+    wait_for("the change begins", lambda: "joins the quorum" in log_of(cluster, active), 10, 0.05)
     killed = cluster.kill(active)
     cluster.restart(killed)
     end(adding)
@@ -198,10 +175,10 @@ def left_alone(cluster, removed):
 
     before = quorum(cluster)
     for node_id in removed:
-        until(f"controller {node_id} says that it was removed", 10, lambda: told(node_id))
+        wait_for(f"controller {node_id} says that it was removed", lambda: told(node_id), 10, 0.05)
     known = told(removed[0])
     cluster.restart(cluster.kill(removed[0]))
-    until("it says so again after a restart", 10, lambda: told(removed[0]) > known)
+    wait_for("it says so again after a restart", lambda: told(removed[0]) > known, 10, 0.05)
     time.sleep(LEFT_ALONE)
     after = quorum(cluster)
     if not after or (after["leader_id"], after["leader_epoch"]) != (
@@ -215,7 +192,7 @@ def same_metadata(cluster, expected):
         now = quorum(cluster)
         return now and all(voter["lag_raft_entries"] == 0 for voter in now["voters"])
 
-    until("every controller has the whole log", 10, agree)
+    wait_for("every controller has the whole log", agree, 10, 0.05)
     for broker in cluster.with_role("broker"):
         def known():
             done = subprocess.run([cluster.ottla, "cluster", "describe", "-o", "json",
@@ -223,7 +200,7 @@ def same_metadata(cluster, expected):
             described = json.loads(done.stdout or "{}")
             return sorted(it["id"] for it in described.get("controllers", [])) == expected
 
-        until(f"broker {broker['id']} knows the controllers {expected}", 10, known)
+        wait_for(f"broker {broker['id']} knows the controllers {expected}", known, 10, 0.05)
 
 
 def loaded(cluster, port, load):
@@ -238,8 +215,9 @@ def loaded(cluster, port, load):
 def story(cluster, port):
     cluster.run("topic", "create", TOPIC, "--partitions", "6")
     usual, _ = Latency(cluster, 5).result()
-    writer, latency = SteadyWriter(cluster), Latency(cluster, 85)
-    wait_for_load(writer, 500)
+    # 500 records a second: this is about pauses, not about throughput.
+    writer, latency = Writer(cluster, burst=10), Latency(cluster, 85)
+    writer.wait_for_more(500)
     first, second = new_controller(cluster, 7, port + 80), new_controller(cluster, 8, port + 82)
     began = time.monotonic()
     epoch = grow(cluster, first, second, port + 84)["leader_epoch"]
@@ -252,7 +230,7 @@ def story(cluster, port):
     cluster.run("topic", "create", "afterwards")
     p99, longest = latency.stop()
     sent = writer.stop()
-    audit(cluster, sent)
+    audit_topic(cluster, sent)
     with_kafkas_protocol(cluster, new_controller(cluster, 9, port + 86), [2, 3, second["id"]])
     cluster.healthy(15)
     if longest > WRITERS_MAX_PAUSE_MS:
@@ -262,19 +240,9 @@ def story(cluster, port):
           f"write {longest:.0f} ms, p99 {p99:.1f} ms (usually {usual:.1f} ms)")
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--ottla", default="target/debug/ottla")
-    parser.add_argument("--base-port", type=int, default=27000)
-    parser.add_argument("--load", help="bytes or records per second, or full")
-    options = parser.parse_args()
-    shape = ["--controllers", "3", "--brokers", "3", "--base-port", str(options.base_port)]
-    with running_cluster(options.ottla, "ottla-quorum-", *shape) as cluster:
-        if options.load:
-            loaded(cluster, options.base_port, options.load)
-        else:
-            story(cluster, options.base_port)
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.shape("--controllers", "3", "--brokers", "3", "--base-port", str(BASE_PORT))
+def test_controllers_come_and_go(cluster, pytestconfig):
+    if load := pytestconfig.option.load:
+        loaded(cluster, BASE_PORT, load)
+    else:
+        story(cluster, BASE_PORT)

@@ -1,36 +1,34 @@
-#!/usr/bin/env python3
 """Other people's topics on three nodes: all of Sentry's definitions, a record of 50 MB through the death
-of every node, a topic's codec, and defaults of the cluster.
+of every node, a topic's codec, and defaults of the cluster."""
 
-    tests/setups.py [--ottla target/release/ottla]"""
-
-import argparse
 import json
-import os
 import random
 import subprocess
-import sys
-from pathlib import Path
-
-ROOT = Path(__file__).resolve().parent.parent
-sys.path += [str(ROOT / "tests" / "clients"), str(ROOT / "bench" / "compare")]
 
 import peers
-from harness import fail, running_cluster
-from run import install_python
-
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-PYTHON = install_python(TARGET / "clients")
-if Path(sys.prefix).resolve() != PYTHON.parents[1].resolve():
-    os.execv(PYTHON, [PYTHON, *sys.argv])
-
+import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
+from harness import TARGET, fail
 
 SENTRY = ("sentry-kafka-schemas", "3.0.2")
 DEFINITIONS = """import json, sentry_kafka_schemas as it
 print(json.dumps({name: it.get_topic(name)["topic_creation_config"] for name in it.list_topics()}))"""
 LARGE = {"message.max.bytes": 60_000_000}
+
+
+def prepare(_):
+    peers.python(TARGET / "sentry", *SENTRY)
+
+
+@pytest.fixture(scope="module")
+def cluster(start_module_cluster):
+    return start_module_cluster("--nodes", "3")
+
+
+@pytest.fixture
+def admin(cluster):
+    return AdminClient({"bootstrap.servers": cluster.bootstrap})
 
 
 def results(futures):
@@ -56,7 +54,7 @@ def read(cluster, topic, count):
     return records
 
 
-def sentry(cluster, admin):
+def test_sentry(cluster, admin):
     topics = json.loads(peers.run(peers.python(TARGET / "sentry", *SENTRY), "-c", DEFINITIONS))
     if len(topics) != 76:
         fail(f"Sentry has {len(topics)} topics")
@@ -68,7 +66,25 @@ def sentry(cluster, admin):
             fail(f"{name} was created with {wanted}, and has {described}")
 
 
-def large_record(cluster, admin):
+def test_defaults(cluster, admin):
+    topic = "__debezium-heartbeat.shop"
+    results(admin.create_topics([NewTopic(topic, 1, 3)]))
+    cluster.run("cluster", "alter", "--config", "compression.type=zstd",
+                "--config", "message.max.bytes=5000000")
+    cluster.healthy()
+    values = [bytes([n]) * 2_000_000 for n in range(5)]
+    for value, codec in zip(values, ("none", "gzip", "snappy", "lz4", "zstd")):
+        if errors := write(cluster, topic, [value], **LARGE, **{"compression.type": codec}):
+            fail(f"the cluster's message.max.bytes does not hold for {codec}: {errors}")
+    if read(cluster, topic, 5) != values:
+        fail("recompressed records differ")
+    described = json.loads(cluster.run("broker", "describe", "1", "-o", "json"))
+    [size] = [it["size_bytes"] for it in described["replicas"] if it["topic"] == topic]
+    if not 0 < size < 10_000:
+        fail(f"with compression.type=zstd the partition has {size} bytes")
+
+
+def test_large_record(cluster, admin):
     results(admin.create_topics([NewTopic("large", 1, 3, config={"max.message.bytes": "55000000"})]))
     first, second = (random.Random(seed).randbytes(25_000_000).hex().encode() for seed in (1, 2))
     values = [b"before", first, b"between", second, b"after"]
@@ -88,34 +104,3 @@ def large_record(cluster, admin):
     command = cluster.command("consume", "large", "--from-beginning", "--until-end")
     if subprocess.run(command, capture_output=True, check=True).stdout.split() != values:
         fail("the records do not come back over gRPC after all nodes were killed")
-
-
-def defaults(cluster, admin):
-    topic = "__debezium-heartbeat.shop"
-    results(admin.create_topics([NewTopic(topic, 1, 3)]))
-    cluster.run("cluster", "alter", "--config", "compression.type=zstd",
-                "--config", "message.max.bytes=5000000")
-    cluster.healthy()
-    values = [bytes([n]) * 2_000_000 for n in range(5)]
-    for value, codec in zip(values, ("none", "gzip", "snappy", "lz4", "zstd")):
-        if errors := write(cluster, topic, [value], **LARGE, **{"compression.type": codec}):
-            fail(f"the cluster's message.max.bytes does not hold for {codec}: {errors}")
-    if read(cluster, topic, 5) != values:
-        fail("recompressed records differ")
-    described = json.loads(cluster.run("broker", "describe", "1", "-o", "json"))
-    [size] = [it["size_bytes"] for it in described["replicas"] if it["topic"] == topic]
-    if not 0 < size < 10_000:
-        fail(f"with compression.type=zstd the partition has {size} bytes")
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--ottla", default=TARGET / "release" / "ottla")
-    with running_cluster(parser.parse_args().ottla, "ottla-setups-", "--nodes", "3") as cluster:
-        for check in (sentry, defaults, large_record):
-            check(cluster, AdminClient({"bootstrap.servers": cluster.bootstrap}))
-            print(f"setups: {check.__name__} ok")
-
-
-if __name__ == "__main__":
-    main()

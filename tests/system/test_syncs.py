@@ -1,7 +1,4 @@
-#!/usr/bin/env python3
 """Synced, then acknowledged: watches the system calls of nodes and checks their order.
-
-    tests/syncs.py [--ottla target/release/ottla] [STORY ...]
 
 An answer that leaves before what it speaks of is on the disk loses nothing when a process is
 killed, because the kernel has the bytes: only a power cut would tell, and no test cuts the power.
@@ -29,19 +26,15 @@ that completes its waiters before `wal.sync()` (controller/src/quorum/log_writer
 
 Needs strace, and the right to trace processes."""
 
-import argparse
 import json
 import os
-import shutil
 import signal
-import socket
 import subprocess
-import tempfile
 import time
 from pathlib import Path
 
-import strace
-from harness import fail
+import pytest
+from harness import Cluster, fail, free_ports, strace, wait_for
 
 DELAY_US = 20_000
 JOURNAL = "/broker/log/journal/"
@@ -76,6 +69,8 @@ class Node:
 
     def kill(self):
         """kill -9 of what strace follows; strace then ends by itself."""
+        if self.process.poll() is not None:
+            return
         children = Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children")
         for pid in children.read_text().split():
             os.kill(int(pid), signal.SIGKILL)
@@ -85,41 +80,28 @@ class Node:
         return strace.calls(self.output)
 
 
-class Cluster:
-    def __init__(self, ottla, directory, count, roles_of):
-        self.ottla = ottla
-        ports = free_ports(2 * count)
-        pairs = list(zip(ports[::2], ports[1::2]))
-        controllers = [(i, pairs[i][1]) for i in range(count) if "controller" in roles_of(i)]
-        self.nodes = [Node(ottla, directory, i, pairs[i], controllers, roles_of(i))
-                      for i in range(count)]
-        brokers = [f"127.0.0.1:{n.client}" for n in self.nodes if "broker" in roles_of(n.node_id)]
-        self.bootstrap = ",".join(brokers)
+@pytest.fixture
+def start_traced(ottla, directory):
+    """Starts nodes with these roles under strace, with a server's default settings. Gives their
+    cluster and them."""
+    if reason := strace.is_available():
+        fail(f"the order of system calls cannot be watched here: {reason}")
+    cluster = Cluster(ottla, directory)
 
-    def command(self, *arguments):
-        return [self.ottla, *arguments, "--bootstrap", self.bootstrap]
+    def start(*roles):
+        pairs = [free_ports(2) for _ in roles]
+        controllers = [(i, pairs[i][1]) for i, it in enumerate(roles) if "controller" in it]
+        nodes = [Node(cluster.ottla, directory, i, pairs[i], controllers, it)
+                 for i, it in enumerate(roles)]
+        for node in nodes:
+            cluster.callback(node.kill)
+        cluster.bootstrap = ",".join(f"127.0.0.1:{node.client}" for node in nodes
+                                     if "broker" in roles[node.node_id])
+        cluster.run("cluster", "health", "-w", "-e", "--timeout", "60s")
+        return cluster, nodes
 
-    def run(self, *arguments, **options):
-        done = subprocess.run(self.command(*arguments), capture_output=True, text=True,
-                              timeout=60, **options)
-        if done.returncode != 0:
-            fail(f"ottla {' '.join(arguments)} ended with {done.returncode}: {done.stderr.strip()}")
-        return done.stdout
-
-    def stop(self):
-        for node in self.nodes:
-            if node.process.poll() is None:
-                node.kill()
-
-
-def free_ports(count):
-    sockets = [socket.socket() for _ in range(count)]
-    for one in sockets:
-        one.bind(("127.0.0.1", 0))
-    ports = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
+    yield start
+    cluster.stop()
 
 
 def first(calls, wanted, after=-1):
@@ -134,24 +116,22 @@ def is_synced_between(calls, folder, write, until):
                for call in calls if folder in call.file)
 
 
-def alone(ottla, directory):
-    cluster = Cluster(ottla, directory, 1, lambda _: ["controller", "broker"])
-    cluster.run("cluster", "health", "-w", "-e", "--timeout", "60s")
+def alone(start_traced):
+    cluster, [node] = start_traced(["controller", "broker"])
     cluster.run("topic", "create", TOPIC, "--partitions", str(PARTITIONS),
                 "--replication-factor", "1")
-    return cluster
+    return cluster, node
 
 
-def produce(ottla, directory):
-    cluster = alone(ottla, directory)
+def test_produce(start_traced):
+    cluster, node = alone(start_traced)
     words = [f"record number {number:03} of the story" for number in range(16)]
     try:
         for number, word in enumerate(words):
             cluster.run("produce", TOPIC, "--partition", str(number % PARTITIONS), "--linger",
-                        "0ms", input=word + "\n")
+                        "0ms", input=word + "\n", timeout=60)
     finally:
         cluster.stop()
-    node = cluster.nodes[0]
     calls = node.calls()
     for word in words:
         check_acknowledgement(calls, node.client, word)
@@ -175,9 +155,9 @@ def check_acknowledgement(calls, port, word):
              "had returned")
 
 
-def together(ottla, directory):
+def test_together(start_traced):
     records = 60
-    cluster = alone(ottla, directory)
+    cluster, node = alone(start_traced)
     try:
         producers = []
         for partition in range(PARTITIONS):
@@ -192,7 +172,7 @@ def together(ottla, directory):
                 fail(f"ottla produce ended with {producer.returncode}")
     finally:
         cluster.stop()
-    calls = cluster.nodes[0].calls()
+    calls = node.calls()
     writes = [c for c in calls if c.is_write_to(JOURNAL) and b"together-" in c.data]
     syncs = [c for c in calls if c.is_sync() and JOURNAL in c.file and c.returned is not None
              and c.began > writes[0].began]
@@ -212,12 +192,9 @@ def together(ottla, directory):
     print(f"together: {len(syncs)} syncs served {appends} records, up to {most} partitions at once")
 
 
-def controllers(ottla, directory):
-    roles = lambda node_id: ["broker"] if node_id == 3 else ["controller"]
-    cluster = Cluster(ottla, directory, 4, roles)
-    nodes = cluster.nodes[:3]
+def test_controllers(start_traced):
+    cluster, (*nodes, _) = start_traced(*[["controller"]] * 3, ["broker"])
     try:
-        cluster.run("cluster", "health", "-w", "-e", "--timeout", "60s")
         names = [f"created-for-the-story-{number}" for number in range(4)]
         for name in names:
             cluster.run("topic", "create", name, "--partitions", "1", "--replication-factor", "1")
@@ -241,15 +218,9 @@ def controllers(ottla, directory):
 
 def wait_for_votes(followers, ends):
     """Waits until the followers have written to their Raft logs since, and gone on a while."""
-    deadline = time.monotonic() + 30
-    for node in followers:
-        while True:
-            text = node.output.read_bytes()[ends[node.node_id]:].decode(errors="replace")
-            if text.count("pwritev") >= 2:
-                break
-            if time.monotonic() > deadline:
-                fail("no election was seen")
-            time.sleep(0.2)
+    wait_for("an election", lambda: all(
+        node.output.read_bytes()[ends[node.node_id]:].count(b"pwritev") >= 2 for node in followers),
+        30, 0.2)
     time.sleep(1)
 
 
@@ -301,32 +272,3 @@ def check_votes(node):
         if written:
             answered += check_answer(calls, node, message, written, "a vote")
     return answered
-
-
-STORIES = [produce, together, controllers]
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--ottla", default="target/release/ottla")
-    parser.add_argument("stories", nargs="*", choices=[*(s.__name__ for s in STORIES), []])
-    arguments = parser.parse_args()
-    reason = strace.is_available()
-    if reason:
-        fail(f"the order of system calls cannot be watched here: {reason}")
-    ottla = str(Path(arguments.ottla).resolve())
-    for story in STORIES:
-        if arguments.stories and story.__name__ not in arguments.stories:
-            continue
-        # Kept after a failure: the calls tell what happened.
-        directory = Path(tempfile.mkdtemp(prefix="ottla-syncs-"))
-        try:
-            story(ottla, directory)
-        except BaseException:
-            print(f"the calls are kept: {directory}")
-            raise
-        shutil.rmtree(directory)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,20 +1,11 @@
-#!/usr/bin/env python3
 """A running cluster of a released version is upgraded node by node, goes back, is upgraded again, and
 then raised to the newest feature level, all under load. If that is above the old version's, an old node
-is refused afterwards. No record may be lost or doubled, and committed offsets and transactions survive.
+is refused afterwards. No record may be lost or doubled, and committed offsets and transactions survive."""
 
-    tests/upgrade.py --old PROGRAM [--ottla target/release/ottla]"""
-
-import argparse
-import atexit
 import json
 import subprocess
-import time
-from pathlib import Path
 
-from clients.run import wait_for
-from faults import TOPIC, Writer, audit, wait_for_load
-from harness import fail, is_running, running_cluster
+from harness import TOPIC, Writer, audit_topic, fail, is_running, releases, wait_for
 
 # The feature level that brought groups, transactions and quotas.
 LEVEL_0_2 = 2
@@ -36,8 +27,7 @@ class Coordinated:
         value = f"{transactional_id}-{self.step}"
         command = self.cluster.command("produce", "ledger", "--transactional-id", transactional_id,
                                        "--transaction-timeout", "10m")
-        producer = subprocess.Popen(command, stdin=subprocess.PIPE, text=True)
-        atexit.register(producer.kill)
+        producer = self.cluster.spawn(command, stdin=subprocess.PIPE, text=True)
         print(value, file=producer.stdin, flush=True)
         wait_for(f"{value} is written", lambda: value in self.read("--until-end"))
         return producer, value
@@ -72,12 +62,9 @@ class Coordinated:
 
 def roll(cluster, program):
     """Restarts each node with this program, once the others can do without it."""
-    new = cluster.ottla
     for node in cluster.nodes:
         cluster.stop_node(node["id"])
-        cluster.ottla = program
-        cluster.restart(node)
-        cluster.ottla = new
+        cluster.restart(node, program)
         cluster.healthy()
 
 
@@ -86,77 +73,72 @@ def refused(cluster, node, program):
     cluster.stop_node(node["id"])
     log = cluster.data_dir / f"restarted-{node['id']}.log"
     before = log.stat().st_size
-    new, cluster.ottla = cluster.ottla, program
-    process = cluster.restart(node)
-    cluster.ottla = new
-    deadline = time.monotonic() + 30
-    while "version" not in (said := log.read_text()[before:]) or "feature level" not in said:
-        if time.monotonic() > deadline:
-            fail(f"the old node is not refused with a clear error: {said[-1500:]}")
-        time.sleep(0.1)
+    process = cluster.restart(node, program)
+
+    def said():
+        return log.read_text()[before:]
+
+    wait_for("the old node is refused with a clear error",
+             lambda: "version" in said() and "feature level" in said(), 30, detail=lambda: said()[-1500:])
     if is_running(process.pid):
         cluster.kill(node["id"])
-    return next(line for line in said.splitlines() if "feature level" in line)
+    return next(line for line in said().splitlines() if "feature level" in line)
 
 
 def upgrade(cluster, option):
     return json.loads(cluster.run("cluster", "upgrade", option, "-o", "json"))
 
 
-def feature_level(program):
+def feature_level(start_cluster, program):
     """The level at which a new cluster of this program begins."""
-    with running_cluster(program, "ottla-level-", "--nodes", "1") as cluster:
-        if "upgrade" not in cluster.local("cluster", "--help"):
-            return 1
-        return upgrade(cluster, "--dry-run")["level_before"]
+    cluster = start_cluster("--nodes", "1", program=program)
+    level = releases.feature_level(cluster)
+    cluster.stop()
+    return level
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--ottla", default="target/release/ottla")
-    parser.add_argument("--old", required=True)
-    arguments = parser.parse_args()
-    new, old = (str(Path(it).resolve()) for it in (arguments.ottla, arguments.old))
-    level, newest = feature_level(old), feature_level(new)
-    with running_cluster(old, "ottla-upgrade-", "--nodes", "3") as cluster:
-        cluster.ottla = new
-        cluster.run("topic", "create", TOPIC, "--partitions", "12", "--replication-factor", "3")
-        writer = Writer(cluster)
-        coordinated = Coordinated(cluster) if level >= LEVEL_0_2 else None
-
-        def check(state):
-            wait_for_load(writer, 1_000)
-            if coordinated:
-                coordinated.check()
-            print(state, flush=True)
-
-        check(f"the old version runs at feature level {level}")
-        for program, name in [(new, "new"), (old, "old"), (new, "new")]:
-            roll(cluster, program)
-            check(f"every node runs the {name} version")
-        if level < LEVEL_0_2:
-            command = cluster.command("quota", "set", "--user", "bob", "--producer-byte-rate", "1MB")
-            early = subprocess.run(command, capture_output=True, text=True)
-            if early.returncode == 0 or "upgrade" not in early.stderr:
-                fail(f"a quota does not wait for the upgrade: {early.stderr}")
-        planned, done = upgrade(cluster, "--dry-run"), upgrade(cluster, "--yes")
-        if planned["upgraded"] or done["upgraded"] != (level < newest) \
-                or (done["level_before"], done["level"]) != (level, newest):
-            fail(f"from feature level {level} to {newest}: planned {planned}, done {done}")
-        coordinated = coordinated or Coordinated(cluster)
-        check(f"the feature level is {newest}")
-        if level < newest:
-            node = cluster.nodes[0]
-            print(refused(cluster, node, old))
-            cluster.restart(node)
-            cluster.healthy()
-        # The coordinators load what both versions wrote. At the same level, the way back stays open.
-        roll(cluster, new if level < newest else old)
-        check("every node has restarted")
-        sent = writer.stop()
-        audit(cluster, sent)
-        print(f"{sent} records audited")
+def pytest_generate_tests(metafunc):
+    metafunc.parametrize("release", releases.names(metafunc.config))
 
 
-if __name__ == "__main__":
-    main()
+def test_upgrade(start_cluster, ottla, release, pytestconfig):
+    new, old = str(ottla), releases.program(pytestconfig, release)
+    level, newest = feature_level(start_cluster, old), feature_level(start_cluster, new)
+    cluster = start_cluster("--nodes", "3", program=old)
+    cluster.ottla = new
+    cluster.run("topic", "create", TOPIC, "--partitions", "12", "--replication-factor", "3")
+    writer = Writer(cluster)
+    coordinated = Coordinated(cluster) if level >= LEVEL_0_2 else None
+
+    def check(state):
+        writer.wait_for_more(1_000)
+        if coordinated:
+            coordinated.check()
+        print(state, flush=True)
+
+    check(f"the old version runs at feature level {level}")
+    for program, name in [(new, "new"), (old, "old"), (new, "new")]:
+        roll(cluster, program)
+        check(f"every node runs the {name} version")
+    if level < LEVEL_0_2:
+        command = cluster.command("quota", "set", "--user", "bob", "--producer-byte-rate", "1MB")
+        early = subprocess.run(command, capture_output=True, text=True)
+        if early.returncode == 0 or "upgrade" not in early.stderr:
+            fail(f"a quota does not wait for the upgrade: {early.stderr}")
+    planned, done = upgrade(cluster, "--dry-run"), upgrade(cluster, "--yes")
+    if planned["upgraded"] or done["upgraded"] != (level < newest) \
+            or (done["level_before"], done["level"]) != (level, newest):
+        fail(f"from feature level {level} to {newest}: planned {planned}, done {done}")
+    coordinated = coordinated or Coordinated(cluster)
+    check(f"the feature level is {newest}")
+    if level < newest:
+        node = cluster.nodes[0]
+        print(refused(cluster, node, old))
+        cluster.restart(node)
+        cluster.healthy()
+    # The coordinators load what both versions wrote. At the same level, the way back stays open.
+    roll(cluster, new if level < newest else old)
+    check("every node has restarted")
+    sent = writer.stop()
+    audit_topic(cluster, sent)
+    print(f"{sent} records audited")

@@ -1,4 +1,5 @@
-//! Kafka's tools, called by their names. `tests/kafka_tools.py` compares them with Apache's.
+//! Kafka's tools, called by their names. `tests/system/test_kafka_tools.py` compares them
+//! with Apache's.
 
 use std::io::Write as _;
 use std::path::Path;

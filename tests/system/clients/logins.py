@@ -1,43 +1,36 @@
-#!/usr/bin/env python3
-"""Other people's clients log in to a closed cluster with every mechanism, and are refused where they
-must be.
+"""How other people's clients log in."""
 
-    tests/clients/security.py [--ottla target/release/ottla]"""
-
-import argparse
 import json
 import os
 import subprocess
+import sys
 import time
 from pathlib import Path
 
-import run
-from harness import fail, running_cluster
+from harness import fail
+from harness.java import compile_client
+
+from clients import scenarios
 
 HERE = Path(__file__).resolve().parent
 TOPIC = "login"
 PASSWORD = "correct horse battery staple"
-ISSUER = "https://id.example.com"
-MECHANISMS = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", None]
 LOGIN_SECONDS_MAX = 90
 
 
 def commands(folder):
-    """The programs that log in."""
-    python = run.install_python(folder)
-    run.js_client(folder)
-    (folder / "js" / "login.js").write_text((HERE / "js" / "login.js").read_text())
-    [go] = run.go_client(folder)
-    classpath = run.peers.kafka(folder / "kafka")
-    classes = folder / "java"
-    subprocess.run(["javac", "-cp", classpath, "-d", classes, HERE / "java" / "Login.java"],
-                   check=True)
+    """The programs that log in. Java's finds its credentials in the folder."""
+    python = sys.executable
+    scenarios.install("kafkajs")
+    (scenarios.FOLDER / "js" / "login.js").write_text((HERE / "js" / "login.js").read_text())
+    [go] = scenarios.install("sarama")
+    classpath = compile_client(HERE / "java" / "Login.java")
     java = ["java", "-Xmx256m", "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls="
-            f"{(folder / 'token').as_uri()}", "-cp", f"{classes}:{classpath}", "Login"]
+            f"{(folder / 'token').as_uri()}", "-cp", classpath, "Login"]
     return {
         "librdkafka": [python, HERE / "python" / "login.py", "librdkafka"],
         "kafka-python": [python, HERE / "python" / "login.py", "kafka-python"],
-        "kafkajs": ["node", folder / "js" / "login.js"],
+        "kafkajs": ["node", scenarios.FOLDER / "js" / "login.js"],
         "sarama": [go, "login"],
         "java": [*java, folder / "login.properties"],
     }
@@ -82,8 +75,8 @@ def log_in_as_admin(cluster):
 
 
 class Logins:
-    def __init__(self, cluster, folder):
-        self.cluster, self.folder, self.commands = cluster, folder, commands(folder)
+    def __init__(self, cluster):
+        self.folder, self.commands = cluster.data_dir, commands(cluster.data_dir)
         self.bootstrap = cluster.bootstrap
 
     def log_in(self, client, login):
@@ -110,83 +103,3 @@ class Logins:
         if self.log_in(client, login) is None:
             fail(f"{client} was served with {why}")
         print(f"{client}: {why} is refused", flush=True)
-
-
-def accept_tokens(cluster, keys):
-    section = (f'\n[security.tokens]\nkeys = "{keys}"\nissuer = "{ISSUER}"\n'
-               'audiences = ["ottla"]\n')
-    for node in cluster.nodes:
-        config = Path(node["config"])
-        config.write_text(config.read_text() + section)
-        cluster.stop_node(node["id"])
-        cluster.restart(node)
-        cluster.healthy()
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--ottla", default=run.ROOT / "target" / "release" / "ottla")
-    options = parser.parse_args()
-    folder = Path(os.environ.get("CARGO_TARGET_DIR", run.ROOT / "target")) / "clients"
-    folder.mkdir(parents=True, exist_ok=True)
-    with running_cluster(options.ottla, "ottla-security-", "--nodes", "3", "--secure") as cluster:
-        logins = Logins(cluster, folder)
-        tokens = [folder / "python" / "bin" / "python", HERE / "python" / "token_of.py"]
-        keys = cluster.data_dir / "keys.json"
-        subprocess.run([*tokens, "keys", keys], check=True)
-
-        def token(**claims):
-            claims = {"iss": ISSUER, "aud": "ottla", "sub": "ann"} | claims
-            signed = [*tokens, "token", keys, json.dumps(claims)]
-            return subprocess.run(signed, check=True, capture_output=True, text=True).stdout.strip()
-
-        accept_tokens(cluster, keys)
-        password = cluster.data_dir / "password"
-        password.write_text(PASSWORD)
-        cluster.run("user", "add", "ann", "--password-file", str(password))
-        cluster.run("topic", "create", TOPIC)
-        for operation in ("read", "write"):
-            cluster.run("acl", "add", "--allow", "User:ann", "--operation", operation, "--topic",
-                        TOPIC)
-        # librdkafka looks for a coordinator, although it assigns partitions itself.
-        cluster.run("acl", "add", "--allow", "User:ann", "--operation", "read", "--group", "unused")
-        certs = cluster.data_dir / "certs"
-        cluster.local("certs", "user", certs, "ann")
-        cluster.local("certs", "user", certs, "eve")
-        cluster.local("certs", "init", cluster.data_dir / "foreign")
-        cluster.local("certs", "user", cluster.data_dir / "foreign", "ann")
-
-        known = {"ca": str(certs / "ca.crt"), "user": "ann", "password": PASSWORD,
-                 "token": token()}
-
-        def certificate(folder):
-            return {"ca": known["ca"], "certificate": str(folder / "client.crt"),
-                    "key": str(folder / "client.key")}
-
-        for client in logins.commands:
-            for mechanism in MECHANISMS:
-                login = known | {"mechanism": mechanism} if mechanism else certificate(certs / "ann")
-                logins.serves(client, login)
-        for client in logins.commands:
-            wrong = known | {"mechanism": "SCRAM-SHA-256", "password": "wrong"}
-            logins.refuses(client, wrong, "a wrong password")
-        refused = [
-            (known | {"mechanism": "PLAIN", "password": "wrong"}, "a wrong password in plain text"),
-            (known | {"mechanism": "PLAIN", "user": "nobody"}, "an unknown user"),
-            (certificate(certs / "eve"), "the certificate of a user without rights"),
-            (certificate(cluster.data_dir / "foreign" / "ann"), "a foreign certificate"),
-            ({"ca": known["ca"]}, "no proof at all"),
-        ]
-        for claims, why in [({"alg": "none"}, "a token without signature"),
-                            ({"aud": "other"}, "a token for another audience"),
-                            ({"iss": "https://evil.example.com"}, "a token of another issuer"),
-                            ({"exp": int(time.time()) - 60}, "an expired token")]:
-            login = known | {"mechanism": "OAUTHBEARER", "token": token(**claims)}
-            refused.append((login, why))
-        for login, why in refused:
-            logins.refuses("librdkafka", login, why)
-    print("security: ok")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,46 +1,28 @@
-#!/usr/bin/env python3
-"""Runs other people's Kafka clients against Ottla; see README.md beside this file.
+"""Other people's Kafka clients, and what they go through; see README.md beside this file."""
 
-    tests/clients/run.py [--ottla target/release/ottla] [CLIENT…]"""
-
-import argparse
+import functools
 import json
-import os
 import subprocess
 import sys
 import tempfile
 import time
-import venv
-from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-ROOT = HERE.parent.parent
-sys.path[:0] = [str(HERE.parent), str(ROOT / "bench" / "compare")]
+import pytest
+from harness import TARGET, audit, fail, wait_for
+from harness.java import compile_client
 
-import peers  # noqa: E402
-from harness import fail, running_cluster  # noqa: E402
+HERE = Path(__file__).resolve().parent
+FOLDER = TARGET / "clients"
 
 # How long records are written while nodes are killed, in seconds.
 WRITE_SECONDS = 12
 TOUR_SECONDS_MAX = 180
 
 
-def install_python(folder):
-    python = folder / "python" / "bin" / "python"
-    requirements = HERE / "python" / "requirements.txt"
-    stamp = folder / "python" / "installed.txt"
-    if not stamp.exists() or stamp.read_text() != requirements.read_text():
-        venv.create(folder / "python", with_pip=True, clear=True)
-        subprocess.run([python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check",
-                        "-r", requirements], check=True)
-        stamp.write_text(requirements.read_text())
-    return python
-
-
 def python_client(name):
-    return lambda folder: [install_python(folder), HERE / "python" / name]
+    return lambda folder: [sys.executable, HERE / "python" / name]
 
 
 def js_client(folder):
@@ -61,11 +43,7 @@ def go_client(folder):
 
 
 def java_client(folder):
-    classpath = peers.kafka(folder / "kafka")
-    classes = folder / "java"
-    subprocess.run(["javac", "-cp", classpath, "-d", classes, HERE / "java" / "Tour.java"],
-                   check=True)
-    return ["java", "-Xmx256m", "-cp", f"{classes}:{classpath}", "Tour"]
+    return ["java", "-Xmx256m", "-cp", compile_client(HERE / "java" / "Tour.java"), "Tour"]
 
 
 BOTH_PROTOCOLS = ["classic", "consumer"]
@@ -95,8 +73,8 @@ def survive(cluster, name, command):
     """Kills the leader and the active controller while an idempotent producer writes."""
     topic = f"survive-{name}"
     cluster.run("topic", "create", topic, "--partitions", "3")
-    writing = subprocess.Popen([*command, "write", cluster.bootstrap, topic, str(WRITE_SECONDS)],
-                               stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    writing = cluster.spawn([*command, "write", cluster.bootstrap, topic, str(WRITE_SECONDS)],
+                            stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     time.sleep(WRITE_SECONDS / 4)
     cluster.restart(cluster.kill(cluster.leading_broker(topic)))
     cluster.healthy()
@@ -106,12 +84,9 @@ def survive(cluster, name, command):
         fail(f"{name} ended with {writing.returncode}: {errors[-3000:]}")
     cluster.healthy()
     acknowledged = said.split()
-    read = Counter(cluster.run("consume", topic, "--from-beginning", "--until-end").split())
-    lost = [number for number in acknowledged if number not in read]
-    twice = [number for number, count in read.items() if count > 1]
-    if len(acknowledged) < 100 or lost or twice:
-        fail(f"{name}: {len(acknowledged)} acknowledged, lost {lost[:5]}, twice {twice[:5]}")
-    print(f"{name}: {len(acknowledged)} records acknowledged, each there once", flush=True)
+    read = cluster.run("consume", topic, "--from-beginning", "--until-end").split()
+    audit(name, acknowledged, read, allow_others=True)
+    assert len(acknowledged) >= 100
 
 
 class Member:
@@ -122,8 +97,8 @@ class Member:
         self.errors = tempfile.NamedTemporaryFile("r")
         # Opened once more: a file that both share would have one position.
         with open(self.out.name, "w") as out, open(self.errors.name, "w") as errors:
-            self.process = subprocess.Popen([*command, "member", cluster.bootstrap, topic, *group],
-                                            stdout=out, stderr=errors)
+            self.process = cluster.spawn([*command, "member", cluster.bootstrap, topic, *group],
+                                         stdout=out, stderr=errors)
 
     def read(self):
         """The numbers that it has read so far."""
@@ -141,14 +116,6 @@ class Member:
         return self.read()
 
 
-def wait_for(what, condition, seconds=90):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            fail(f"{what}: not within {seconds} s")
-        time.sleep(0.1)
-
-
 class Numbers:
     """Writes numbers to a topic, each once."""
 
@@ -159,10 +126,7 @@ class Numbers:
     def write(self, count):
         numbers = [str(number) for number in range(self.count, self.count + count)]
         self.count += count
-        done = subprocess.run(self.cluster.command("produce", self.topic), text=True,
-                              input="\n".join(numbers) + "\n", capture_output=True)
-        if done.returncode != 0:
-            fail(f"produce: {done.stderr}")
+        self.cluster.produce(self.topic, numbers)
         return set(numbers)
 
 
@@ -201,15 +165,8 @@ def share(cluster, name, command, *protocol):
 
 
 def audit_read(what, numbers, read):
-    counts = Counter(read)
-    missing = [number for number in range(numbers.count) if str(number) not in counts]
-    if missing:
-        fail(f"{what}: {len(missing)} of {numbers.count} records were skipped: {missing[:5]}")
-    twice = sum(count > 1 for count in counts.values())
     # Members commit when they give up partitions, and every half second.
-    if twice > numbers.count / 5:
-        fail(f"{what}: {twice} of {numbers.count} records were read twice")
-    print(f"{what}: {numbers.count} records shared, none skipped, {twice} read twice", flush=True)
+    audit(what, map(str, range(numbers.count)), read, max_duplicated=numbers.count / 5)
 
 
 def change_protocol(cluster, name, command):
@@ -293,54 +250,35 @@ def share_through_failures(cluster, name, command, *protocol):
     audit_read(what, numbers, [number for member in members for number in member.stop()])
 
 
-def install(ottla, names):
-    """The commands of these clients, or of all."""
-    folder = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "clients"
-    folder.mkdir(parents=True, exist_ok=True)
-    os.environ["OTTLA"] = str(Path(ottla).resolve())
-    return {name: CLIENTS[name][0](folder) for name in names or CLIENTS}
+@functools.cache
+def install(name):
+    """The command of a client."""
+    FOLDER.mkdir(parents=True, exist_ok=True)
+    return CLIENTS[name][0](FOLDER)
 
 
-def tours(cluster, commands):
+def tours(cluster):
     """All at once but Java's, which expects that no other tour has ACLs or users."""
-    names = [name for name in commands if "tour" in CLIENTS[name][1] and name != "java"]
+    commands = {name: install(name) for name in CLIENTS if "tour" in CLIENTS[name][1]}
+    java = commands.pop("java")
     with ThreadPoolExecutor() as pool:
-        list(pool.map(lambda name: tour(cluster, name, commands[name]), names))
-    if "java" in commands:
-        tour(cluster, "java", commands["java"])
+        list(pool.map(lambda name: tour(cluster, name, commands[name]), commands))
+    tour(cluster, "java", java)
 
 
-def groups_and_failures(cluster, commands):
-    for name, command in commands.items():
-        _, _, protocols = CLIENTS[name]
-        share(cluster, name, command)
+def groups_and_failures():
+    """Parameters of tests: a scenario, a client, and a list of at most one group protocol."""
+    def case(scenario, name, *protocol):
+        return pytest.param(scenario, name, protocol, id="-".join([scenario.__name__, name, *protocol]))
+
+    cases = []
+    for name, (_, _, protocols) in CLIENTS.items():
+        cases.append(case(share, name))
         if "consumer" in protocols:
-            share(cluster, name, command, "consumer")
-            share(cluster, name, command, "cooperative")
-            change_protocol(cluster, name, command)
-            restart_static_member(cluster, name, command)
-    for name, command in commands.items():
-        _, modes, protocols = CLIENTS[name]
+            cases += [case(share, name, "consumer"), case(share, name, "cooperative"),
+                      case(change_protocol, name), case(restart_static_member, name)]
+    for name, (_, modes, protocols) in CLIENTS.items():
         if "write" in modes:
-            survive(cluster, name, command)
-        for protocol in protocols:
-            share_through_failures(cluster, name, command, *filter(None, [protocol]))
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--ottla", default=ROOT / "target" / "release" / "ottla")
-    parser.add_argument("--install-only", action="store_true")
-    parser.add_argument("clients", nargs="*", choices=[*CLIENTS, []])
-    options = parser.parse_args()
-    commands = install(options.ottla, options.clients)
-    if options.install_only:
-        return
-    with running_cluster(options.ottla, "ottla-clients-") as cluster:
-        tours(cluster, commands)
-        groups_and_failures(cluster, commands)
-    print("clients: ok")
-
-
-if __name__ == "__main__":
-    main()
+            cases.append(case(survive, name))
+        cases += [case(share_through_failures, name, *filter(None, [it])) for it in protocols]
+    return cases

@@ -1,15 +1,14 @@
 #!/usr/bin/env bash
 # Runs the test suites of Kafka clients against a cluster, prints what failed, and fails if any did.
 #
-#   tests/clients/suites.sh BOOTSTRAP|dev [franz-go|librdkafka]…
+#   tests/system/clients/suites.sh BOOTSTRAP [franz-go|librdkafka]…
 #
-# With `dev`, it starts a cluster of its own on the ports from PORT on, 21000 by default.
 # The cluster needs three brokers. Its settings num.partitions and auto.create.topics.enable change.
 # The suites are downloaded and built below target/suites/, and log there. docs/kafka.md says which
 # tests are left out, and why. OTTLA is the program, target/release/ottla by default.
 set -euo pipefail
 
-here=$(cd "$(dirname "$0")/../.." && pwd)
+here=$(cd "$(dirname "$0")/../../.." && pwd)
 bootstrap=${1:?the address of a cluster is missing}
 shift
 ottla=$(realpath "${OTTLA:-$here/target/release/ottla}")
@@ -19,13 +18,6 @@ folder=$(cd "$folder" && pwd)
 logs=$folder/logs
 failed=$logs/failed
 : >"$failed"
-if [ "$bootstrap" = dev ]; then
-  bootstrap=127.0.0.1:${PORT:-21000}
-  "$ottla" dev --base-port "${bootstrap#*:}" >"$logs/cluster" 2>&1 &
-  dev=$!
-  trap 'kill $dev; wait $dev' EXIT
-  "$ottla" cluster health -w -e --brokers 3 --timeout 60s --bootstrap "$bootstrap" >/dev/null
-fi
 export ottla bootstrap folder logs failed
 
 franz_go() {

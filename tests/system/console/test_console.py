@@ -1,21 +1,16 @@
-#!/usr/bin/env python3
-"""Uses the console in a real browser, as a person does; see README.md beside this file.
+"""Uses the console in a real browser, as a person does; see README.md beside this file."""
 
-    tests/console/run.py [--ottla target/release/ottla] [--pictures DIR]"""
-
-import argparse
 import json
-import os
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-ROOT = HERE.parent.parent
-sys.path.insert(0, str(HERE.parent))
+import pytest
+from harness import TARGET, fail
 
-from harness import fail, running_cluster  # noqa: E402
+pytestmark = pytest.mark.alone
+
+HERE = Path(__file__).resolve().parent
 
 
 def install(folder):
@@ -38,8 +33,8 @@ def walk(cluster, script, options):
         "kill": cluster.kill,
         "restart": lambda node_id: cluster.restart_broker(cluster.node(node_id)),
     }
-    process = subprocess.Popen(["node", script, json.dumps(options)], stdin=subprocess.PIPE,
-                               stdout=subprocess.PIPE, text=True)
+    process = cluster.spawn(["node", script, json.dumps(options)], stdin=subprocess.PIPE,
+                            stdout=subprocess.PIPE, text=True)
     for line in process.stdout:
         action, node_id = json.loads(line)
         actions[action](node_id)
@@ -64,37 +59,27 @@ def shrink(pictures):
                     *pictures.glob("console-*.png")], check=True)
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--ottla", default=ROOT / "target" / "release" / "ottla")
-    parser.add_argument("--base-port", help="first port of the cluster; any free ports by default")
-    parser.add_argument("--pictures", type=Path, metavar="DIR",
-                        help="write the pictures of the documentation to this directory; needs "
-                             "pngquant")
-    options = parser.parse_args()
-    browser = shutil.which("chromium") or fail("chromium is not installed")
-    scripts = install(Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "console")
-    pictures = options.pictures and str(options.pictures.resolve())
-    shape = ["--nodes", "3"]
-    if options.base_port:
-        shape += ["--base-port", options.base_port]
-    with running_cluster(options.ottla, "ottla-console-", *shape) as cluster:
-        walk(cluster, scripts / "walk.mjs", {
-            "browser": browser,
-            "brokers": {node["id"]: node["client"] for node in cluster.nodes},
-            "pictures": pictures,
-        })
-    with running_cluster(options.ottla, "ottla-console-", "--nodes", "1", "--secure") as cluster:
-        walk(cluster, scripts / "closed.mjs", {
-            "browser": browser,
-            "broker": cluster.bootstrap,
-            "administrator": administrator(cluster),
-            "pictures": pictures,
-        })
-    if options.pictures:
-        shrink(options.pictures)
-    print("console: ok")
+def prepare(_):
+    install(TARGET / "console")
 
 
-if __name__ == "__main__":
-    main()
+@pytest.fixture(scope="module")
+def options(pytestconfig):
+    """What both walks are told."""
+    pictures = pytestconfig.option.pictures
+    yield {"browser": shutil.which("chromium") or fail("chromium is not installed"),
+           "pictures": pictures and str(pictures)}
+    if pictures:
+        shrink(pictures)
+
+
+@pytest.mark.shape("--nodes", "3")
+def test_walk(options, cluster):
+    walk(cluster, install(TARGET / "console") / "walk.mjs",
+         options | {"brokers": {node["id"]: node["client"] for node in cluster.nodes}})
+
+
+@pytest.mark.shape("--nodes", "1", "--secure")
+def test_walk_on_a_secured_cluster(options, cluster):
+    walk(cluster, install(TARGET / "console") / "closed.mjs",
+         options | {"broker": cluster.bootstrap, "administrator": administrator(cluster)})

@@ -10,8 +10,7 @@ import tempfile
 import urllib.request
 from pathlib import Path
 
-from harness import fail
-from servers import free_ports
+from harness import fail, free_ports
 
 CHANGES, HEARTBEATS = "shop.public.orders", "__debezium-heartbeat.shop"
 WORKER = """
@@ -40,7 +39,7 @@ def start_postgres(story, port):
     found = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"))
     if not found:
         fail("Debian's package postgresql is not installed")
-    programs, data = found[-1].parent, story.enter_context(tempfile.TemporaryDirectory())
+    programs, data = found[-1].parent, story.cluster.enter_context(tempfile.TemporaryDirectory())
     options = {"cwd": data}
     if os.geteuid() == 0:
         shutil.chown(data, "postgres")

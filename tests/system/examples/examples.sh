@@ -2,12 +2,12 @@
 # The examples of the README, typed as there, and those of the Rust client (client/examples/),
 # against a running `ottla dev`.
 #
-#     tests/examples.sh [OTTLA]    default: target/release/ottla
+#     tests/system/examples/examples.sh [OTTLA]    default: target/release/ottla
 #
 # Needs python3 with venv, and cargo. The Rust example takes the client from the last commit. PORT is
 # the port of the cluster, 9092 by default.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../../.."
 clone=$PWD
 ottla=$(readlink -f "${1:-target/release/ottla}")
 port=${PORT:-9092}
@@ -16,11 +16,11 @@ built=${CARGO_TARGET_DIR:-$clone/target}
 # Later runs reuse the build.
 export CARGO_TARGET_DIR=$clone/target/examples CARGO_PROFILE_DEV_DEBUG=false
 
-for example in hello_kafka.py hello.py hello.rs; do
+for example in tests/system/examples/hello{_kafka,}.py tests/examples/hello.rs; do
     # The README shows each example as it is, indented, without its first comment.
     python3 - "$example" <<'CHECK' || { echo "examples: README.md does not show $example" >&2; exit 1; }
 import pathlib, sys, textwrap
-text = pathlib.Path("tests/examples", sys.argv[1]).read_text().split("\n", 2)[2].strip()
+text = pathlib.Path(sys.argv[1]).read_text().split("\n", 2)[2].strip()
 sys.exit(textwrap.indent(text, "    ") not in pathlib.Path("README.md").read_text())
 CHECK
 done
@@ -42,7 +42,7 @@ pip install --quiet --disable-pip-version-check grpcio-tools confluent-kafka
 python -m grpc_tools.protoc -I proto --python_out=target/py --grpc_python_out=target/py \
     ottla/v1/common.proto ottla/v1/log.proto
 for example in hello_kafka.py hello.py; do
-    sed "s/:9092/:$port/" "tests/examples/$example" >"$work/$example"
+    sed "s/:9092/:$port/" "tests/system/examples/$example" >"$work/$example"
 done
 python "$work/hello_kafka.py"
 PYTHONPATH=target/py python "$work/hello.py" | tee "$work/python.out"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The README's main command: a cluster comes up, takes a record, gives it back, and stops on Ctrl-C.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../../.."
 out=$(mktemp)
 trap 'rm -f "$out"' EXIT
 # Building takes minutes, and starting seconds.

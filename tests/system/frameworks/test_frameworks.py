@@ -1,29 +1,21 @@
-#!/usr/bin/env python3
 """Kafka Streams and Kafka Connect, unchanged, on Ottla. One of their processes is killed meanwhile.
-MirrorMaker 2 moves topics and groups from Apache Kafka to Ottla. The stories run at the same time.
+MirrorMaker 2 moves topics and groups from Apache Kafka to Ottla."""
 
-    tests/frameworks.py [--ottla target/release/ottla] [STORY ...]"""
-
-import argparse
 import json
 import re
-import socket
-import subprocess
-import sys
-import time
 import urllib.error
 import urllib.request
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-ROOT = HERE.parent
-sys.path.append(str(ROOT / "bench" / "compare"))
+import pytest
+from engines.story import Story
+from harness import ROOT, fail, free_ports, run
+from harness.java import build, kafka_classpath
 
-import peers  # noqa: E402
-from harness import fail, running_cluster  # noqa: E402
+pytestmark = [pytest.mark.long, pytest.mark.shape("--nodes", "3")]
 
+TIMEOUT = 120
 # The topics of Apache's smoke test for Streams.
 SMOKE_TOPICS = ["echo", "data", "min", "min-suppressed", "min-raw", "max", "sum", "sws-raw",
                 "sws-suppressed", "dif", "cnt", "avg", "wcnt", "tagg", "fk"]
@@ -38,19 +30,15 @@ LINES = 3_000
 MOVED, READ = 5_000, 2_000
 
 
-def fetched():
-    """The frameworks' jars."""
-    folder = ROOT / "target" / "frameworks"
-    folder.mkdir(parents=True, exist_ok=True)
-    pom = (HERE / "frameworks" / "pom.xml").read_text()
-    stamp = folder / "pom.xml"
-    if not stamp.exists() or stamp.read_text() != pom:
-        subprocess.run(["mvn", "-q", "-B", "-f", HERE / "frameworks" / "pom.xml",
-                        "dependency:copy-dependencies", f"-DoutputDirectory={folder}/libs"],
-                       check=True)
-        stamp.write_text(pom)
-    # Apache Kafka's own server and tools, for what is moved from there.
-    return f"{folder}/libs/*:{peers.kafka(ROOT / 'target' / 'kafka')}"
+@pytest.fixture(scope="module")
+def classpath():
+    # With Apache Kafka's own server and tools, for what is moved from there.
+    return build(Path(__file__).parent, kafka_classpath())
+
+
+@pytest.fixture
+def story(cluster, classpath):
+    return Story(cluster, classpath, jvm=["-Xmx384m"])
 
 
 def properties(path, **settings):
@@ -59,42 +47,13 @@ def properties(path, **settings):
     return path
 
 
-class Program:
-    """A Java program, whose output goes to a file."""
-
-    def __init__(self, directory, name, classpath, *arguments):
-        self.log = directory / f"{name}.log"
-        with open(self.log, "a") as log:
-            self.process = subprocess.Popen(
-                ["java", "-Xmx384m", "-cp", classpath, *map(str, arguments)],
-                stdout=log, stderr=log)
-
-    def says(self, text):
-        return text in self.log.read_text(errors="replace")
-
-    def last(self):
-        return self.log.read_text(errors="replace")[-3_000:]
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-
-def wait_for(what, condition, seconds=120):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            fail(f"waited {seconds} s in vain for {what}")
-        time.sleep(0.2)
+def wait_for(story, what, condition, seconds=TIMEOUT):
+    story.wait_for(what, condition, within=seconds)
 
 
 def fill(cluster, topic, records, start, end):
     """Writes a part of the records, whose keys and values are numbers or text."""
-    lines = "".join(f"{key}:{value}\n" for key, value in records[start:end])
-    done = subprocess.run(cluster.command("produce", topic, "--format", "%k:%v"), input=lines,
-                          capture_output=True, text=True)
-    if done.returncode != 0:
-        fail(f"ottla produce {topic}: {done.stderr}")
+    cluster.produce(topic, (f"{key}:{value}" for key, value in records[start:end]), "--format", "%k:%v")
 
 
 def read_pairs(cluster, topic):
@@ -103,11 +62,9 @@ def read_pairs(cluster, topic):
     return [tuple(line.split(":")) for line in out.splitlines()]
 
 
-def streams(cluster, classpath, folder):
+def test_streams(cluster, story):
     """Words are counted, and orders joined with payments in a window, with either guarantee. An
     instance of each is killed and replaced. The results are those of a run without faults."""
-    subprocess.run(["javac", "-cp", classpath, "-d", folder, HERE / "frameworks" / "Shop.java"],
-                   check=True)
     reviews = [(number, f"{WORDS[number % 7]} {WORDS[number % 5]}") for number in range(REVIEWS)]
     orders = [(number % CUSTOMERS, number * 700) for number in range(ORDERS)]
     payments = [(number % CUSTOMERS, number * 700 + number % 17 * 1_001)
@@ -127,7 +84,8 @@ def streams(cluster, classpath, folder):
             # Each change of a count is written.
             statestore__cache__max__bytes=0, session__timeout__ms=6_000, commit__interval__ms=500,
             auto__offset__reset="earliest")
-        return Program(directory, "instance", f"{folder}:{classpath}", "Shop", settings)
+        story.java(directory.name, "Shop", settings)
+        return directory.name
 
     counted = Counter(word for _, review in reviews for word in review.split())
     paid = {(str(customer), f"{order} {payment}") for customer, order in orders
@@ -141,24 +99,21 @@ def streams(cluster, classpath, folder):
                 and set(found) >= paid), counts, found
 
     instances = {it: [instance(it, 1), instance(it, 2)] for it in GUARANTEES}
-    try:
-        for guarantee, both in instances.items():
-            wait_for(f"{guarantee} to run",
-                     lambda: all(it.says("state RUNNING") for it in both))
-        for step in range(10):
-            for topic, records in topics.items():
-                size = len(records) // 10
-                fill(cluster, topic, records, step * size, (step + 1) * size)
-            if step == 5:
-                for guarantee, both in instances.items():
-                    both[1].kill()
-                    both.append(instance(guarantee, 3))
-        for guarantee in GUARANTEES:
-            wait_for(f"the results of {guarantee}", lambda: finished(guarantee)[0], 180)
-    finally:
-        for each in instances.values():
-            for program in each:
-                program.kill()
+    for guarantee, both in instances.items():
+        wait_for(story, f"{guarantee} to run",
+                 lambda: all("state RUNNING" in story.log(it) for it in both))
+    for step in range(10):
+        for topic, records in topics.items():
+            size = len(records) // 10
+            fill(cluster, topic, records, step * size, (step + 1) * size)
+        if step == 5:
+            for guarantee, both in instances.items():
+                story.kill(both[1])
+                both.append(instance(guarantee, 3))
+    for guarantee in GUARANTEES:
+        wait_for(story, f"the results of {guarantee}", lambda: finished(guarantee)[0], 180)
+    for name in list(story.processes):
+        story.kill(name)
     _, counts, found = finished("exactly_once_v2")
     expected = {word: list(range(1, count + 1)) for word, count in counted.items()}
     changes = {word: [int(count) for other, count in counts if other == word] for word in expected}
@@ -170,7 +125,8 @@ def streams(cluster, classpath, folder):
         fail(f"at least once: {len(set(found))} payments, not {len(paid)}")
 
 
-def smoke(cluster, classpath, guarantee):
+@pytest.mark.parametrize("guarantee", GUARANTEES)
+def test_smoke(cluster, story, guarantee):
     """Apache's smoke test: counts, sums, averages, windows and joins, with state stores, repartition
     and changelog topics. One of two instances is killed and replaced."""
     for topic in SMOKE_TOPICS:
@@ -184,42 +140,31 @@ def smoke(cluster, classpath, guarantee):
                               bootstrap__servers=cluster.bootstrap, state__dir=directory,
                               processing__guarantee=guarantee, num__standby__replicas=1,
                               session__timeout__ms=10_000)
-        return settings, Program(directory, "instance", classpath, main, settings, "process")
+        story.java(directory.name, main, settings, "process")
+        return settings, directory.name
 
     settings, first = instance(1)
     _, second = instance(2)
-    instances = [first, second]
-    try:
-        for each in instances:
-            wait_for("an instance to start", lambda: each.says("SMOKE-TEST-CLIENT-STARTED"))
-        driver = Program(cluster.data_dir, "driver", classpath, main, settings, "run")
-        instances.append(driver)
-        wait_for("half of the records", lambda: driver.says(" 10000 records produced"))
-        second.kill()
-        instances.append(instance(3)[1])
-        driver.process.wait(SMOKE_SECONDS_MAX)
-        exactly = guarantee == "exactly_once_v2"
-        passed = "ALL-RECORDS-DELIVERED" if exactly else "RECORDS-DELIVERED"
-        if not driver.says("SUCCESS") or not driver.says(passed):
-            fail(f"the smoke test of Streams failed:\n{driver.last()}")
-    finally:
-        for each in instances:
-            each.kill()
-
-
-def free_port():
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return listener.getsockname()[1]
+    for each in (first, second):
+        wait_for(story, "an instance to start", lambda: "SMOKE-TEST-CLIENT-STARTED" in story.log(each))
+    driver = story.java("driver", main, settings, "run")
+    wait_for(story, "half of the records", lambda: " 10000 records produced" in story.log("driver"))
+    story.kill(second)
+    instance(3)
+    driver.wait(SMOKE_SECONDS_MAX)
+    passed = "ALL-RECORDS-DELIVERED" if guarantee == "exactly_once_v2" else "RECORDS-DELIVERED"
+    if "SUCCESS" not in (said := story.log("driver")) or passed not in said:
+        fail(f"the smoke test of Streams failed:\n{said[-3_000:]}")
 
 
 class Worker:
     """A worker of Kafka Connect."""
 
-    def __init__(self, cluster, classpath, number):
-        directory = cluster.data_dir / f"worker-{number}"
+    def __init__(self, story, number):
+        cluster, self.name = story.cluster, f"worker-{number}"
+        directory = cluster.data_dir / self.name
         directory.mkdir()
-        self.url = f"http://127.0.0.1:{free_port()}"
+        self.url = f"http://127.0.0.1:{free_ports(1)[0]}"
         text = "org.apache.kafka.connect.storage.StringConverter"
         settings = properties(
             directory / "worker.properties", bootstrap__servers=cluster.bootstrap,
@@ -229,7 +174,7 @@ class Worker:
             exactly__once__source__support="enabled", scheduled__rebalance__max__delay__ms=2_000,
             session__timeout__ms=10_000, plugin__discovery="only_scan")
         main = "org.apache.kafka.connect.cli.ConnectDistributed"
-        self.program = Program(directory, "worker", classpath, main, settings)
+        story.java(self.name, main, settings)
 
     def call(self, method, path, body=None):
         request = urllib.request.Request(self.url + path, method=method,
@@ -247,65 +192,58 @@ class Worker:
                                                         for it in status["tasks"])
 
 
-def connect(cluster, classpath):
+def test_connect(cluster, story):
     """Lines go from a file to a topic, exactly once, and from there to another file. One of two
     workers is killed."""
     cluster.run("topic", "create", "lines", "--partitions", "1")
     source, sink = cluster.data_dir / "source.txt", cluster.data_dir / "sink.txt"
     source.touch()
-    workers = [Worker(cluster, classpath, number) for number in (1, 2)]
-    try:
-        for worker in workers:
-            wait_for("a worker to serve", lambda: worker.call("GET", "/connectors") is not None)
-        connectors = {
-            "source": {"connector.class": "FileStreamSource", "file": str(source),
-                       "topic": "lines", "exactly.once.support": "required"},
-            "sink": {"connector.class": "FileStreamSink", "file": str(sink), "topics": "lines"}}
-        for name, config in connectors.items():
-            made = {"name": name, "config": {**config, "tasks.max": "1"}}
-            wait_for(f"{name} to be made",
-                     lambda: workers[0].call("POST", "/connectors", made) is not None
-                     or workers[0].call("GET", f"/connectors/{name}") is not None)
-            wait_for(f"{name} to run", lambda: workers[0].has_tasks(name))
-        written = 0
+    workers = [Worker(story, number) for number in (1, 2)]
+    for worker in workers:
+        wait_for(story, "a worker to serve", lambda: worker.call("GET", "/connectors") is not None)
+    connectors = {
+        "source": {"connector.class": "FileStreamSource", "file": str(source),
+                   "topic": "lines", "exactly.once.support": "required"},
+        "sink": {"connector.class": "FileStreamSink", "file": str(sink), "topics": "lines"}}
+    for name, config in connectors.items():
+        made = {"name": name, "config": {**config, "tasks.max": "1"}}
+        wait_for(story, f"{name} to be made",
+                 lambda: workers[0].call("POST", "/connectors", made) is not None
+                 or workers[0].call("GET", f"/connectors/{name}") is not None)
+        wait_for(story, f"{name} to run", lambda: workers[0].has_tasks(name))
+    written = 0
 
-        def write(count):
-            nonlocal written
-            with open(source, "a") as lines:
-                lines.writelines(f"line {number}\n" for number in range(written, written + count))
-            written += count
+    def write(count):
+        nonlocal written
+        with open(source, "a") as lines:
+            lines.writelines(f"line {number}\n" for number in range(written, written + count))
+        written += count
 
-        def arrived():
-            return set(sink.read_text().split("\n")[:-1]) if sink.exists() else set()
+    def arrived():
+        return set(sink.read_text().split("\n")[:-1]) if sink.exists() else set()
 
-        write(LINES)
-        wait_for("the first lines", lambda: len(arrived()) == LINES)
-        write(LINES)
-        workers[1].program.kill()
-        write(LINES)
-        expected = [f"line {number}" for number in range(written)]
-        wait_for("all lines", lambda: arrived() == set(expected), 180)
-        committed = cluster.run("consume", "lines", "--from-beginning", "--until-end",
-                                "--read-committed").splitlines()
-        if committed != expected:
-            fail(f"the topic has {len(committed)} lines, not {written}, or in another order")
-    finally:
-        for worker in workers:
-            worker.program.kill()
+    write(LINES)
+    wait_for(story, "the first lines", lambda: len(arrived()) == LINES)
+    write(LINES)
+    story.kill(workers[1].name)
+    write(LINES)
+    expected = [f"line {number}" for number in range(written)]
+    wait_for(story, "all lines", lambda: arrived() == set(expected), 180)
+    committed = cluster.run("consume", "lines", "--from-beginning", "--until-end",
+                            "--read-committed").splitlines()
+    if committed != expected:
+        fail(f"the topic has {len(committed)} lines, not {written}, or in another order")
 
 
 def tool(classpath, main, *arguments, text=None):
-    done = subprocess.run(["java", "-Xmx256m", "-cp", classpath, main, *map(str, arguments)],
-                          input=text, capture_output=True, text=True, timeout=120)
-    if done.returncode != 0:
-        fail(f"{main}: {done.stdout[-1_000:]}{done.stderr[-2_000:]}")
-    return done.stdout
+    return run("java", "-Xmx256m", "-cp", classpath, main, *arguments, input=text, timeout=TIMEOUT)
 
 
-def apache_kafka(directory, classpath):
-    """A node of Apache Kafka; its process and its address."""
+def apache_kafka(story, classpath):
+    """Starts a node of Apache Kafka; its address."""
+    directory = story.directory / "apache-kafka"
     directory.mkdir()
-    client, controller = (f"127.0.0.1:{free_port()}" for _ in range(2))
+    client, controller = (f"127.0.0.1:{free_ports(1)[0]}" for _ in range(2))
     settings = properties(
         directory / "server.properties", process__roles="broker,controller", node__id=1,
         controller__quorum__voters=f"1@{controller}", controller__listener__names="CONTROLLER",
@@ -316,113 +254,72 @@ def apache_kafka(directory, classpath):
     # Any 16 bytes in URL-safe base64 are a valid cluster id.
     tool(classpath, "kafka.tools.StorageTool", "format", "-t", "bWlycm9yLXNvdXJjZS1pZA", "-c",
          settings)
-    return Program(directory, "server", classpath, "kafka.Kafka", settings), client
+    story.java("kafka", "kafka.Kafka", settings)
+    return client
 
 
-def mirror(cluster, classpath):
+def test_mirror(cluster, story, classpath):
     """MirrorMaker 2, configured as docs/from-kafka.md says, copies a topic, its settings and the
     offsets of a group. The group goes on in Ottla, and leaves nothing out."""
-    kafka, old = apache_kafka(cluster.data_dir / "apache-kafka", classpath)
-    programs = [kafka]
-    try:
-        wait_for("Apache Kafka to start", lambda: kafka.says("Kafka Server started"), 240)
-        server = ("--bootstrap-server", old)
-        topics = "org.apache.kafka.tools.TopicCommand"
-        tool(classpath, topics, *server, "--create", "--topic", "orders", "--partitions", 3,
-             "--config", "retention.ms=7200000", "--config", "compression.type=lz4",
-             "--config", "flush.ms=60000")
-        tool(classpath, "org.apache.kafka.tools.ConsoleProducer", *server, "--topic", "orders",
-             text="".join(f"{number}\n" for number in range(MOVED)))
-        read = tool(classpath, "org.apache.kafka.tools.consumer.ConsoleConsumer", *server,
-                    "--topic", "orders", "--group", "billing", "--from-beginning",
-                    "--max-messages", READ).split()
-        text = (ROOT / "deploy" / "mirror" / "mirror.properties").read_text()
-        text = text.replace("old.example.com:9092", old)
-        text = text.replace("new.example.com:9092", cluster.bootstrap)
-        settings = cluster.data_dir / "mirror.properties"
-        settings.write_text(text)
-        programs.append(Program(cluster.data_dir, "mirror", classpath,
-                                "org.apache.kafka.connect.mirror.MirrorMaker", settings))
+    old = apache_kafka(story, classpath)
+    wait_for(story, "Apache Kafka to start", lambda: "Kafka Server started" in story.log("kafka"), 240)
+    server = ("--bootstrap-server", old)
+    topics = "org.apache.kafka.tools.TopicCommand"
+    tool(classpath, topics, *server, "--create", "--topic", "orders", "--partitions", 3,
+         "--config", "retention.ms=7200000", "--config", "compression.type=lz4",
+         "--config", "flush.ms=60000")
+    tool(classpath, "org.apache.kafka.tools.ConsoleProducer", *server, "--topic", "orders",
+         text="".join(f"{number}\n" for number in range(MOVED)))
+    read = tool(classpath, "org.apache.kafka.tools.consumer.ConsoleConsumer", *server,
+                "--topic", "orders", "--group", "billing", "--from-beginning",
+                "--max-messages", READ).split()
+    text = (ROOT / "deploy" / "mirror" / "mirror.properties").read_text()
+    text = text.replace("old.example.com:9092", old)
+    text = text.replace("new.example.com:9092", cluster.bootstrap)
+    settings = cluster.data_dir / "mirror.properties"
+    settings.write_text(text)
+    story.java("mirror", "org.apache.kafka.connect.mirror.MirrorMaker", settings)
 
-        def copied():
-            if "orders" not in cluster.topics():
-                return False
-            out = cluster.run("consume", "orders", "--from-beginning", "--until-end")
-            return len(out.split()) >= MOVED
+    def copied():
+        if "orders" not in cluster.topics():
+            return False
+        out = cluster.run("consume", "orders", "--from-beginning", "--until-end")
+        return len(out.split()) >= MOVED
 
-        wait_for("all records to be copied", copied, 240)
-        described = cluster.run("topic", "describe", "orders", "-o", "json")
-        replicas = [len(it["replicas"]) for it in json.loads(described)[0]["partitions"]]
-        if "7200000" not in described or set(replicas) != {3}:
-            fail(f"the settings or the replicas are wrong: {described}")
+    wait_for(story, "all records to be copied", copied, 240)
+    described = cluster.run("topic", "describe", "orders", "-o", "json")
+    replicas = [len(it["replicas"]) for it in json.loads(described)[0]["partitions"]]
+    if "7200000" not in described or set(replicas) != {3}:
+        fail(f"the settings or the replicas are wrong: {described}")
 
-        def translated():
-            groups = json.loads(cluster.run("group", "list", "-o", "json"))
-            return any(it["name"] == "billing" and it["lag"] is not None
-                       and it["lag"] < MOVED for it in groups)
+    def translated():
+        groups = json.loads(cluster.run("group", "list", "-o", "json"))
+        return any(it["name"] == "billing" and it["lag"] is not None
+                   and it["lag"] < MOVED for it in groups)
 
-        wait_for("the offsets of the group", translated, 240)
-        programs.pop().kill()
-        rest = cluster.run("consume", "orders", "--group", "billing", "--timeout", "10s").split()
-        missing = set(map(str, range(MOVED))) - set(read) - set(rest)
-        if missing or len(rest) >= MOVED:
-            fail(f"{len(read)} records were read before and {len(rest)} after; "
-                 f"{len(missing)} missing")
+    wait_for(story, "the offsets of the group", translated, 240)
+    story.kill("mirror")
+    rest = cluster.run("consume", "orders", "--group", "billing", "--timeout", "10s").split()
+    missing = set(map(str, range(MOVED))) - set(read) - set(rest)
+    if missing or len(rest) >= MOVED:
+        fail(f"{len(read)} records were read before and {len(rest)} after; "
+             f"{len(missing)} missing")
 
-        # The way back: only new records are copied.
-        text = (ROOT / "deploy" / "mirror" / "mirror.properties").read_text()
-        text = text.replace("old.example.com:9092", cluster.bootstrap)
-        text = text.replace("new.example.com:9092", old)
-        settings.write_text(re.sub("replication.factor = 3", "replication.factor = 1", text)
-                            + "\nold->new.consumer.auto.offset.reset = latest\n")
-        back = Program(cluster.data_dir, "back", classpath,
-                       "org.apache.kafka.connect.mirror.MirrorMaker", settings)
-        programs.append(back)
-        wait_for("the way back", lambda: re.search("replicating .*orders-", back.log.read_text()))
-        fill(cluster, "orders", [(number, MOVED + number) for number in range(100)], 0, 100)
+    # The way back: only new records are copied.
+    text = (ROOT / "deploy" / "mirror" / "mirror.properties").read_text()
+    text = text.replace("old.example.com:9092", cluster.bootstrap)
+    text = text.replace("new.example.com:9092", old)
+    settings.write_text(re.sub("replication.factor = 3", "replication.factor = 1", text)
+                        + "\nold->new.consumer.auto.offset.reset = latest\n")
+    story.java("back", "org.apache.kafka.connect.mirror.MirrorMaker", settings)
+    wait_for(story, "the way back", lambda: re.search("replicating .*orders-", story.log("back")))
+    fill(cluster, "orders", [(number, MOVED + number) for number in range(100)], 0, 100)
 
-        def ends():
-            out = tool(classpath, "org.apache.kafka.tools.GetOffsetShell", *server, "--topic",
-                       "orders")
-            return sum(int(line.rsplit(":", 1)[1]) for line in out.split())
+    def ends():
+        out = tool(classpath, "org.apache.kafka.tools.GetOffsetShell", *server, "--topic",
+                   "orders")
+        return sum(int(line.rsplit(":", 1)[1]) for line in out.split())
 
-        wait_for("the new records", lambda: ends() >= MOVED + 100)
-        if ends() != MOVED + 100:
-            fail(f"the old cluster has {ends()} records, not {MOVED + 100}")
-    finally:
-        for program in programs:
-            program.kill()
-
-
-STORIES = {
-    "streams": lambda *it: streams(*it, ROOT / "target" / "frameworks"),
-    "smoke, exactly once": lambda *it: smoke(*it, "exactly_once_v2"),
-    "smoke, at least once": lambda *it: smoke(*it, "at_least_once"),
-    "connect": connect,
-    "mirror": mirror,
-}
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__,
-                                     formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--ottla", default="target/release/ottla")
-    parser.add_argument("stories", nargs="*", choices=[*STORIES, []])
-    options = parser.parse_args()
-    classpath = fetched()
-    names = options.stories or [*STORIES]
-
-    def tell(name, base_port):
-        began = time.monotonic()
-        shape = ("--nodes", "3", "--base-port", str(base_port))
-        with running_cluster(options.ottla, "ottla-frameworks-", *shape) as cluster:
-            STORIES[name](cluster, classpath)
-        print(f"{name}: {time.monotonic() - began:.0f} s", flush=True)
-
-    with ThreadPoolExecutor(len(names)) as pool:
-        told = [pool.submit(tell, name, 9092 + 100 * at) for at, name in enumerate(names)]
-    for story in told:
-        story.result()
-
-
-main()
+    wait_for(story, "the new records", lambda: ends() >= MOVED + 100)
+    if ends() != MOVED + 100:
+        fail(f"the old cluster has {ends()} records, not {MOVED + 100}")

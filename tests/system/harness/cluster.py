@@ -1,4 +1,4 @@
-"""What the stories over real processes share: a cluster on this machine whose nodes can be killed."""
+"""A cluster on this machine whose nodes can be killed."""
 
 import contextlib
 import json
@@ -7,25 +7,21 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 from pathlib import Path
 
-
-def fail(message):
-    print(f"FAILED: {message}", file=sys.stderr)
-    sys.exit(1)
+from .base import fail, is_running, run, wait_for
 
 
 @contextlib.contextmanager
 def running_cluster(ottla, prefix, *shape):
-    """A cluster in a directory of its own. That is kept after a failure: the nodes' logs tell what
-    happened."""
+    """A cluster for a benchmark, in a directory of its own. That is kept after a failure: the nodes'
+    logs tell what happened."""
     directory = Path(tempfile.mkdtemp(prefix=prefix))
-    cluster = Cluster(str(Path(ottla).resolve()), directory, *shape)
+    cluster = Cluster(Path(ottla).resolve(), directory)
     try:
-        yield cluster
+        yield cluster.start(*shape)
     except BaseException:
         print(f"the cluster's directory is kept: {directory}")
         raise
@@ -34,44 +30,62 @@ def running_cluster(ottla, prefix, *shape):
     shutil.rmtree(directory)
 
 
-class Cluster:
-    """Three controllers and three brokers, each a process of its own. Options of `ottla dev` give it
-    another shape."""
+class Cluster(contextlib.ExitStack):
+    """Nodes, and the commands that talk to them. What is pushed on its stack ends before the nodes."""
 
-    def __init__(self, ottla, data_dir, *shape):
-        self.ottla = ottla
+    def __init__(self, ottla, data_dir):
+        super().__init__()
+        self.ottla = str(ottla)
         self.data_dir = data_dir
-        self.restarted = []
+        self.dev = self.client_config = self.bootstrap = None
+        self.nodes, self.restarted = [], []
+        # The nodes that `ottla dev` stops, also after a restart, and the processes of all others.
+        self.known_to_dev, self.unknown_to_dev = set(), []
+
+    def start(self, *shape, processes=True):
+        """Three controllers and three brokers, each a process of its own. Options of `ottla dev` give
+        the cluster another shape."""
         shape = shape or ("--controllers", "3", "--brokers", "3")
-        command = [ottla, "dev", "--processes", *shape, "--data-dir", str(data_dir)]
+        command = [self.ottla, "dev", *["--processes"] * processes, *shape,
+                   "--data-dir", str(self.data_dir)]
         self.dev = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         # The table of nodes is printed once the cluster is healthy.
         if not self.dev.stdout.readline():
             fail(f"ottla dev ended with {self.dev.wait()}")
-        manifest = json.loads((data_dir / "cluster.json").read_text())
+        manifest = json.loads((self.data_dir / "cluster.json").read_text())
         self.nodes = manifest["nodes"]
+        self.known_to_dev = {node["id"] for node in self.nodes}
         # Only a closed cluster has one.
         self.client_config = manifest.get("client_config")
         self.bootstrap = ",".join(n["client"] for n in self.with_role("broker"))
+        return self
+
+    def spawn(self, command, **options):
+        """Starts a process that ends with the cluster at the latest."""
+        process = subprocess.Popen(command, **options)
+        self.callback(process.wait)
+        self.callback(process.kill)
+        return process
 
     def command(self, *arguments):
         known = ["--client-config", self.client_config] if self.client_config else []
         return [self.ottla, *arguments, "--bootstrap", self.bootstrap, *known]
 
-    def run(self, *arguments):
-        done = subprocess.run(self.command(*arguments), capture_output=True, text=True)
-        if done.returncode != 0:
-            said = (done.stderr.strip() + "\n" + done.stdout[-3000:]).strip()
-            fail(f"ottla {' '.join(arguments)} ended with {done.returncode}: {said}")
-        return done.stdout
+    def run(self, *arguments, **options):
+        """The output of a command that must succeed. Takes the options of `subprocess.run`."""
+        return run(*self.command(*arguments), **options)
+
+    def attempt(self, *arguments, **options):
+        """Runs a command that may fail."""
+        return subprocess.run(self.command(*arguments), capture_output=True, text=True, **options)
 
     def local(self, *arguments):
         """Runs a command that needs no cluster."""
-        command = [self.ottla, *map(str, arguments)]
-        done = subprocess.run(command, capture_output=True, text=True)
-        if done.returncode != 0:
-            fail(f"{' '.join(command)} ended with {done.returncode}: {done.stderr}")
-        return done.stdout
+        return run(self.ottla, *arguments)
+
+    def produce(self, topic, lines, *arguments, timeout=120):
+        self.run("produce", topic, *arguments, input="".join(f"{line}\n" for line in lines),
+                 timeout=timeout)
 
     def healthy(self, within=60):
         """Waits until the cluster is healthy; how long that took, in seconds."""
@@ -141,12 +155,11 @@ class Cluster:
 
     def transactions_end(self, within=60):
         """Waits until every transaction has its markers, which follow the response to a commit."""
-        deadline = time.monotonic() + within
-        while unfinished := [it for it in json.loads(self.run("txn", "list", "-o", "json"))
-                             if not it["state"].startswith(("Complete", "Empty"))]:
-            if time.monotonic() > deadline:
-                fail(f"transactions do not end: {unfinished}")
-            time.sleep(0.1)
+        def unfinished():
+            return [it for it in json.loads(self.run("txn", "list", "-o", "json"))
+                    if not it["state"].startswith(("Complete", "Empty"))]
+
+        wait_for("transactions end", lambda: not unfinished(), within, detail=unfinished)
 
     def topics(self):
         return [topic["name"] for topic in json.loads(self.run("topic", "list", "-o", "json"))]
@@ -198,40 +211,32 @@ class Cluster:
         own = next((p for p in self.restarted if p.pid == pid), None)
         if own:
             own.wait(timeout=30)
-        deadline = time.monotonic() + 30
-        while is_running(pid):
-            if time.monotonic() > deadline:
-                fail(f"node {node_id} did not stop")
-            time.sleep(0.01)
+        wait_for(f"node {node_id} stops", lambda: not is_running(pid), 30, 0.01)
 
-    def restart(self, node):
-        """Starts a killed node again; gives its process."""
-        log = open(self.data_dir / f"restarted-{node['id']}.log", "a")
-        command = [self.ottla, "server", "--config", node["config"]]
-        process = subprocess.Popen(command, stderr=log)
+    def restart(self, node, program=None):
+        """Starts a node that does not run; gives its process."""
+        command = [program or self.ottla, "server", "--config", node["config"]]
+        with open(self.data_dir / f"restarted-{node['id']}.log", "a") as log:
+            process = subprocess.Popen(command, stderr=log)
         node["pid"] = process.pid
         self.restarted.append(process)
+        if node["id"] not in self.known_to_dev:
+            self.unknown_to_dev.append(process)
         return process
 
     def stop(self):
-        """Stops everything cleanly. `ottla dev` stops the nodes that were restarted too; a second
-        signal would cut their way down short."""
-        for process in [self.dev, *self.restarted]:
-            if process is self.dev and process.poll() is None:
-                process.send_signal(signal.SIGTERM)
+        """Stops everything cleanly. Each node gets one signal: a second would cut its way down short.
+        Nodes can be restarted afterwards."""
+        self.close()
+        dev = [self.dev] if self.dev else []
+        for process in [*dev, *self.unknown_to_dev]:
+            process.terminate()
+        for process in [*dev, *self.restarted]:
             try:
                 process.wait(timeout=30)
             except subprocess.TimeoutExpired:
                 process.kill()
-
-
-def is_running(pid):
-    """Whether a process exists and is no zombie."""
-    try:
-        with open(f"/proc/{pid}/stat") as stat:
-            return stat.read().rpartition(")")[2].split()[0] != "Z"
-    except (FileNotFoundError, ProcessLookupError):
-        return False
+        self.known_to_dev.clear()
 
 
 def find_partitions(described):

@@ -7,8 +7,9 @@ import os
 import shutil
 import ssl
 import subprocess
-import time
 from pathlib import Path
+
+from harness import wait_for
 
 HOST = "127.26.0.1"
 PORT = 26443
@@ -108,17 +109,16 @@ class ControlPlane:
 
     @staticmethod
     def wait(what, condition, within=60):
-        deadline = time.monotonic() + within
-        while True:
+        errors = []
+
+        def holds():
             try:
-                if condition():
-                    return
-                error = None
+                return condition()
             except (OSError, Refused) as refused:
-                error = refused
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"{what} did not come within {within} s: {error}")
-            time.sleep(0.1)
+                errors.append(refused)
+                return False
+
+        wait_for(what, holds, within, detail=lambda: errors[-1:])
 
     def get(self, path, parse=True):
         return self.call("GET", path, parse=parse)

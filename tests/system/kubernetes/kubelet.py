@@ -14,9 +14,8 @@ import subprocess
 import threading
 import time
 import traceback
-from pathlib import Path
 
-from control_plane import HOST, PORT, Refused
+from kubernetes.control_plane import HOST, PORT, Refused
 
 PROVISIONER = "ottla.io/test"
 ZONE = "topology.kubernetes.io/zone"

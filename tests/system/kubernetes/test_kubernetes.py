@@ -1,34 +1,24 @@
-#!/usr/bin/env python3
 """The operator on a real Kubernetes control plane, while it is killed again and again.
 
-Needs `target/release/ottla` and the operator, micromamba for the control plane, which is kept in
-~/.cache/ottla, zstd, and the released versions in OTTLA_RELEASES (see compat.sh). The nodes are real
-processes (kubernetes/kubelet.py)."""
+Needs the operator, micromamba for the control plane, which is kept in ~/.cache/ottla, and the released
+versions (tests/compat/README.md). The nodes are real processes (kubelet.py)."""
 
-import argparse
-import atexit
+import contextlib
 import json
-import os
 import random
 import shutil
-import signal
 import subprocess
-import sys
-import tempfile
 import threading
 import time
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT / "tests/kubernetes"))
+import pytest
+from harness import ROOT, Cluster, Writer, audit, releases, wait_for
 
-from harness import Cluster  # noqa: E402
-from control_plane import ControlPlane, Refused  # noqa: E402
-from kubelet import ZONE, Kubelet  # noqa: E402
+from kubernetes.control_plane import ControlPlane
+from kubernetes.kubelet import ZONE, Kubelet
 
 NAMESPACE = "shop"
 CHART = ROOT / "deploy/kubernetes/chart"
-RELEASES = Path(os.environ.get("OTTLA_RELEASES", ROOT.parent / "shared/compat"))
 BEGAN = time.monotonic()
 NODE_SETTINGS = {"log": {"journal_file_bytes": 16777216, "checkpoint_bytes": 33554432,
                          "tail_cache_bytes": 8388608, "disk_reserve_bytes": 67108864}}
@@ -51,13 +41,13 @@ def say(text):
     print(f"{time.monotonic() - BEGAN:6.1f} s  {text}", flush=True)
 
 
-class Failed(Exception):
+class Failed(AssertionError):
     pass
 
 
-class Story:
-    def __init__(self, directory, ottla, operator):
-        self.directory, self.processes = directory, []
+class Story(contextlib.ExitStack):
+    def start(self, directory, ottla, operator):
+        self.directory = directory
         self.plane = ControlPlane(directory, self.own)
         images = {}
         for version in ("one", "two", "0.3.0"):
@@ -69,21 +59,16 @@ class Story:
         nodes = {"k1": "a", "k2": "b", "k3": "c"}
         self.kubelet = Kubelet(self.plane, directory, nodes, images)
         self.kubelet.start()
+        self.callback(self.kubelet.stop)
         self.ottla = images["ottla:one"]
         self.kills, self.killing = 0, threading.Event()
+        self.callback(self.killing.clear)
 
     def own(self, name, command):
         with (self.directory / f"{name}.log").open("wb") as log:
             process = subprocess.Popen([str(part) for part in command], stdout=log, stderr=log)
-        self.processes.append(process)
-
-    def stop(self):
-        self.killing.clear()
-        if hasattr(self, "kubelet"):
-            self.kubelet.stop()
-        for process in reversed(self.processes):
-            process.kill()
-            process.wait()
+        self.callback(process.wait)
+        self.callback(process.kill)
 
     # Kubernetes
 
@@ -120,15 +105,8 @@ class Story:
 
     def wait(self, what, condition, within=120):
         """Waits until the condition returns something true."""
-        deadline = time.monotonic() + within
-        while True:
-            found = condition()
-            if found:
-                return found
-            if time.monotonic() > deadline:
-                status = self.kubectl("get", "ottlacluster,ottlatopic,ottlauser,pods", "-o", "wide")
-                raise Failed(f"{what} did not happen within {within} s\n{status}")
-            time.sleep(0.2)
+        return wait_for(what, condition, within, 0.2, lambda: self.kubectl(
+            "get", "ottlacluster,ottlatopic,ottlauser,pods", "-o", "wide"))
 
     def settled(self, within=150):
         """Waits until the operator has nothing left to do."""
@@ -161,39 +139,16 @@ class Story:
                 self.kills += self.kubelet.kill("app.kubernetes.io/name", "ottla-operator")
 
 
-class Writer:
-    """Writes a record every few milliseconds. It ends with an error if one is not written."""
+def write_steadily(story):
+    config = story.kubelet.export(NAMESPACE, "demo-admin") / "client.toml"
+    command = story.kubelet.inside(story.ottla, "produce", "steady", "--client-config", config)
+    return Writer(story, command=command, line=str, burst=1, interval=0.01)
 
-    def __init__(self, story):
-        self.story, self.count = story, 0
-        config = story.kubelet.export(NAMESPACE, "demo-admin") / "client.toml"
-        command = story.kubelet.inside(story.ottla, "produce", "steady", "--client-config", config)
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, text=True,
-                                        stderr=subprocess.PIPE, stdout=subprocess.DEVNULL)
-        self.ends = threading.Event()
-        self.thread = threading.Thread(target=self.write, daemon=True)
-        self.thread.start()
 
-    def write(self):
-        try:
-            while not self.ends.wait(0.01):
-                self.process.stdin.write(f"{self.count}\n")
-                self.process.stdin.flush()
-                self.count += 1
-        except BrokenPipeError:
-            pass
-
-    def check(self):
-        """Ends, and compares what was written with what can be read."""
-        self.ends.set()
-        self.thread.join()
-        _, errors = self.process.communicate(timeout=60)
-        if self.process.returncode != 0:
-            raise Failed(f"after {self.count} records, produce failed: {errors}")
-        read = self.story.run("consume", "steady", "--from-beginning", "--until-end").split()
-        if sorted(map(int, read)) != list(range(self.count)):
-            raise Failed(f"{self.count} records were written, and {len(read)} read")
-        return self.count
+def audit_steady(story, writer):
+    written = range(writer.stop(60))
+    read = story.run("consume", "steady", "--from-beginning", "--until-end")
+    audit("steady", written, map(int, read.split()))
 
 
 def manifests(story):
@@ -510,26 +465,20 @@ def delete(story):
 
 
 def released(story):
-    for packed in sorted(RELEASES.glob("*/ottla.zst")):
-        finish_upgrade(story, restore_release(story, packed))
+    for release in releases.names(story.config):
+        finish_upgrade(story, restore_release(story, release))
 
 
-def restore_release(story, packed):
+def restore_release(story, release):
     """Gives the next cluster volumes that a released version wrote. Returns its feature level."""
-    program = story.directory / f"ottla-{packed.parent.name}"
-    with program.open("wb") as file:
-        subprocess.run(["zstd", "-dcq", packed], stdout=file, check=True)
-    program.chmod(0o755)
-    old = Cluster(str(program), story.directory / f"released-{packed.parent.name}", "--nodes", "3")
+    old = Cluster(releases.program(story.config, release), story.directory / f"released-{release}")
+    story.callback(old.stop)
+    old.start("--nodes", "3")
     story.kubelet.restored = {f"data-demo-{node['id']}": node["data_dir"] for node in old.nodes}
     try:
         old.run("topic", "create", "hello", "--replication-factor", "3")
-        subprocess.run(old.command("produce", "hello"), input="world\n", text=True, check=True,
-                       capture_output=True)
-        # The command came with level 2.
-        if "upgrade" not in old.local("cluster", "--help"):
-            return 1
-        return json.loads(old.run("cluster", "upgrade", "--dry-run", "-o", "json"))["level_before"]
+        old.produce("hello", ["world"])
+        return releases.feature_level(old)
     finally:
         old.stop()
 
@@ -592,50 +541,28 @@ STEPS = [manifests, first_record, topics_and_users, setting, ipv6, scale, contro
          rotate, upgrade, grow, drift, broken, listeners, outside, delete, released, plain]
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--ottla", type=Path, default=ROOT / "target/release/ottla")
-    parser.add_argument("--operator", type=Path,
-                        default=ROOT / "target/operator/debug/ottla-operator")
-    parser.add_argument("--only", nargs="*", default=[], help="these steps after the first record")
-    parser.add_argument("--calm", action="store_true", help="do not kill the operator")
-    arguments = parser.parse_args()
-    if not arguments.only or "released" in arguments.only:
-        if not any(RELEASES.glob("*/ottla.zst")):
-            sys.exit(f"FAILED: {RELEASES} has no released version; set OTTLA_RELEASES")
-        if not shutil.which("zstd"):
-            sys.exit("FAILED: zstd is missing; install it")
-    directory = Path(tempfile.mkdtemp(prefix="ottla-kubernetes-"))
-    story = Story.__new__(Story)
-    story.processes, story.killing = [], threading.Event()
-    atexit.register(story.stop)
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    writer = None
-    try:
-        story.__init__(directory, arguments.ottla.resolve(), arguments.operator.resolve())
+@pytest.mark.long
+def test_operator(directory, ottla, pytestconfig):
+    """Each step builds on the earlier ones. --only selects among those after the first three."""
+    options, writer = pytestconfig.option, None
+    if unknown := set(options.only or []) - {step.__name__ for step in STEPS}:
+        raise Failed(f"there are no steps {unknown}")
+    with Story() as story:
+        story.config = pytestconfig
+        story.start(directory, ottla, options.operator)
         say("the control plane runs")
         for step in STEPS:
-            if arguments.only and step not in STEPS[:3] and step.__name__ not in arguments.only:
+            if options.only and step not in STEPS[:3] and step.__name__ not in options.only:
                 continue
-            if step is delete and writer:
-                say(f"{writer.check()} records were written meanwhile, none was lost")
+            if step is delete:
+                audit_steady(story, writer)
                 writer = None
             step(story)
-            if step is manifests and not arguments.calm:
+            if step is manifests and not options.calm:
                 story.killing.set()
                 threading.Thread(target=story.kill_operator, daemon=True).start()
             if step is topics_and_users:
-                writer = Writer(story)
+                writer = write_steadily(story)
         if writer:
-            say(f"{writer.check()} records were written meanwhile, none was lost")
+            audit_steady(story, writer)
         say(f"the operator was killed {story.kills} times")
-    except (Failed, Refused, RuntimeError, subprocess.SubprocessError, TimeoutError) as error:
-        print(f"FAILED: {error}\nthe logs are kept in {directory}", file=sys.stderr)
-        sys.exit(1)
-    story.stop()
-    atexit.unregister(story.stop)
-    shutil.rmtree(directory)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,8 +1,8 @@
 """Requests that scenarios and random sequences share. Each has the fields of all its versions."""
 
-from codec import TRANSACTIONAL
-from compare import YESTERDAY
-from servers import USER, succeeded
+from oracle.codec import TRANSACTIONAL
+from oracle.compare import YESTERDAY
+from oracle.servers import USER, succeeded
 
 TOPIC, BROKER, LOGGER, METRICS, GROUP = 2, 4, 8, 16, 32
 SET, DELETE, APPEND, SUBTRACT = range(4)

@@ -8,7 +8,7 @@ from collections import namedtuple
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from codec import write_batch
+from oracle.codec import write_batch
 
 START = int(time.time() * 1000)
 # Records carry times from here on, so that those from a broker's clock stand out.

@@ -3,9 +3,9 @@
 Nothing here depends on timing: a group has one member at most, no fetch waits, no timeout expires, and no
 offset is looked up by a time from a broker's clock."""
 
-import calls as c
-from codec import GZIP
-from compare import YESTERDAY
+from oracle import calls as c
+from oracle.codec import GZIP
+from oracle.compare import YESTERDAY
 
 STEPS = 40
 SETTINGS = {"retention.ms": ["-1", "900000000", "word"], "max.message.bytes": ["100", "5000", "-1"],

@@ -1,8 +1,8 @@
 """Scenarios for the cluster, topics, ACLs, users and quotas."""
 
-import calls as c
-from servers import PASSWORD, USER, credential, succeeded
-from session import scenario
+from oracle import calls as c
+from oracle.servers import PASSWORD, USER, credential, succeeded
+from oracle.session import scenario
 
 
 @scenario

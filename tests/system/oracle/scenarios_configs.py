@@ -1,9 +1,9 @@
 """Scenarios for the settings of topics, brokers and groups."""
 
-import calls as c
-from calls import APPEND, BROKER, DELETE, GROUP, SET, SUBTRACT, TOPIC
-from servers import find
-from session import scenario
+from oracle import calls as c
+from oracle.calls import APPEND, BROKER, DELETE, GROUP, SET, SUBTRACT, TOPIC
+from oracle.servers import find
+from oracle.session import scenario
 
 # Values to try besides a setting's default, -2 and a word.
 VALUES = {

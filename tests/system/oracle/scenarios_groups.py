@@ -1,8 +1,8 @@
 """Scenarios for committed offsets and for groups of both protocols."""
 
-import calls as c
-from servers import find
-from session import scenario
+from oracle import calls as c
+from oracle.servers import find
+from oracle.session import scenario
 
 
 def describe(s, group, tag=""):

@@ -1,9 +1,9 @@
 """Scenarios for records: produce, fetch, offsets, idempotence and transactions."""
 
-import calls as c
-from codec import APPEND_TIME, CONTROL, GZIP, TRANSACTIONAL
-from compare import START, YESTERDAY
-from session import scenario
+from oracle import calls as c
+from oracle.codec import APPEND_TIME, CONTROL, GZIP, TRANSACTIONAL
+from oracle.compare import START, YESTERDAY
+from oracle.session import scenario
 
 MALFORMED = {"no batch": {"copies": 0}, "no record": {"count": 0}, "two batches": {"copies": 2},
              "cut": {"cut": 3}, "magic 1": {"magic": 1}, "checksum": {"crc": 1}, "count high": {"claimed": 3},

@@ -1,24 +1,18 @@
 """Starts Kafka and Ottla, connects to them, and waits until they have applied a change."""
 
 import contextlib
+import functools
 import hashlib
 import itertools
-import os
 import socket
 import ssl
 import struct
 import subprocess
-import sys
-import tempfile
-import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path += [str(ROOT / "tests"), str(ROOT / "bench" / "compare")]
-
 import peers
-from codec import Protocol
-from harness import fail, running_cluster
+from harness import TARGET, fail, free_ports, wait_for
+from oracle.codec import Protocol
 
 KAFKA = "4.4.0"
 JARS = [(group, name, KAFKA if group == "org.apache.kafka" else it) for group, name, it in peers.JARS]
@@ -62,12 +56,7 @@ AS_KAFKA = {"min.insync.replicas": "1", "group.initial.rebalance.delay.ms": "0",
             "group.consumer.assignment.interval.ms": "0", "group.consumer.assignor.offload.enable": "false"}
 
 
-def until(what, condition):
-    deadline = time.monotonic() + TIMEOUT
-    while not condition():
-        if time.monotonic() > deadline:
-            fail(f"timeout while waiting for {what}")
-        time.sleep(0.002)
+until = functools.partial(wait_for, within=TIMEOUT, interval=0.002)
 
 
 def find(value, suffix):
@@ -166,58 +155,48 @@ class Server:
                   TransactionalIds=[transactional_id])
 
 
-def free_ports(count):
-    """Consecutive free ports, below the range that outgoing connections take theirs from."""
-    for base in range(10000 + os.getpid() % 1000 * 20, 32000, count):
-        with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
-            for port in range(base, base + count):
-                stack.enter_context(socket.socket()).bind(("127.0.0.1", port))
-            return range(base, base + count)
-    fail("no free ports")
-
-
 def credential(name):
     salted = hashlib.pbkdf2_hmac("sha256", PASSWORD.encode(), b"salt" * 4, 4096)
     return {"Name": name, "Mechanism": 1, "Iterations": 4096, "Salt": b"salt" * 4, "SaltedPassword": salted}
 
 
+def jars():
+    return peers.maven(TARGET / f"kafka-{KAFKA}", KAFKA, JARS)
+
+
 @contextlib.contextmanager
-def kafka():
-    folder = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / f"kafka-{KAFKA}"
-    libs = peers.maven(folder, KAFKA, JARS)
+def kafka(directory):
+    libs = jars()
     java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dlog4j2.level=INFO",
             "-cp", f"{libs}/*"]
-    with tempfile.TemporaryDirectory(prefix="ottla-oracle-kafka-") as directory:
-        ports, config, log = free_ports(3), Path(directory, "server.properties"), Path(directory, "log")
-        config.write_text(PROPERTIES.format(*ports, directory=directory, user=USER, password=PASSWORD,
-                                            scram=SCRAM))
-        peers.run(*java, "kafka.tools.StorageTool", "format", "-t", "b3R0bGEtb3JhY2xlLTAwMQ", "-c", config)
-        with log.open("w") as output:
-            process = subprocess.Popen([*java, "kafka.Kafka", config], stdout=output, stderr=output)
-        try:
-            protocol = Protocol(libs / f"kafka-clients-{KAFKA}.jar")
-            until("Kafka", lambda: process.poll() is not None or "Kafka Server started" in log.read_text())
-            if process.poll() is not None:
-                fail(f"Kafka did not start:\n{log.read_text()[-3000:]}")
-            yield Server(protocol, (ports[0], None), (ports[1], None))
-        finally:
-            process.kill()
-            process.wait()
+    ports, config, log = free_ports(3), Path(directory, "server.properties"), Path(directory, "log")
+    config.write_text(PROPERTIES.format(*ports, directory=directory, user=USER, password=PASSWORD,
+                                        scram=SCRAM))
+    peers.run(*java, "kafka.tools.StorageTool", "format", "-t", "b3R0bGEtb3JhY2xlLTAwMQ", "-c", config)
+    with log.open("w") as output:
+        process = subprocess.Popen([*java, "kafka.Kafka", config], stdout=output, stderr=output)
+    try:
+        protocol = Protocol(libs / f"kafka-clients-{KAFKA}.jar")
+        until("Kafka", lambda: process.poll() is not None or "Kafka Server started" in log.read_text())
+        if process.poll() is not None:
+            fail(f"Kafka did not start:\n{log.read_text()[-3000:]}")
+        yield Server(protocol, (ports[0], None), (ports[1], None))
+    finally:
+        process.kill()
+        process.wait()
 
 
-@contextlib.contextmanager
-def ottla(program, protocol, secure):
+def ottla(start_cluster, protocol, secure):
     port, admin, user = free_ports(2)[0], None, None
-    shape = ["--nodes", "1", "--base-port", str(port), *["--secure"] * secure]
-    with running_cluster(program, "ottla-oracle-", *shape) as cluster:
-        if secure:
-            certs = Path(cluster.client_config).parent
-            admin, user = (ssl.create_default_context(cafile=certs / "ca.crt") for _ in range(2))
-            admin.load_cert_chain(certs / "client.crt", certs / "client.key")
-        server = Server(protocol, (port, admin), (port, user))
-        server.call("IncrementalAlterConfigs", 1, Resources=[{"ResourceType": 4, "ResourceName": "", "Configs": [
-            {"Name": name, "ConfigOperation": 0, "Value": value} for name, value in AS_KAFKA.items()]}])
-        if secure:
-            server.call("AlterUserScramCredentials", 0, Upsertions=[credential(USER)])
-        server.await_metadata()
-        yield server
+    cluster = start_cluster("--nodes", "1", "--base-port", str(port), *["--secure"] * secure)
+    if secure:
+        certs = Path(cluster.client_config).parent
+        admin, user = (ssl.create_default_context(cafile=certs / "ca.crt") for _ in range(2))
+        admin.load_cert_chain(certs / "client.crt", certs / "client.key")
+    server = Server(protocol, (port, admin), (port, user))
+    server.call("IncrementalAlterConfigs", 1, Resources=[{"ResourceType": 4, "ResourceName": "", "Configs": [
+        {"Name": name, "ConfigOperation": 0, "Value": value} for name, value in AS_KAFKA.items()]}])
+    if secure:
+        server.call("AlterUserScramCredentials", 0, Upsertions=[credential(USER)])
+    server.await_metadata()
+    return server

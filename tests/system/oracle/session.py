@@ -4,9 +4,9 @@ import itertools
 from collections import Counter, defaultdict
 from pprint import pformat
 
-from codec import within
-from compare import Known, Names, differences
-from servers import find, succeeded
+from oracle.codec import within
+from oracle.compare import Known, Names, differences
+from oracle.servers import find, succeeded
 
 SCENARIOS = {}
 CHANGES_METADATA = ("Create", "Alter", "IncrementalAlter", "DeleteTopics", "DeleteAcls", "UpdateFeatures")

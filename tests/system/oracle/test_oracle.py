@@ -1,24 +1,22 @@
-#!/usr/bin/env python3
 """Sends the same requests to Apache Kafka and to Ottla, and compares the answers."""
 
-import argparse
 import contextlib
 import importlib
 import itertools
 import json
 import random
-import signal
 import sys
 import time
 from collections import Counter
+from types import SimpleNamespace
 
-import generator
-import servers
-from compare import KINDS
-from session import SCENARIOS, Over, Session, Tally, Unlisted
+import pytest
+from oracle import generator, servers
+from oracle.compare import KINDS
+from oracle.session import SCENARIOS, Over, Session, Tally, Unlisted
 
 for area in ("cluster", "configs", "records", "groups"):
-    importlib.import_module(f"scenarios_{area}")
+    importlib.import_module(f"oracle.scenarios_{area}")
 
 
 def written(options):
@@ -42,23 +40,21 @@ def generated(options, tally):
         yield f"random-{n}", "random_acl" if sequence.acls else "random", sequence.run, sequence.pick
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--ottla", default="target/release/ottla", metavar="PATH")
-    parser.add_argument("--seed", type=int, default=1)
-    budget = parser.add_mutually_exclusive_group()
-    budget.add_argument("--requests", type=int, default=2000, metavar="N", help="random requests to send")
-    budget.add_argument("--seconds", type=float, metavar="S", help="how long to send random requests")
-    parser.add_argument("--only", metavar="NAME", help=f"random, random-N, {', '.join(SCENARIOS)}")
-    parser.add_argument("--triage", action="store_true", help="go on after unlisted differences, and group them")
-    options = parser.parse_args()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+def prepare(_):
+    servers.jars()
+
+
+@pytest.mark.parametrize(("seconds", "requests"), [
+    pytest.param(60, 0, id="short"), pytest.param(None, 100_000, id="long", marks=pytest.mark.long)])
+def test_same_answers(directory, start_cluster, pytestconfig, seconds, requests):
+    given = pytestconfig.option
+    [only] = given.only or [None]
+    options = SimpleNamespace(only=only, triage=given.triage, seed=1 if given.seed is None else given.seed,
+                              seconds=given.seconds or seconds, requests=requests)
     tally, passed, failures = Tally(options.triage), 0, []
 
-    with contextlib.ExitStack() as stack:
-        kafka = stack.enter_context(servers.kafka())
-        ottla, closed = (stack.enter_context(servers.ottla(options.ottla, kafka.protocol, secure))
-                         for secure in (False, True))
+    with servers.kafka(directory) as kafka:
+        ottla, closed = (servers.ottla(start_cluster, kafka.protocol, secure) for secure in (False, True))
         began = time.monotonic()
         for name, case, function, pick in itertools.chain(written(options), generated(options, tally)):
             session = Session(case, (kafka, closed if "acl" in case.split("_") else ottla), tally, pick)
@@ -67,8 +63,8 @@ def main():
                     function(session)
                 passed += 1
             except Unlisted as unlisted:
-                failures.append(f"{name}, seed {options.seed}\n{unlisted}\n  repeat: {sys.argv[0]} "
-                                f"--ottla {options.ottla} --seed {options.seed} --only {name}")
+                failures.append(f"{name}, seed {options.seed}\n{unlisted}\n  repeat: tests/system/run oracle "
+                                f"--seed {options.seed} --only {name}")
 
     if options.triage:
         print("\n\n".join(failures), file=sys.stderr)
@@ -81,14 +77,9 @@ def main():
         failures += [f"no scenario sends {api}" for api in ottla.versions if api not in tally.sent]
     if not tally.counts["requests"]:
         failures.append("no request was sent")
-    for failure in failures:
-        print(f"FAILED: {failure}\n")
     kinds = Counter(entry["kind"] for entry in tally.known.entries)
     print(f"{tally.counts['requests']} requests in {time.monotonic() - began:.0f} s, "
           f"{tally.counts['equal']} equal answers; entries: {', '.join(f'{kinds[k]} {k}' for k in KINDS)}")
     print(f"{passed} passed, {len(failures)} failed")
-    return bool(failures)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    if failures:
+        pytest.fail("\n\n".join(failures), pytrace=False)

@@ -1,28 +1,25 @@
-#!/usr/bin/env python3
 """Leader moves, rebalances and rolling restarts under transactional applications with static members:
 none may get a fatal error, and each input must have exactly one output.
 
-    tests/routine_events.py [--moves 500] [--rebalances 100] [--restarts 10] [APPLICATION ...]
-
-An application (routine_events/) is one process with the two members of one group. It retries or aborts
+An application (in this folder) is one process with the two members of one group. It retries or aborts
 only where its client allows that, and is never started again. The input line `MEMBER TOPIC...` starts a
 member or changes its subscription, and `MEMBER` alone stops it. Output lines are `MEMBER EVENT DETAIL`."""
 
-import argparse
 import ctypes
 import functools
 import itertools
 import json
 import random
 import subprocess
+import sys
 import threading
 from collections import Counter
 from pathlib import Path
 
-from clients.run import install_python, peers, wait_for
-from delivery import INPUT, PARTITIONS, audit, settle
-from faults import Writer
-from harness import fail, find_partitions, running_cluster
+import peers
+import pytest
+from delivery.outputs import INPUT, PARTITIONS, audit_output, settle
+from harness import TARGET, Writer, fail, find_partitions, wait_for
 
 HERE = Path(__file__).resolve().parent
 JAVA = {"java3.9": "3.9.1", "java4.3": "4.3.0", "java4.4": "4.4.0"}
@@ -37,13 +34,13 @@ OFFSETS_PARTITIONS = 50
 @functools.cache
 def install(client):
     """The command of a client's application."""
-    folder = HERE.parent / "target" / "clients"
+    folder = TARGET / "clients"
     if client == "librdkafka":
-        return [install_python(folder), HERE / "routine_events" / "application.py"]
+        return [sys.executable, HERE / "application.py"]
     folder /= f"kafka-clients-{JAVA[client]}"
     jars = peers.maven(folder, JAVA[client], [("org.apache.kafka", "kafka-clients", JAVA[client]),
                                               ("org.slf4j", "slf4j-simple", "1.7.36")])
-    peers.run("javac", "-cp", f"{jars}/*", "-d", folder, HERE / "routine_events" / "Application.java")
+    peers.run("javac", "-cp", f"{jars}/*", "-d", folder, HERE / "Application.java")
     return ["java", "-Xmx128m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
             "-Dorg.slf4j.simpleLogger.showDateTime=true", "-cp", f"{folder}:{jars}/*", "Application"]
 
@@ -62,7 +59,7 @@ class Application:
         self.topic_of_b = INPUT
         cluster.run("topic", "create", self.output, "--partitions", "2")
         with self.log.open("w") as log:
-            self.process = subprocess.Popen(
+            self.process = cluster.spawn(
                 [*install(client), cluster.bootstrap, protocol, self.group, self.output],
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True, bufsize=1)
         threading.Thread(target=self.follow, daemon=True).start()
@@ -120,7 +117,7 @@ class Events:
         for application in applications or self.applications:
             try:
                 wait_for(f"{application.name} {what}", functools.partial(holds, application))
-            except SystemExit:
+            except AssertionError:
                 print(f"b subscribes to {application.topic_of_b}; assigned: {dict(application.assigned)}")
                 print(self.cluster.run("group", "describe", application.group))
                 raise
@@ -163,7 +160,7 @@ class Events:
 
     def move_coordinator_before_an_assignment(self):
         python, _ = install("librdkafka")
-        command = [python, HERE / "routine_events" / "late_assignment.py", self.cluster.bootstrap, "late", INPUT]
+        command = [python, HERE / "late_assignment.py", self.cluster.bootstrap, "late", INPUT]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as consumer:
             consumer.stdout.readline()
             self.move({"__consumer_offsets": "late"})
@@ -215,47 +212,35 @@ def java_hash(key):
     return abs(ctypes.c_int32(functools.reduce(lambda sum_, it: sum_ * 31 + ord(it), key, 0)).value)
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__,
-                                     formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--ottla", default="target/release/ottla")
-    parser.add_argument("--moves", type=int, default=500)
-    parser.add_argument("--rebalances", type=int, default=100, help="of each group")
-    parser.add_argument("--restarts", type=int, default=10, help="of each node")
-    parser.add_argument("--seed", type=int, default=random.randrange(1_000_000))
-    parser.add_argument("--install-only", action="store_true")
-    parser.add_argument("applications", nargs="*", choices=[*APPLICATIONS, []])
-    options = parser.parse_args()
-    names = options.applications or APPLICATIONS
-    for name in names:
-        install(name.split("-")[0])
-    if options.install_only:
-        return
-    print(f"seed {options.seed}", flush=True)
-    with running_cluster(options.ottla, "ottla-routine-", "--nodes", "3") as cluster:
-        cluster.run("cluster", "alter", "--config", "balancer.enable=false")
-        cluster.run("topic", "create", INPUT, "--partitions", str(PARTITIONS))
-        cluster.run("topic", "create", IDLE, "--partitions", "1")
-        events = Events(cluster, options.seed)
-        writer = Writer(cluster, INPUT, burst=10, interval=0.1)
-        try:
-            events.move_coordinator_before_an_assignment()
-            events.applications.extend(Application(cluster, name) for name in names)
-            events.run(options.moves, options.rebalances, options.restarts)
-            records = writer.stop()
-            for application in events.applications:
-                settle(cluster, application.name, records)
-            cluster.transactions_end()
-            for application in events.applications:
-                application.check_alive()
-        finally:
-            for application in events.applications:
-                application.process.kill()
-            events.report()
+def prepare(_):
+    for client in JAVA:
+        install(client)
+
+
+# Rebalances are counted for each group, restarts for each node.
+@pytest.mark.parametrize(("moves", "rebalances", "restarts"), [
+    pytest.param(30, 6, 2, id="short"), pytest.param(500, 100, 10, id="long", marks=pytest.mark.long)])
+def test_routine_events(start_cluster, seed, moves, rebalances, restarts):
+    prepare(None)
+    cluster = start_cluster("--nodes", "3")
+    cluster.run("cluster", "alter", "--config", "balancer.enable=false")
+    cluster.run("topic", "create", INPUT, "--partitions", str(PARTITIONS))
+    cluster.run("topic", "create", IDLE, "--partitions", "1")
+    events = Events(cluster, seed)
+    writer = Writer(cluster, INPUT, burst=10, interval=0.1)
+    try:
+        events.move_coordinator_before_an_assignment()
+        events.applications.extend(Application(cluster, name) for name in APPLICATIONS)
+        events.run(moves, rebalances, restarts)
+        records = writer.stop()
         for application in events.applications:
-            audit(cluster, "exactly-once", application.name, records)
-    print("routine events: ok")
-
-
-if __name__ == "__main__":
-    main()
+            settle(cluster, application.name, records)
+        cluster.transactions_end()
+        for application in events.applications:
+            application.check_alive()
+    finally:
+        for application in events.applications:
+            application.process.kill()
+        events.report()
+    for application in events.applications:
+        audit_output(cluster, "exactly-once", application.name, records)

@@ -1,10 +1,10 @@
-#!/usr/bin/env python3
 """Ottla's images stand in for Kafka's: Compose files and the start sequences of Testcontainers, in
 which only the image differs, serve Kafka clients on the host and in a container.
 
-    tests/swap.py [--ottla target/release/ottla] [--install-only] [CASE…]
+test_swap.py runs this in new namespaces: `case.py OTTLA STORE` builds the images, and with a name as
+a third argument it checks that case. The cases are the files in this folder.
 
-The cases are the files in tests/swap/. Needs root, ip, nc, openssl and keytool, but no Docker engine.
+Needs root, ip, nc, openssl and keytool, but no Docker engine.
 `x-test` in a file says what to check:
 
     host, container   the brokers' addresses on that side: the bootstrap, and what metadata must list
@@ -16,38 +16,20 @@ The cases are the files in tests/swap/. Needs root, ip, nc, openssl and keytool,
 
 Services whose names begin with `init` must end with 0."""
 
-import argparse
 import json
-import os
 import re
 import shutil
-import subprocess
 import sys
-import tempfile
-import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
-CASES = ROOT / "tests" / "swap"
-sys.path += [str(CASES), str(ROOT / "tests" / "clients"), str(ROOT / "bench" / "compare")]
-
-import peers
-from engine import DEADLINE, Project, build_images, run
-from harness import fail
-from run import install_python
-
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
-CLIENT = [install_python(TARGET / "clients"), CASES / "client.py"]
-PYTHON = peers.python(TARGET / "swap", "pyyaml", "6.0.3")
-if Path(sys.prefix).resolve() != PYTHON.parents[1].resolve():
-    os.execv(PYTHON, [PYTHON, *sys.argv])
-
 import yaml
+from harness import fail
+from swap.engine import DEADLINE, Project, build_images, run
 
-# The cases mostly wait.
-AT_ONCE = 3
+CASES = Path(__file__).resolve().parent
+CLIENT = [sys.executable, CASES / "client.py"]
 PASSWORD = "store-secret"
 
 
@@ -200,57 +182,9 @@ class Case:
             expect(f"the exit status of {node.name}, which should run", node.process.poll(), None)
 
 
-def isolated(*arguments):
-    """This script in new namespaces. Its processes and mounts end with it."""
-    return ["setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--mount", "--pid", "--mount-proc",
-            "--fork", "--kill-child", sys.executable, __file__, *map(str, arguments)]
-
-
-def run_cases(names, ottla, store):
-    run("mount", "-t", "tmpfs", "-o", "mode=755", "swap", store)
-    build_images(ottla, store)
-
-    def passes(name):
-        began = time.monotonic()
-        done = subprocess.run(isolated("--ottla", ottla, "--store", store, "--one", name), text=True,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
-        report = f"{name}: {'FAILED' if done.returncode else 'ok'} ({time.monotonic() - began:.1f} s)"
-        if done.returncode:
-            logs = sorted((store / name).glob("*/log"))
-            report += f"\n{done.stdout}" + "".join(
-                f"--- {it.parent.name}\n{it.read_text()[-2000:]}" for it in logs)
-        print(report, flush=True)
-        shutil.rmtree(store / name, ignore_errors=True)
-        return done.returncode == 0
-
-    with ThreadPoolExecutor(AT_ONCE) as pool:
-        if failed := [name for name, passed in zip(names, pool.map(passes, names)) if not passed]:
-            fail(", ".join(failed))
-
-
-def main():
-    known = sorted(it.stem for it in CASES.glob("*.yaml"))
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("--ottla", default=TARGET / "release/ottla", type=Path)
-    parser.add_argument("--install-only", action="store_true", help="for a later run without a network")
-    parser.add_argument("--store", type=Path, help=argparse.SUPPRESS)
-    parser.add_argument("--one", help=argparse.SUPPRESS)
-    parser.add_argument("cases", nargs="*", metavar="CASE", help=", ".join(known))
-    arguments = parser.parse_args()
-    ottla = arguments.ottla.resolve()
-    if unknown := set(arguments.cases) - set(known):
-        parser.error(f"there is no case {', '.join(unknown)}")
-    if arguments.one:
-        Case(arguments.one, ottla, arguments.store).check()
-    elif arguments.store:
-        os.umask(0o022)
-        run_cases(arguments.cases or known, ottla, arguments.store)
-    elif not arguments.install_only:
-        if missing := [it for it in ("ip", "nc", "openssl", "keytool") if not shutil.which(it)]:
-            fail(f"install {', '.join(missing)}")
-        with tempfile.TemporaryDirectory(prefix="ottla-swap-") as store:
-            sys.exit(subprocess.call(isolated("--ottla", ottla, "--store", store, *arguments.cases)))
-
-
 if __name__ == "__main__":
-    main()
+    program, images = map(Path, sys.argv[1:3])
+    if len(sys.argv) > 3:
+        Case(sys.argv[3], program, images).check()
+    else:
+        build_images(program, images)

@@ -1,4 +1,4 @@
-"""A Kafka application, which tests/swap.py runs on the host and in a container.
+"""A Kafka application, which case.py runs on the host and in a container.
 
     client.py ACTION SETTINGS_AS_JSON [ARGUMENT…]"""
 

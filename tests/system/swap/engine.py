@@ -2,6 +2,7 @@
 namespace, on an overlay of its image. The caller's network namespace is the host's."""
 
 import contextlib
+import functools
 import json
 import os
 import re
@@ -11,12 +12,12 @@ import signal
 import socket
 import subprocess
 import threading
-import time
 from pathlib import Path
 
-from harness import fail
+from harness import ROOT, fail, wait_for
+from harness import run as run_command
 
-IMAGE = Path(__file__).resolve().parents[2] / "deploy" / "image"
+IMAGE = ROOT / "deploy" / "image"
 STAGES = {"ottla": "minimal", "ottla-kafka": "kafka"}
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 SUBNET = "172.30.0"
@@ -27,12 +28,7 @@ ENTER = ('hostname "$1" && mount -t proc proc "$2/proc" && mount --rbind /dev "$
          '&& exec "$@"')
 
 
-def run(*command, **options):
-    done = subprocess.run([str(it) for it in command], capture_output=True, text=True, check=False,
-                          timeout=DEADLINE, **options)
-    if done.returncode != 0:
-        fail(f"{shlex.join(map(str, command))} ended with {done.returncode}: {done.stdout}{done.stderr}")
-    return done.stdout
+run = functools.partial(run_command, timeout=DEADLINE)
 
 
 def overlay(lower, directory):
@@ -215,13 +211,11 @@ class Container:
                               timeout=DEADLINE, check=False).returncode
 
     def wait_until(self, what, condition):
-        deadline = time.monotonic() + DEADLINE
-        while not condition():
+        def check_alive():
             if self.process.poll() is not None:
                 fail(f"{self.name} ended with {self.process.returncode} before {what}")
-            if time.monotonic() > deadline:
-                fail(f"{self.name}: timed out waiting until {what}")
-            time.sleep(0.1)
+
+        wait_for(f"{self.name}: {what}", lambda: condition() or check_alive(), DEADLINE)
 
     def await_log(self, line):
         self.wait_until(f"it logs {line}", lambda: re.search(line, self.log.read_text()))

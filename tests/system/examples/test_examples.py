@@ -1,0 +1,20 @@
+"""The README's commands and examples, typed as there."""
+
+import os
+from pathlib import Path
+
+import pytest
+from harness import free_ports, run
+
+pytestmark = pytest.mark.alone
+
+HERE = Path(__file__).resolve().parent
+
+
+def test_main_command():
+    """Builds the clone, whatever --ottla says."""
+    run(HERE / "readme_dev.sh")
+
+
+def test_examples(ottla):
+    run(HERE / "examples.sh", ottla, env=os.environ | {"PORT": str(free_ports(2)[0])})

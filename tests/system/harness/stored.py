@@ -1,0 +1,104 @@
+"""Has a released version write the data that tests/compat/opens expects."""
+
+import os
+import signal
+import subprocess
+
+from . import releases
+from .base import run, wait_for
+from .records import KEYED
+
+BASE_PORT = 25_000
+CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
+# Nothing expires, because the archives are kept.
+TOPICS = {
+    "plain": (4, "retention.ms=-1", "segment.bytes=131072"),
+    "compacted": (2, "cleanup.policy=compact", "segment.bytes=16384", "min.cleanable.dirty.ratio=0.01",
+                  f"delete.retention.ms={2**63 - 1}"),
+    "settings": (1, "retention.ms=-1", "max.message.bytes=2097152", "message.timestamp.type=LogAppendTime"),
+}
+COMPACTED_RECORDS = 15_000
+TRANSACTIONS = 20
+
+
+def create(cluster, topic, partitions, *settings):
+    cluster.run("topic", "create", topic, "--partitions", partitions,
+                *(part for it in settings for part in ("--config", it)))
+
+
+def read(cluster, topic, *options):
+    return cluster.run("consume", topic, "--from-beginning", "--until-end", *options)
+
+
+def write_records(cluster):
+    """Every codec, keys, headers, nulls, a trimmed partition, compacted segments and several leader epochs."""
+    for topic, settings in TOPICS.items():
+        create(cluster, topic, *settings)
+    for codec in CODECS:
+        lines = (f"k{n % 50}\t{codec}-{n}-{'x' * 20}" for n in range(6_000))
+        cluster.produce("plain", lines, *KEYED, "-z", codec, "-H", "h=1", "-H", "h=2")
+    cluster.run("topic", "trim", "plain", "--partition", 0, "--before-offset", 100)
+    lines = (f"k{n % 100}\tv{n}" for n in range(COMPACTED_RECORDS))
+    cluster.produce("compacted", lines, *KEYED, "--batch-bytes", 4096)
+    cluster.produce("compacted", ["k5\tNULL", "k6\tNULL"], *KEYED, "--null-marker", "NULL")
+    cluster.produce("settings", ["ключ\tgrüße"], *KEYED)
+    cluster.produce("settings", range(100))
+    cluster.reconfigure_brokers({"compaction_check_interval_ms": 500})
+    wait_for("compaction", lambda: read(cluster, "compacted").count("\n") < COMPACTED_RECORDS / 2)
+
+
+def write_state(cluster):
+    """Committed and aborted transactions, a group, users, quotas, a setting of the cluster and ACLs."""
+    create(cluster, "transactions", 2, "retention.ms=-1")
+    for number in range(TRANSACTIONS):
+        cluster.produce("transactions", (f"committed-{number}-{n}" for n in range(20)), "--transactional-id", "kept")
+        aborted = cluster.spawn(cluster.command("produce", "transactions", "--transactional-id", "aborted"),
+                                stdin=subprocess.PIPE, text=True)
+        value = f"aborted-{number}"
+        print(value, file=aborted.stdin, flush=True)
+        wait_for(f"{value} is written", lambda value=value: value in read(cluster, "transactions").split())
+        aborted.kill()
+        cluster.run("txn", "abort", "aborted")
+    cluster.transactions_end()
+    cluster.run("consume", "plain", "--group", "billing", "--from-beginning", "--max-messages", 100)
+    cluster.run("user", "add", "bob", input="secret-of-bob")
+    cluster.run("quota", "set", "--user", "bob", "--producer-byte-rate", "10MB")
+    cluster.run("cluster", "alter", "--config", "num.partitions=5")
+    cluster.run("acl", "add", "--allow", "User:ANONYMOUS", "--operation", "all", "--cluster")
+    cluster.run("acl", "add", "--allow", "User:bob", "--operation", "read", "--topic", "plain", "--group-prefix", "bill")
+
+
+def pack(cluster, archive):
+    """Packs the data of stopped nodes, with @DIR@ in place of their directory."""
+    for file in [cluster.data_dir / "cluster.json", *cluster.data_dir.glob("node-*/ottla.toml")]:
+        file.write_text(file.read_text().replace(str(cluster.data_dir), "@DIR@"))
+    run("tar", "--zstd", "--sparse", "-cf", archive, "-C", cluster.data_dir, ".")
+
+
+def store(start_cluster, program):
+    """Writes the release's files beside its program, once."""
+    folder = program.parent
+    if (folder / "ottla.zst").exists():
+        return
+    shape = ("--nodes", "3", "--base-port", str(BASE_PORT))
+    for ending in ("clean", "killed"):
+        cluster = start_cluster(*shape, program=program)
+        write_records(cluster)
+        if releases.feature_level(cluster) > 1:
+            write_state(cluster)
+            environment = os.environ | {"OTTLA_BOOTSTRAP": cluster.bootstrap}
+            (folder / f"{ending}.state.txt").write_text(run(releases.COMPAT / "state", program, env=environment))
+        # After the kill, these records are only in the journal.
+        cluster.produce("plain", range(1_900))
+        records = "".join(read(cluster, it, "--null-marker", "NULL", "-f", f"{it} %p %o %k %v %h\\n") for it in TOPICS)
+        run("zstd", "-qf", "-o", folder / f"{ending}.records.txt.zst", input=records)
+        if ending == "killed":
+            for node in cluster.nodes:
+                os.kill(node["pid"], signal.SIGSTOP)
+            for node in cluster.nodes:
+                cluster.kill(node["id"])
+        cluster.stop()
+        pack(cluster, folder / f"{ending}.tar.zst")
+    # The last file marks the folder as complete.
+    run("zstd", "-qf", program, "-o", folder / "ottla.new")
+    (folder / "ottla.new").rename(folder / "ottla.zst")

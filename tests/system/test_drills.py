@@ -1,0 +1,22 @@
+"""`ottla drill` starts its own cluster, and fails if an acknowledged record is lost."""
+
+import os
+
+import pytest
+from harness import run
+
+
+@pytest.mark.parametrize("drill", ["pause", "isolate", "full-disk", "rolling", "all-nodes"])
+def test_drill(ottla, drill):
+    print(run(ottla, "drill", drill, "--times", 1))
+
+
+@pytest.mark.parametrize("drill", ["isolate", "all-nodes"])
+def test_drill_with_the_code_for_macos(ottla, drill):
+    print(run(ottla, "drill", drill, "--times", 1, env=os.environ | {"OTTLA_PORTABLE": "1"}))
+
+
+@pytest.mark.alone
+@pytest.mark.parametrize("drill", ["controller --times 3", "broker --times 3", "controller --combined --times 2"])
+def test_timed_drill(ottla, drill):
+    print(run(ottla, "drill", *drill.split()))
