@@ -1,4 +1,4 @@
-// Walks through the console. run.py starts it with a cluster, and kills and starts nodes for it.
+// Walks through the console. test_console.py starts it with a cluster, and kills and starts nodes for it.
 import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
 import kafkajs from "kafkajs";

@@ -1,5 +1,5 @@
-"""What the stories of engines and frameworks share: their processes, a steady stream of numbered records, the broker kills
-and the audit."""
+"""What the stories of engines and frameworks share: their processes, a steady stream of numbered
+records, the broker kills and the audit."""
 
 import json
 import math
@@ -17,9 +17,10 @@ WAIT_SECONDS_MAX = 180
 class Story:
     """The processes of a story. They end with the cluster, and log to NAME.log in its directory."""
 
-    def __init__(self, cluster, classpath, jvm=JVM):
+    def __init__(self, cluster, classpath, jvm=JVM, timeout=WAIT_SECONDS_MAX):
         self.cluster, self.classpath, self.directory = cluster, classpath, cluster.data_dir
-        self.jvm, self.processes, self.writer = jvm, {}, None
+        self.jvm, self.timeout = jvm, timeout
+        self.processes, self.writer = {}, None
         self.records_per_second = 25
         # Maps the value of an output record to the number of its input record.
         self.number = int
@@ -56,9 +57,9 @@ class Story:
         if self.writer and not self.writer.stopping.is_set():
             self.writer.check_alive()
 
-    def wait_for(self, what, condition, detail=None, within=WAIT_SECONDS_MAX):
+    def wait_for(self, what, condition, detail=None, within=None):
         """Fails at the deadline, and as soon as one of the story's processes has exited."""
-        wait_for(what, lambda: condition() or self.check_alive(), within, 0.5, detail)
+        wait_for(what, lambda: condition() or self.check_alive(), within or self.timeout, 0.5, detail)
 
     def create(self, *topics):
         for topic in topics:

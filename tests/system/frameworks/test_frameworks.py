@@ -38,17 +38,13 @@ def classpath():
 
 @pytest.fixture
 def story(cluster, classpath):
-    return Story(cluster, classpath, jvm=["-Xmx384m"])
+    return Story(cluster, classpath, jvm=["-Xmx384m"], timeout=TIMEOUT)
 
 
 def properties(path, **settings):
     path.write_text("".join(f"{key.replace('__', '.')}={value}\n"
                             for key, value in settings.items()))
     return path
-
-
-def wait_for(story, what, condition, seconds=TIMEOUT):
-    story.wait_for(what, condition, within=seconds)
 
 
 def fill(cluster, topic, records, start, end):
@@ -100,8 +96,8 @@ def test_streams(cluster, story):
 
     instances = {it: [instance(it, 1), instance(it, 2)] for it in GUARANTEES}
     for guarantee, both in instances.items():
-        wait_for(story, f"{guarantee} to run",
-                 lambda: all("state RUNNING" in story.log(it) for it in both))
+        story.wait_for(f"{guarantee} to run",
+                       lambda: all("state RUNNING" in story.log(it) for it in both))
     for step in range(10):
         for topic, records in topics.items():
             size = len(records) // 10
@@ -111,7 +107,7 @@ def test_streams(cluster, story):
                 story.kill(both[1])
                 both.append(instance(guarantee, 3))
     for guarantee in GUARANTEES:
-        wait_for(story, f"the results of {guarantee}", lambda: finished(guarantee)[0], 180)
+        story.wait_for(f"the results of {guarantee}", lambda: finished(guarantee)[0], within=180)
     for name in list(story.processes):
         story.kill(name)
     _, counts, found = finished("exactly_once_v2")
@@ -146,9 +142,9 @@ def test_smoke(cluster, story, guarantee):
     settings, first = instance(1)
     _, second = instance(2)
     for each in (first, second):
-        wait_for(story, "an instance to start", lambda: "SMOKE-TEST-CLIENT-STARTED" in story.log(each))
+        story.wait_for("an instance to start", lambda: "SMOKE-TEST-CLIENT-STARTED" in story.log(each))
     driver = story.java("driver", main, settings, "run")
-    wait_for(story, "half of the records", lambda: " 10000 records produced" in story.log("driver"))
+    story.wait_for("half of the records", lambda: " 10000 records produced" in story.log("driver"))
     story.kill(second)
     instance(3)
     driver.wait(SMOKE_SECONDS_MAX)
@@ -200,17 +196,17 @@ def test_connect(cluster, story):
     source.touch()
     workers = [Worker(story, number) for number in (1, 2)]
     for worker in workers:
-        wait_for(story, "a worker to serve", lambda: worker.call("GET", "/connectors") is not None)
+        story.wait_for("a worker to serve", lambda: worker.call("GET", "/connectors") is not None)
     connectors = {
         "source": {"connector.class": "FileStreamSource", "file": str(source),
                    "topic": "lines", "exactly.once.support": "required"},
         "sink": {"connector.class": "FileStreamSink", "file": str(sink), "topics": "lines"}}
     for name, config in connectors.items():
         made = {"name": name, "config": {**config, "tasks.max": "1"}}
-        wait_for(story, f"{name} to be made",
-                 lambda: workers[0].call("POST", "/connectors", made) is not None
-                 or workers[0].call("GET", f"/connectors/{name}") is not None)
-        wait_for(story, f"{name} to run", lambda: workers[0].has_tasks(name))
+        story.wait_for(f"{name} to be made",
+                       lambda: workers[0].call("POST", "/connectors", made) is not None
+                       or workers[0].call("GET", f"/connectors/{name}") is not None)
+        story.wait_for(f"{name} to run", lambda: workers[0].has_tasks(name))
     written = 0
 
     def write(count):
@@ -223,12 +219,12 @@ def test_connect(cluster, story):
         return set(sink.read_text().split("\n")[:-1]) if sink.exists() else set()
 
     write(LINES)
-    wait_for(story, "the first lines", lambda: len(arrived()) == LINES)
+    story.wait_for("the first lines", lambda: len(arrived()) == LINES)
     write(LINES)
     story.kill(workers[1].name)
     write(LINES)
     expected = [f"line {number}" for number in range(written)]
-    wait_for(story, "all lines", lambda: arrived() == set(expected), 180)
+    story.wait_for("all lines", lambda: arrived() == set(expected), within=180)
     committed = cluster.run("consume", "lines", "--from-beginning", "--until-end",
                             "--read-committed").splitlines()
     if committed != expected:
@@ -262,7 +258,7 @@ def test_mirror(cluster, story, classpath):
     """MirrorMaker 2, configured as docs/from-kafka.md says, copies a topic, its settings and the
     offsets of a group. The group goes on in Ottla, and leaves nothing out."""
     old = apache_kafka(story, classpath)
-    wait_for(story, "Apache Kafka to start", lambda: "Kafka Server started" in story.log("kafka"), 240)
+    story.wait_for("Apache Kafka to start", lambda: "Kafka Server started" in story.log("kafka"), within=240)
     server = ("--bootstrap-server", old)
     topics = "org.apache.kafka.tools.TopicCommand"
     tool(classpath, topics, *server, "--create", "--topic", "orders", "--partitions", 3,
@@ -286,7 +282,7 @@ def test_mirror(cluster, story, classpath):
         out = cluster.run("consume", "orders", "--from-beginning", "--until-end")
         return len(out.split()) >= MOVED
 
-    wait_for(story, "all records to be copied", copied, 240)
+    story.wait_for("all records to be copied", copied, within=240)
     described = cluster.run("topic", "describe", "orders", "-o", "json")
     replicas = [len(it["replicas"]) for it in json.loads(described)[0]["partitions"]]
     if "7200000" not in described or set(replicas) != {3}:
@@ -297,7 +293,7 @@ def test_mirror(cluster, story, classpath):
         return any(it["name"] == "billing" and it["lag"] is not None
                    and it["lag"] < MOVED for it in groups)
 
-    wait_for(story, "the offsets of the group", translated, 240)
+    story.wait_for("the offsets of the group", translated, within=240)
     story.kill("mirror")
     rest = cluster.run("consume", "orders", "--group", "billing", "--timeout", "10s").split()
     missing = set(map(str, range(MOVED))) - set(read) - set(rest)
@@ -312,7 +308,7 @@ def test_mirror(cluster, story, classpath):
     settings.write_text(re.sub("replication.factor = 3", "replication.factor = 1", text)
                         + "\nold->new.consumer.auto.offset.reset = latest\n")
     story.java("back", "org.apache.kafka.connect.mirror.MirrorMaker", settings)
-    wait_for(story, "the way back", lambda: re.search("replicating .*orders-", story.log("back")))
+    story.wait_for("the way back", lambda: re.search("replicating .*orders-", story.log("back")))
     fill(cluster, "orders", [(number, MOVED + number) for number in range(100)], 0, 100)
 
     def ends():
@@ -320,6 +316,6 @@ def test_mirror(cluster, story, classpath):
                    "orders")
         return sum(int(line.rsplit(":", 1)[1]) for line in out.split())
 
-    wait_for(story, "the new records", lambda: ends() >= MOVED + 100)
+    story.wait_for("the new records", lambda: ends() >= MOVED + 100)
     if ends() != MOVED + 100:
         fail(f"the old cluster has {ends()} records, not {MOVED + 100}")

@@ -46,8 +46,8 @@ class Failed(AssertionError):
 
 
 class Story(contextlib.ExitStack):
-    def start(self, directory, ottla, operator):
-        self.directory = directory
+    def start(self, directory, ottla, operator, releases):
+        self.directory, self.releases = directory, releases
         self.plane = ControlPlane(directory, self.own)
         images = {}
         for version in ("one", "two", "0.3.0"):
@@ -465,13 +465,13 @@ def delete(story):
 
 
 def released(story):
-    for release in releases.names(story.config):
+    for release in story.releases:
         finish_upgrade(story, restore_release(story, release))
 
 
 def restore_release(story, release):
     """Gives the next cluster volumes that a released version wrote. Returns its feature level."""
-    old = Cluster(releases.program(story.config, release), story.directory / f"released-{release}")
+    old = Cluster(story.releases[release], story.directory / f"released-{release}")
     story.callback(old.stop)
     old.start("--nodes", "3")
     story.kubelet.restored = {f"data-demo-{node['id']}": node["data_dir"] for node in old.nodes}
@@ -547,9 +547,10 @@ def test_operator(directory, ottla, pytestconfig):
     options, writer = pytestconfig.option, None
     if unknown := set(options.only or []) - {step.__name__ for step in STEPS}:
         raise Failed(f"there are no steps {unknown}")
+    names = releases.names(pytestconfig) if "released" in (options.only or ["released"]) else []
+    programs = {name: releases.program(pytestconfig, name) for name in names}
     with Story() as story:
-        story.config = pytestconfig
-        story.start(directory, ottla, options.operator)
+        story.start(directory, ottla, options.operator, programs)
         say("the control plane runs")
         for step in STEPS:
             if options.only and step not in STEPS[:3] and step.__name__ not in options.only:

@@ -1,4 +1,4 @@
-// A transactional consume-transform-produce application with Apache's client; ../routine_events.py
+// A transactional consume-transform-produce application with Apache's client; test_routine_events.py
 // describes its commands and its output.
 //
 // java Application BOOTSTRAP PROTOCOL GROUP OUTPUT

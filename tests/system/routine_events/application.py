@@ -1,4 +1,4 @@
-"""A transactional consume-transform-produce application with librdkafka; ../routine_events.py
+"""A transactional consume-transform-produce application with librdkafka; test_routine_events.py
 describes its commands and its output.
 
     application.py BOOTSTRAP PROTOCOL GROUP OUTPUT"""

@@ -1,0 +1,38 @@
+"""What all other tests rely on can fail."""
+
+import contextlib
+
+import pytest
+from harness import Writer, audit, audit_order, wait_for
+
+
+@pytest.mark.parametrize(("read", "allowance"), [
+    ([0, 2], {"max_lost": 1}), ([0, 1, 1, 2], {"max_duplicated": 1}), ([0, 1, 2, 3], {"allow_others": True})])
+def test_audit_refuses_what_is_not_allowed(read, allowance):
+    audit("allowed", range(3), read, **allowance)
+    with pytest.raises(AssertionError):
+        audit("not allowed", range(3), read)
+
+
+def test_order_is_audited_per_key():
+    audit_order([("a", 1), ("b", 0), ("a", 2)])
+    with pytest.raises(AssertionError, match="1 came after 2"):
+        audit_order([("a", 2), ("b", 3), ("a", 1)])
+
+
+@pytest.mark.parametrize("script", ["exit 0", "cat; exit 1"])
+def test_writer_notices_a_command_that_ends_early_or_fails(script):
+    with contextlib.ExitStack() as stack, pytest.raises(AssertionError, match="ended with"):
+        writer = Writer(stack, command=["sh", "-c", script])
+        writer.wait_for_more(1_000)
+        writer.stop()
+
+
+def test_waiting_times_out():
+    with pytest.raises(AssertionError, match="never\nstate"):
+        wait_for("never", lambda: False, within=0, detail=lambda: "state")
+
+
+def test_a_cluster_that_does_not_start_stops_the_test(start_cluster):
+    with pytest.raises(AssertionError, match="ottla dev ended with 2"):
+        start_cluster("--nodes", "many")
