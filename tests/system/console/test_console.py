@@ -1,0 +1,85 @@
+"""Uses the console in a real browser, as a person does; see README.md beside this file."""
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from harness import TARGET, fail
+
+pytestmark = pytest.mark.alone
+
+HERE = Path(__file__).resolve().parent
+
+
+def install(folder):
+    """The browser's driver and the walk, which finds the driver beside itself."""
+    folder.mkdir(parents=True, exist_ok=True)
+    package = folder / "package.json"
+    wanted = (HERE / "package.json").read_text()
+    if not package.exists() or package.read_text() != wanted:
+        package.write_text(wanted)
+        subprocess.run(["npm", "install", "--silent", "--no-audit", "--no-fund"], cwd=folder,
+                       check=True)
+    for script in HERE.glob("*.mjs"):
+        shutil.copy(script, folder)
+    return folder
+
+
+def walk(cluster, script, options):
+    """Runs a walk. It asks on its standard output for nodes to be killed and started."""
+    actions = {
+        "kill": cluster.kill,
+        "restart": lambda node_id: cluster.restart_broker(cluster.node(node_id)),
+    }
+    process = cluster.spawn(["node", script, json.dumps(options)], stdin=subprocess.PIPE,
+                            stdout=subprocess.PIPE, text=True)
+    for line in process.stdout:
+        action, node_id = json.loads(line)
+        actions[action](node_id)
+        print("done", file=process.stdin, flush=True)
+    if process.wait() != 0:
+        fail("the console is not as it should be")
+
+
+def administrator(cluster):
+    """A user with a password who may change permissions, but is no super user."""
+    name, password = "anna", "correct horse"
+    file = cluster.data_dir / "password"
+    file.write_text(password)
+    cluster.run("user", "add", name, "--password-file", str(file))
+    cluster.run("acl", "add", "--allow", f"User:{name}", "--operation", "all", "--cluster")
+    return {"name": name, "password": password}
+
+
+def shrink(pictures):
+    """Pages have few colours, so a palette makes their pictures much smaller."""
+    subprocess.run(["pngquant", "--force", "--ext", ".png", "--strip", "--speed", "1", "64",
+                    *pictures.glob("console-*.png")], check=True)
+
+
+def prepare(_):
+    install(TARGET / "console")
+
+
+@pytest.fixture(scope="module")
+def options(pytestconfig):
+    """What both walks are told."""
+    pictures = pytestconfig.option.pictures
+    yield {"browser": shutil.which("chromium") or fail("chromium is not installed"),
+           "pictures": pictures and str(pictures)}
+    if pictures:
+        shrink(pictures)
+
+
+@pytest.mark.shape("--nodes", "3")
+def test_walk(options, cluster):
+    walk(cluster, install(TARGET / "console") / "walk.mjs",
+         options | {"brokers": {node["id"]: node["client"] for node in cluster.nodes}})
+
+
+@pytest.mark.shape("--nodes", "1", "--secure")
+def test_walk_on_a_secured_cluster(options, cluster):
+    walk(cluster, install(TARGET / "console") / "closed.mjs",
+         options | {"broker": cluster.bootstrap, "administrator": administrator(cluster)})

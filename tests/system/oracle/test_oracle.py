@@ -1,0 +1,85 @@
+"""Sends the same requests to Apache Kafka and to Ottla, and compares the answers."""
+
+import contextlib
+import importlib
+import itertools
+import json
+import random
+import sys
+import time
+from collections import Counter
+from types import SimpleNamespace
+
+import pytest
+from oracle import generator, servers
+from oracle.compare import KINDS
+from oracle.session import SCENARIOS, Over, Session, Tally, Unlisted
+
+for area in ("cluster", "configs", "records", "groups"):
+    importlib.import_module(f"oracle.scenarios_{area}")
+
+
+def written(options):
+    """Yields the name to repeat it by, the name in differences.toml, the function, the choice of versions."""
+    for name, function in SCENARIOS.items():
+        if options.only in (None, name):
+            yield name, name, function, lambda api, versions: versions[0]
+            yield name, name, function, lambda api, versions: versions[-1]
+
+
+def generated(options, tally):
+    """Each sequence depends only on the seed and its number."""
+    single = (options.only or "").removeprefix("random-")
+    if options.only not in (None, "random") and not single.isdigit():
+        return
+    deadline, limit = time.monotonic() + (options.seconds or 0), tally.counts["requests"] + options.requests
+    for n in [int(single)] if single.isdigit() else itertools.count():
+        if time.monotonic() > deadline if options.seconds else tally.counts["requests"] >= limit:
+            return
+        sequence = generator.Sequence(random.Random(f"{options.seed}-{n}"), acls=n % 2 == 1)
+        yield f"random-{n}", "random_acl" if sequence.acls else "random", sequence.run, sequence.pick
+
+
+def prepare(_):
+    servers.jars()
+
+
+@pytest.mark.parametrize(("seconds", "requests"), [
+    pytest.param(60, 0, id="short"), pytest.param(None, 100_000, id="long", marks=pytest.mark.long)])
+def test_same_answers(directory, start_cluster, pytestconfig, seconds, requests):
+    given = pytestconfig.option
+    [only] = given.only or [None]
+    options = SimpleNamespace(only=only, triage=given.triage, seed=1 if given.seed is None else given.seed,
+                              seconds=given.seconds or seconds, requests=requests)
+    tally, passed, failures = Tally(options.triage), 0, []
+
+    with servers.kafka(directory) as kafka:
+        ottla, closed = (servers.ottla(start_cluster, kafka.protocol, secure) for secure in (False, True))
+        began = time.monotonic()
+        for name, case, function, pick in itertools.chain(written(options), generated(options, tally)):
+            session = Session(case, (kafka, closed if "acl" in case.split("_") else ottla), tally, pick)
+            try:
+                with contextlib.closing(session), contextlib.suppress(Over):
+                    function(session)
+                passed += 1
+            except Unlisted as unlisted:
+                failures.append(f"{name}, seed {options.seed}\n{unlisted}\n  repeat: tests/system/run oracle "
+                                f"--seed {options.seed} --only {name}")
+
+    if options.triage:
+        print("\n\n".join(failures), file=sys.stderr)
+        failures = ["\n".join(f"{name} = {json.dumps(value)}" for name, value in
+                              ({"unlisted": len(cases)} | it._asdict() | {"case": sorted(cases)}).items())
+                    for it, cases in sorted(tally.unlisted.items())]
+    # A scenario that ended early has not met all its entries and APIs.
+    if options.only is None and (options.triage or not failures):
+        failures += [f"stale entry in differences.toml: {it}" for it in tally.known.stale()]
+        failures += [f"no scenario sends {api}" for api in ottla.versions if api not in tally.sent]
+    if not tally.counts["requests"]:
+        failures.append("no request was sent")
+    kinds = Counter(entry["kind"] for entry in tally.known.entries)
+    print(f"{tally.counts['requests']} requests in {time.monotonic() - began:.0f} s, "
+          f"{tally.counts['equal']} equal answers; entries: {', '.join(f'{kinds[k]} {k}' for k in KINDS)}")
+    print(f"{passed} passed, {len(failures)} failed")
+    if failures:
+        pytest.fail("\n\n".join(failures), pytrace=False)
