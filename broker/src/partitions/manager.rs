@@ -7,13 +7,14 @@ use ottla_broker_core::partition::{Assignment, Input, LogState, Partition, Parti
 use ottla_log::{
     CompactionSettings, LogError, LogSettings, LogStore, PLACE_FROM_BYTES, PartitionLog,
 };
-use ottla_metadata::{MetadataImage, PartitionImage, TopicImage};
+use ottla_metadata::{BrokerRegistration, MetadataImage, PartitionImage, TopicImage};
 use ottla_model::config::TopicConfig;
 use ottla_model::{IncarnationId, NodeId, Offset, TopicId, TopicIdPartition};
 use ottla_shell::error_chain;
 use parking_lot::{Mutex, RwLock};
 
 use crate::base::config::BrokerConfig;
+use crate::base::identity::BrokerIdentity;
 use crate::cluster::image::ImageChange;
 use crate::partitions::journal_room::JournalRoom;
 use crate::partitions::replica::{Replica, ReplicaContext, load_producers};
@@ -27,6 +28,8 @@ const PLACING_SINCE: u16 = 2;
 pub struct ReplicaManager {
     node_id: NodeId,
     incarnation: IncarnationId,
+    /// The identity that the directory had when this run began.
+    identity: BrokerIdentity,
     setup: SetupDefaults,
     store: Arc<LogStore>,
     journal_room: JournalRoom,
@@ -53,6 +56,7 @@ impl ReplicaManager {
         ReplicaManager {
             node_id: config.node_id,
             incarnation: config.incarnation,
+            identity: config.identity.clone(),
             setup: SetupDefaults {
                 replica_lag_time_max: config.replica_lag_time_max,
                 producer_expiration_ms: config.producer_expiration_ms,
@@ -262,6 +266,13 @@ impl ReplicaManager {
         if self.store.is_damaged(id) {
             return;
         }
+        let registration = image.brokers.get(&self.node_id);
+        let this_run = registration.is_some_and(|it| it.incarnation == self.incarnation);
+        // Until this run is registered, the metadata may count on records that a new or restored
+        // directory lacks. Consumers and followers must not take its logs for the leader's.
+        if !this_run && registration.is_some_and(|it| !self.has_data_of(it)) {
+            return self.retire(id);
+        }
         let replica = match self.get_or_create(id, &topic.config) {
             Ok(Some(replica)) => replica,
             Ok(None) => return,
@@ -271,13 +282,16 @@ impl ReplicaManager {
             }
         };
         replica.log.set_settings(log_settings(&topic.config));
-        let this_run = image
-            .brokers
-            .get(&self.node_id)
-            .is_some_and(|broker| broker.incarnation == self.incarnation);
         replica.assign(assignment(image, topic, partition), this_run);
         let leader = partition.leader.filter(|leader| *leader != self.node_id);
         self.context.leader_links.follow(&replica, leader);
+    }
+
+    fn has_data_of(&self, registration: &BrokerRegistration) -> bool {
+        registration.directory == self.identity.directory_id
+            && registration
+                .served_since(self.identity.last_broker_epoch)
+                .is_none()
     }
 
     /// `None` if the log is damaged.

@@ -133,7 +133,7 @@ pub(crate) fn register_broker(
     }
     let same_directory = existing.filter(|existing| existing.directory == request.directory);
     let outdated = match &same_directory {
-        Some(existing) => served_since(existing, &request),
+        Some(existing) => existing.served_since(request.last_broker_epoch),
         None => None,
     };
     let lost = match same_directory {
@@ -146,16 +146,6 @@ pub(crate) fn register_broker(
     let broker_epoch = BrokerEpoch(draft.image().offset.0);
     draft.push(record_of(request))?;
     Ok(admitted(broker_epoch, outdated))
-}
-
-/// The epoch under which the broker served last, if it is later than the last one recorded in the
-/// directory. The directory was then replaced by an older copy and lacks committed records. A
-/// broker records an epoch before it can be unfenced under it, so a crash does not look like an
-/// older copy. A directory without a recorded epoch is accepted: it is new, or an older version
-/// wrote it.
-fn served_since(existing: &BrokerRegistration, request: &RegisterBroker) -> Option<BrokerEpoch> {
-    let last = request.last_broker_epoch?;
-    existing.served_epoch.filter(|served| *served > last)
 }
 
 fn check_cluster(image: &MetadataImage, request: &RegisterBroker) -> Result<(), ApiError> {

@@ -34,6 +34,16 @@ pub struct BrokerRegistration {
 }
 
 impl BrokerRegistration {
+    /// The epoch under which the broker served last, if it is later than `recorded`, the last one
+    /// that its directory knows. The directory was then replaced by an older copy and lacks
+    /// committed records. A broker records an epoch before it can be unfenced under it, so a crash
+    /// does not look like an older copy. A directory without a recorded epoch is accepted: it is
+    /// new, or an older version wrote it.
+    pub fn served_since(&self, recorded: Option<BrokerEpoch>) -> Option<BrokerEpoch> {
+        let recorded = recorded?;
+        self.served_epoch.filter(|served| *served > recorded)
+    }
+
     /// Where the clients of a listener reach the broker, if it has that listener. No name stands
     /// for the client port.
     pub fn endpoint(&self, listener: Option<&str>) -> Option<&Endpoint> {

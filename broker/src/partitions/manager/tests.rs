@@ -183,3 +183,17 @@ async fn a_follower_that_never_comes_is_noticed_by_the_tick_that_its_leader_aske
         .collect();
     assert_eq!(asked, [(ID, vec![NodeId(1)])]);
 }
+
+/// With an empty log it would tell consumers that their offsets are out of range.
+#[tokio::test]
+async fn a_broker_with_a_new_directory_has_no_replicas_until_it_is_registered() {
+    for (directory, has_replica) in [(1, true), (2, false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let manager = manager_with(dir.path(), Arc::default(), |config| {
+            config.incarnation = IncarnationId::from_bytes([9; 16]);
+            config.identity.directory_id = DirectoryId::from_random(directory);
+        });
+        manager.apply(&change(&Arc::default(), &created(&[1, 2])));
+        assert_eq!(manager.get(ID).is_some(), has_replica);
+    }
+}

@@ -9,7 +9,9 @@ use super::dice::{self, Delay};
 use super::net::{Host, Net};
 use super::os;
 use super::process::{Clock, Exit, Process, Timing};
-use super::trace::{self, require};
+use super::trace;
+
+const IO_ERROR: &str = "(os error 5)";
 
 pub struct Machine {
     pub host: Host,
@@ -21,7 +23,7 @@ pub struct Machine {
     pub down_until: u64,
     /// The node does not run before this time.
     pub paused_until: u64,
-    /// A call of the disk is going to fail, so the node may end.
+    /// Calls of the disk have failed or will, so the node may end with their error.
     pub has_failing_disk: bool,
     /// A file may be corrupt, so the node may end, or refuse to start.
     pub has_corruption: bool,
@@ -82,22 +84,25 @@ impl Machine {
 
     fn exited(&mut self, exit: Exit) {
         trace::note(format_args!("exits: {exit:?}"));
-        let (host, is_excused) = (self.host, self.has_failing_disk);
+        let (host, has_failing_disk) = (self.host, self.has_failing_disk);
         self.kill();
-        match exit {
-            Exit::Stopped => trace::count("controlled shutdown"),
-            Exit::DidNotStart(_) | Exit::Failed(_) if self.has_corruption && !is_excused => {
-                trace::count("corrupt disk replaced");
-                self.replace_disk();
+        let (Exit::DidNotStart(reason) | Exit::Failed(reason)) = exit else {
+            return trace::count("controlled shutdown");
+        };
+        if has_failing_disk && reason.contains(IO_ERROR) {
+            trace::count("node ended by a disk error");
+            // After some errors a file system refuses all changes until the machine restarts.
+            if dice::percent(50) {
+                self.cut_power();
             }
-            Exit::DidNotStart(reason) | Exit::Failed(reason) => {
-                trace::count("node ended by a disk error");
-                require!(
-                    "I9",
-                    is_excused,
-                    "node {host} ended without a fault of its disk: {reason}"
-                );
-            }
+        } else if self.has_corruption {
+            trace::count("corrupt disk replaced");
+            self.replace_disk();
+        } else {
+            trace::violation(
+                "I9",
+                format_args!("node {host} ended without a fault of its disk: {reason}"),
+            );
         }
     }
 
@@ -130,7 +135,7 @@ impl Machine {
         self.ended.extend(self.process.take());
         // Without the faults and open files of the process.
         self.disk = self.disk.fork();
-        (self.has_failing_disk, self.paused_until) = (false, 0);
+        self.paused_until = 0;
         self.down_until = self.down_until.max(os::now() + dice::range(1..500));
     }
 
