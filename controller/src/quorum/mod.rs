@@ -11,6 +11,7 @@ mod guard;
 mod hand_over;
 mod last_leader;
 mod leader_watch;
+mod lent_stream;
 mod log_cache;
 mod log_store;
 mod log_writer;

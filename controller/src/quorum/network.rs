@@ -31,6 +31,7 @@ use tonic::{Request, Status};
 
 use super::address_book::{AddressBook, Listed};
 use super::guard::Guard;
+use super::lent_stream::lend;
 use super::types::{
     AppendRequest, Snapshot, TypeConfig, VoteRequest, VoteResponse, VoterNode, node_id, raft_id,
 };
@@ -266,6 +267,7 @@ impl Peer {
         let Some(first) = requests.next().await else {
             return Ok(futures::stream::empty().boxed());
         };
+        let (lender, requests) = lend(requests);
         let requests = futures::stream::iter([first]).chain(requests);
         let owed = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&owed);
@@ -284,6 +286,7 @@ impl Peer {
         let mut answers = answers.map_err(|status| self.failed(status, action, ttl))?;
         let peer = self.clone();
         let results = async_stream::stream! {
+            let _until_the_call_ends = lender;
             loop {
                 let next = match tokio::time::timeout(ttl, answers.next()).await {
                     Ok(next) => next,
