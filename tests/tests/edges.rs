@@ -96,6 +96,17 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "ottla-sim",
+        &[
+            "ottla-kafka",
+            "ottla-log",
+            "ottla-metadata",
+            "ottla-model",
+            "ottla-node",
+            "ottla-proto",
+        ],
+    ),
+    (
         "ottla-lab",
         &[
             "ottla-client",

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use ottla_access::{LimitKey, Operation};
-use ottla_broker_core::partition::Partition;
+use ottla_broker_core::partition::FetchBounds;
 use ottla_broker_core::producers::Aborted;
 use ottla_metadata::MetadataImage;
 use ottla_model::error::ApiError;
@@ -222,6 +222,26 @@ fn nearer(broker: &Broker, id: TopicIdPartition, rack: &str) -> Option<NodeId> {
     partition.isr.iter().copied().find(|node| is_in_rack(*node))
 }
 
+/// The offsets that a consumer may read now: from the leader, or also from a follower.
+fn bounds(
+    replica: &Replica,
+    epoch: Option<LeaderEpoch>,
+    may_follow: bool,
+    name: impl Fn() -> String,
+) -> Result<FetchBounds, ApiError> {
+    let bounds = match may_follow {
+        true => replica.nearest_fetch_bounds(epoch),
+        false => replica.fetch_bounds(epoch),
+    };
+    let bounds = bounds.map_err(|code| ApiError::new(code, not_leader(&name(), epoch)))?;
+    if replica.is_behind_earlier_run() {
+        let name = name();
+        let message = format!("the leader of {name} has restarted, and waits for its followers");
+        return Err(ApiError::new(ErrorCode::OffsetNotAvailable, message));
+    }
+    Ok(bounds)
+}
+
 /// Reads one partition. The first batch of a response is returned whole even if it is larger than
 /// the room, so that a consumer always makes progress.
 async fn read(
@@ -234,28 +254,10 @@ async fn read(
 ) -> FetchedPart {
     let name = || shown(&broker.image.current(), replica.id);
     let rack = request.rack;
-    let bounds = match rack {
-        Some(_) => replica.nearest_fetch_bounds(part.leader_epoch),
-        None => replica.fetch_bounds(part.leader_epoch),
-    };
-    let bounds = match bounds {
+    let bounds = match bounds(replica, part.leader_epoch, rack.is_some(), name) {
         Ok(bounds) => bounds,
-        Err(code) => {
-            let error = ApiError::new(code, not_leader(&name(), part.leader_epoch));
-            return broker.explained(replica.id, error).into();
-        }
+        Err(error) => return broker.explained(replica.id, error).into(),
     };
-    // The high watermark is not stored. In a leader epoch from before a restart it would fall.
-    let is_behind =
-        || replica.with_core(Partition::latest_offset) == Err(ErrorCode::OffsetNotAvailable);
-    if !replica.is_writable() && is_behind() {
-        let message = format!(
-            "the leader of {} has restarted, and waits for its followers",
-            name()
-        );
-        let error = ApiError::new(ErrorCode::OffsetNotAvailable, message);
-        return broker.explained(replica.id, error).into();
-    }
     let mut readable = FetchedPart {
         readable: Some(bounds.log_start..bounds.limit),
         stable: bounds.stable,

@@ -197,3 +197,23 @@ async fn a_broker_with_a_new_directory_has_no_replicas_until_it_is_registered() 
         assert_eq!(manager.get(ID).is_some(), has_replica);
     }
 }
+
+#[tokio::test]
+async fn a_restarted_leader_with_records_waits_for_its_followers() {
+    for has_record in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let manager = manager_with(dir.path(), Arc::default(), |config| {
+            config.incarnation = IncarnationId::from_bytes([9; 16]);
+            config.identity.directory_id = DirectoryId::from_random(1);
+        });
+        let settings = log_settings(&TopicConfig::default());
+        let log = manager.store.get_or_create(ID, settings).unwrap();
+        if has_record {
+            let mut batch = BatchBuilder::new(Compression::None);
+            batch.push(&NewRecord::default()).unwrap();
+            log.append(1, batch.build().unwrap()).unwrap();
+        }
+        manager.apply(&change(&Arc::default(), &created(&[1, 2])));
+        assert_eq!(manager.get(ID).unwrap().is_behind_earlier_run(), has_record);
+    }
+}

@@ -11,7 +11,8 @@ use super::os;
 use super::process::{Clock, Exit, Process, Timing};
 use super::trace;
 
-const IO_ERROR: &str = "(os error 5)";
+/// What the reason of an exit says after a failed call of the disk.
+const DISK_ERRORS: [&str; 2] = ["(os error 5)", "storage failed earlier"];
 
 pub struct Machine {
     pub host: Host,
@@ -89,7 +90,7 @@ impl Machine {
         let (Exit::DidNotStart(reason) | Exit::Failed(reason)) = exit else {
             return trace::count("controlled shutdown");
         };
-        if has_failing_disk && reason.contains(IO_ERROR) {
+        if has_failing_disk && DISK_ERRORS.iter().any(|it| reason.contains(it)) {
             trace::count("node ended by a disk error");
             // After some errors a file system refuses all changes until the machine restarts.
             if dice::percent(50) {

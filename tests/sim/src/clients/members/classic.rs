@@ -92,6 +92,11 @@ impl Member {
         }
         result?;
         me.epoch = joined.generation_id;
+        self.sync(&joined).await
+    }
+
+    async fn sync(&mut self, joined: &JoinGroupResponse) -> Result<(), Failure> {
+        let (me, wait_ms) = (&self.committer, REBALANCE_TIMEOUT_MS as u64);
         let request = SyncGroupRequest {
             group_id: GROUP,
             generation_id: me.epoch,
@@ -100,7 +105,7 @@ impl Member {
             assignments: if joined.skip_assignment {
                 Vec::new()
             } else {
-                assign(&self.client, &joined)
+                assign(&self.client, joined)
             },
             ..Default::default()
         };
