@@ -343,7 +343,8 @@ impl FollowerLink {
                 }
             };
         let bytes: usize = batches.iter().map(Bytes::len).sum();
-        let has_more = max_bytes == 0 || bytes > 0;
+        // A read may pass offsets and return no batch, if compaction has removed their records.
+        let has_more = max_bytes == 0 || bytes > 0 || next != cursor.next;
         let is_news = bytes > 0
             || next != cursor.next
             || high_watermark != cursor.sent_high_watermark
@@ -488,5 +489,20 @@ mod tests {
         let next = pin!(link.next_message(&lone.broker.manager));
         assert!(next.poll(&mut Context::from_waker(&waker)).is_pending());
         assert!(!woken.0.load(Ordering::Acquire), "it runs again and again");
+    }
+
+    #[tokio::test]
+    async fn a_partition_stays_due_after_a_push_that_only_skips_offsets() {
+        let lone = LoneBroker::start().await;
+        lone.write(1).await;
+        let replica = lone.replica();
+        let trimmed = replica.trim(None, None, Duration::from_secs(20));
+        assert_eq!(trimmed.await, Ok(Ok(Offset(1))));
+        let measures = Arc::clone(&lone.broker.measures);
+        let link = FollowerLink::new(NodeId(2), StreamNumber::next(), measures);
+        let epoch = replica.with_core(|core| core.leader_epoch());
+        link.start(replica.id, epoch, Offset::ZERO);
+        link.next_message(&lone.broker.manager).await;
+        assert!(link.state.lock().due.contains(&replica.id));
     }
 }
