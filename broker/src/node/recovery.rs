@@ -304,6 +304,7 @@ impl Starter {
         )));
         spawn(self.runtime.spawn(Arc::clone(&context.isr).run(
             Arc::clone(&broker.manager),
+            Arc::clone(&broker.image),
             Arc::clone(&broker.controllers),
             Arc::clone(&broker.registration),
             Arc::clone(&broker.measures),

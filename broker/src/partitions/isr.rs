@@ -6,14 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker_core::partition::Input;
+use ottla_metadata::MetadataImage;
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, TopicIdPartition};
 use ottla_proto::v1;
+use ottla_shell::env;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::base::Measures;
 use crate::cluster::controllers::Controllers;
+use crate::cluster::image::ImageStore;
 use crate::cluster::registration::Registration;
 use crate::partitions::manager::ReplicaManager;
 
@@ -59,17 +62,21 @@ impl IsrUpdates {
     pub async fn run(
         self: Arc<Self>,
         manager: Arc<ReplicaManager>,
+        image: Arc<ImageStore>,
         controllers: Arc<Controllers>,
         registration: Arc<Registration>,
         measures: Arc<Measures>,
     ) {
+        let mut saved = Arc::default();
         loop {
             let changes = self.take();
             if changes.is_empty() {
                 self.added.notified().await;
                 continue;
             }
+            let changes = save_before_expansion(changes, &manager, &image, &mut saved).await;
             let results = match registration.epoch() {
+                _ if changes.is_empty() => continue,
                 Some(epoch) => send(&changes, &controllers, &registration, epoch).await,
                 None => vec![Err(ErrorCode::BrokerIdNotRegistered); changes.len()],
             };
@@ -88,6 +95,42 @@ impl IsrUpdates {
             }
         }
     }
+}
+
+/// Returns the changes that may be sent. An ISR grows only when the leader's epoch and replicas are
+/// on its disk: after a restart it must not take part in an earlier epoch, whose leader does not
+/// wait for the new member. `saved` is at most as new as the copy on disk.
+async fn save_before_expansion(
+    mut changes: Vec<(TopicIdPartition, IsrChange)>,
+    manager: &ReplicaManager,
+    image: &Arc<ImageStore>,
+    saved: &mut Arc<MetadataImage>,
+) -> Vec<(TopicIdPartition, IsrChange)> {
+    let unsaved = |saved: &MetadataImage, (id, change): &(TopicIdPartition, IsrChange)| {
+        let partition = saved.partition(*id);
+        let is_saved = partition.is_some_and(|it| it.partition_epoch >= change.partition_epoch);
+        let replica = manager.get(*id).filter(|_| !is_saved)?;
+        let is_expansion = replica.with_core(|core| core.isr().len() < change.isr.len());
+        is_expansion.then_some(replica)
+    };
+    if changes.iter().any(|it| unsaved(saved, it).is_some()) {
+        let (current, store) = (image.current(), Arc::clone(image));
+        // The periodic save logs a failure.
+        if let Ok(Ok(())) = env::spawn_blocking(move || store.save()).await {
+            *saved = current;
+        }
+    }
+    changes.retain(|it| {
+        let Some(replica) = unsaved(saved, it) else {
+            return true;
+        };
+        replica.step(Input::AlterPartitionResult {
+            partition_epoch: it.1.partition_epoch,
+            result: Err(ErrorCode::StorageError),
+        });
+        false
+    });
+    changes
 }
 
 async fn send(

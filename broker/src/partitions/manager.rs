@@ -282,7 +282,7 @@ impl ReplicaManager {
             }
         };
         replica.log.set_settings(log_settings(&topic.config));
-        replica.assign(assignment(image, topic, partition), this_run);
+        replica.assign(assignment(image, topic, partition, !this_run));
         let leader = partition.leader.filter(|leader| *leader != self.node_id);
         self.context.leader_links.follow(&replica, leader);
     }
@@ -391,7 +391,12 @@ pub fn log_settings(config: &TopicConfig) -> LogSettings {
     }
 }
 
-fn assignment(image: &MetadataImage, topic: &TopicImage, partition: &PartitionImage) -> Assignment {
+fn assignment(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    partition: &PartitionImage,
+    is_from_earlier_run: bool,
+) -> Assignment {
     Assignment {
         leader: partition.leader,
         leader_epoch: partition.leader_epoch,
@@ -407,6 +412,7 @@ fn assignment(image: &MetadataImage, topic: &TopicImage, partition: &PartitionIm
             topic.config.max_message_bytes
         },
         timestamp_type: topic.config.timestamp_type,
+        is_from_earlier_run,
     }
 }
 

@@ -18,7 +18,8 @@ pub(super) struct HighWatermarkView<'a> {
 
 impl HighWatermarkView<'_> {
     /// The offset up to which everything is committed, or `None` while that cannot be said: the
-    /// ISR is too small, or a member has not yet stated itself in this leader epoch.
+    /// ISR is too small, or a member has not yet stated itself in this leader epoch. With metadata
+    /// of an earlier run, any replica may be a member.
     pub(super) fn committed_end<'p>(
         &self,
         followers: impl Iterator<Item = (&'p NodeId, &'p ReplicaProgress)>,
@@ -28,7 +29,7 @@ impl HighWatermarkView<'_> {
         }
         let mut end = self.durable_end;
         for (node, progress) in followers {
-            if self.isr.is_maximal(*node) {
+            if self.isr.is_maximal(*node) || self.assignment.is_from_earlier_run {
                 end = end.min(progress.durable_end()?);
             } else if let Some(durable_end) = progress.durable_end()
                 && self.is_about_to_join(*node, progress)

@@ -114,6 +114,9 @@ pub struct Assignment {
     pub eligible: BTreeMap<NodeId, BrokerEpoch>,
     pub max_message_bytes: usize,
     pub timestamp_type: TimestampType,
+    /// The metadata is from before this broker restarted, and may be older than what the broker
+    /// knew then. The partition may have another leader and a larger ISR by now.
+    pub is_from_earlier_run: bool,
 }
 
 /// Identifies a produce request to the shell, which waits for its result.

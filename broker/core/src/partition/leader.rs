@@ -115,6 +115,7 @@ impl Partition {
         let follower = stated.follower;
         let current = self.leader_epoch();
         let refuse = |error| Effect::RefuseFollower { follower, error };
+        let may_be_superseded = (self.assignment.as_ref()).is_some_and(|it| it.is_from_earlier_run);
         let State::Leading(leading) = &mut self.state else {
             return effects.push(refuse(ErrorCode::NotLeaderOrFollower));
         };
@@ -140,7 +141,8 @@ impl Partition {
                 progress.starts_at(stated.log_start);
                 effects.push(Effect::StartFollower { follower, from });
             }
-            Comparison::Parts { epoch, end_offset } => {
+            // What the follower would truncate may have been committed by a later leader.
+            Comparison::Parts { epoch, end_offset } if !may_be_superseded => {
                 progress.parted(stated.broker_epoch);
                 effects.push(Effect::Diverged {
                     follower,
@@ -148,7 +150,7 @@ impl Partition {
                     end_offset,
                 });
             }
-            Comparison::FromTheFuture => {
+            Comparison::Parts { .. } | Comparison::FromTheFuture => {
                 progress.parted(stated.broker_epoch);
                 effects.push(refuse(ErrorCode::UnknownLeaderEpoch));
             }

@@ -425,6 +425,7 @@ impl Partition {
             known.min_insync_replicas = given.min_insync_replicas;
             known.max_message_bytes = given.max_message_bytes;
             known.timestamp_type = given.timestamp_type;
+            known.is_from_earlier_run = given.is_from_earlier_run;
         }
         self.fail_if_under_min_isr(effects);
         self.advance(now, effects);
@@ -432,7 +433,10 @@ impl Partition {
 
     fn role_in(&self, assignment: &Assignment) -> Role {
         let local = self.setup.local;
+        let is_superseded =
+            assignment.is_from_earlier_run && self.log.last_epoch() > assignment.leader_epoch;
         match assignment.leader {
+            Some(leader) if leader == local && is_superseded => Role::None,
             Some(leader) if leader == local => Role::Leader,
             Some(leader) if assignment.replicas.contains(&local) => Role::Follower { leader },
             _ => Role::None,

@@ -37,6 +37,7 @@ impl Controller {
             eligible: BTreeMap::new(),
             max_message_bytes: 10_000,
             timestamp_type: TimestampType::CreateTime,
+            is_from_earlier_run: false,
         };
         Controller {
             images: vec![first],

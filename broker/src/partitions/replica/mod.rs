@@ -221,7 +221,8 @@ impl Replica {
     }
 
     /// Applies the partition's state in the metadata.
-    pub fn assign(&self, assignment: Assignment, writable: bool) {
+    pub fn assign(&self, assignment: Assignment) {
+        let writable = !assignment.is_from_earlier_run;
         self.writable.store(writable, Ordering::Release);
         self.measure_election(&assignment);
         self.step(Input::Assignment(assignment));

@@ -215,3 +215,37 @@ fn a_follower_of_an_epoch_that_retention_dropped_starts_over() {
     // Its records from 5 on are not the leader's, although the leader cannot show it any more.
     assert_eq!(leader.state(2, 19, 1), vec![diverged(2, -1, 7)]);
 }
+
+/// A restarted broker that leads in epoch 5 by its copy of the metadata.
+fn restarted_leader(epochs: &[(i32, i64)]) -> Replica {
+    let mut leader = Replica::with_log(epochs, 30);
+    leader.step(Input::Assignment(Assignment {
+        is_from_earlier_run: true,
+        ..assignment(1, 5, 5, &[1, 2])
+    }));
+    leader
+}
+
+#[test]
+fn a_restarted_broker_does_not_lead_in_an_epoch_that_its_log_has_passed() {
+    assert_eq!(restarted_leader(&[(5, 0)]).core.role(), Role::Leader);
+    assert_eq!(restarted_leader(&[(5, 0), (6, 20)]).core.role(), Role::None);
+}
+
+#[test]
+fn a_restarted_leader_commits_only_what_all_replicas_have() {
+    let mut leader = restarted_leader(&[(5, 0)]);
+    leader.state(2, 30, 5);
+    assert_eq!(leader.core.high_watermark(), Offset(0));
+    leader.state(3, 20, 5);
+    assert_eq!(leader.core.high_watermark(), Offset(20));
+}
+
+#[test]
+fn a_restarted_leader_truncates_no_follower() {
+    let refused = Effect::RefuseFollower {
+        follower: NodeId(2),
+        error: ErrorCode::UnknownLeaderEpoch,
+    };
+    assert_eq!(restarted_leader(&[(5, 0)]).state(2, 35, 5), vec![refused]);
+}

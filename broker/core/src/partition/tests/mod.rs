@@ -214,6 +214,7 @@ pub(super) fn assignment(leader: i32, epoch: i32, version: i32, isr: &[i32]) -> 
             .collect::<BTreeMap<_, _>>(),
         max_message_bytes: 1_000,
         timestamp_type: TimestampType::CreateTime,
+        is_from_earlier_run: false,
     }
 }
 
