@@ -14,7 +14,7 @@ use super::{COORDINATOR_MOVED, Client, Coordinator, Failure, expect};
 use crate::check::{Grant, Moment, Partition, TopicKind};
 use crate::plan::Workload;
 use crate::run::Run;
-use crate::world::dice;
+use crate::world::{dice, os};
 
 /// The member has missed a rebalance. A transactional producer survives only the first two.
 pub const OUTDATED_MEMBER: [E; 4] = [
@@ -217,7 +217,9 @@ pub async fn run(mut client: Client) {
     while !client.run.is_over() && client.coordinator(&committer.coordinator()).await.is_err() {
         super::back_off().await;
     }
-    while client.think().await {
+    // Offsets that nobody writes again must last through the remaining faults.
+    let ends = dice::range(0..2 * client.run.plan.duration_ms);
+    while client.think().await && os::now() < ends {
         let partition = client
             .run
             .topics

@@ -49,6 +49,10 @@ impl Member {
         while self.client.think().await {
             match self.send_heartbeat(&assigned).await {
                 Ok(response) => {
+                    // Heartbeats run in the background, so the application learns of an epoch late.
+                    if self.committer.epoch > JOIN && dice::percent(50) {
+                        self.work().await;
+                    }
                     self.committer.epoch = response.member_epoch;
                     assigned = response
                         .assignment
