@@ -100,8 +100,8 @@ impl Node {
         Node::start_in(Env::system(), config, hooks).await
     }
 
-    /// Like [`Node::start`], with another disk, clock, network, randomness or spawner. Files that the
-    /// configuration names, such as certificates, are read from the operating system.
+    /// Like [`Node::start`], with another disk, clock, network, randomness or spawner. Files that
+    /// the configuration names, such as certificates, are read from the operating system.
     pub async fn start_in(env: Env, config: NodeConfig, hooks: Hooks) -> Result<Node, NodeError> {
         let env = Arc::new(env);
         env.scope(Node::assemble(Arc::clone(&env), config, hooks))

@@ -1,5 +1,5 @@
 //! What the shells of controllers and brokers need from the machine: their environment, a listener
-//! that identifies protocols, connections that can be closed, metrics, and the formatting of errors.
+//! that identifies protocols, connections that can be closed, metrics, and the text of errors.
 //! Does not depend on metadata or services. Of logs it knows only the disk and the units.
 
 mod authority;

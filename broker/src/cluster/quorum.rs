@@ -30,8 +30,8 @@ pub struct QuorumReplica {
     pub directory: DirectoryId,
     pub host: String,
     pub port: u16,
-    /// The high watermark less the Raft entries that it lacks; -1 if that is unknown. Kafka's clients
-    /// compare the two, and an entry has several offsets.
+    /// The high watermark less the Raft entries that it lacks; -1 if that is unknown. Kafka's
+    /// clients compare the two, and an entry has several offsets.
     pub log_end: i64,
     /// Milliseconds since the leader last heard from it, if that is known.
     pub silent_ms: Option<i64>,

@@ -12,7 +12,9 @@ use ottla_kafka::{Message, Reader, RequestHeader, Writer};
 type Api = (i16, i16, fn(Reader, i16));
 
 macro_rules! apis {
-    ($($request:ty,)*) => { [$((<$request>::KEY, <$request>::FLEXIBLE_FROM, check::<$request>)),*] };
+    ($($request:ty,)*) => {
+        [$((<$request>::KEY, <$request>::FLEXIBLE_FROM, check::<$request>)),*]
+    };
 }
 
 const APIS: &[Api] = &apis![

@@ -77,7 +77,10 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
         1 => SaslMechanism::Scram(Mechanism::ScramSha256),
         2 => SaslMechanism::Scram(Mechanism::ScramSha512),
         3 => SaslMechanism::OauthBearer,
-        4 => return assert!(!bearer(parts.next().unwrap_or_default(), parts.next().unwrap_or_default(), false)),
+        4 => {
+            let mut part = || parts.next().unwrap_or_default();
+            return assert!(!bearer(part(), part(), false));
+        }
         5 => return _ = bearer(br#"{"alg":"EdDSA"}"#, rest, true),
         _ => return _ = KeySet::parse(&String::from_utf8_lossy(rest)),
     };

@@ -56,7 +56,7 @@ struct Log {
     records: BTreeMap<i64, RecordId>,
     /// The checksum and the leader epoch of the batch at each base offset.
     batches: BTreeMap<i64, (u32, i32)>,
-    /// From, to, and whether only committed records were read; with the time of the first such read.
+    /// From, to, and whether only committed records were read; with the time of the first read.
     gaps: BTreeMap<(i64, i64, bool), u64>,
     /// The highest offset that DeleteRecords was asked for.
     trimmed_to: i64,
