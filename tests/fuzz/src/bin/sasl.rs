@@ -81,8 +81,11 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
             let mut part = || parts.next().unwrap_or_default();
             return assert!(!bearer(part(), part(), false));
         }
-        5 => return _ = bearer(br#"{"alg":"EdDSA"}"#, rest, true),
-        _ => return _ = KeySet::parse(&String::from_utf8_lossy(rest)),
+        5 => {
+            bearer(br#"{"alg":"EdDSA"}"#, rest, true);
+            return;
+        }
+        _ => return drop(KeySet::parse(&String::from_utf8_lossy(rest))),
     };
     assert!(!authenticates(mechanism, parts));
 });
