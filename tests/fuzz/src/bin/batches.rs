@@ -68,6 +68,10 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     let Ok(header) = validate_produced(&mut batch, &config, TimestampMs(1_700_000_000_000)) else {
         return;
     };
+    // The partition's core refuses a producer's control batch.
+    if header.attributes.is_control() {
+        return;
+    }
     let (_, records) = read_stored_batch(&batch, 1 << 28).expect("a readable batch");
     assert_eq!(records.len(), header.record_count as usize);
     let opened = UnpackedBatch::open(&batch, 1 << 28).expect("a batch for compaction");
