@@ -9,7 +9,7 @@ use ottla_model::ErrorCode as E;
 use super::{Member, REBALANCE_TIMEOUT_MS, RESTARTS};
 use crate::clients::{COORDINATOR_MOVED, Client, Failure, expect};
 use crate::plan::Workload;
-use crate::world::{dice, trace};
+use crate::world::{dice, sleep_ms, trace};
 
 const JOIN: i32 = 0;
 const LEAVE: i32 = -1;
@@ -38,6 +38,7 @@ pub async fn run(client: Client, number: usize) {
                 || matches!(it, Err(Failure::Code(code)) if code.is_retriable())
         };
         while is_open(member.send_heartbeat(&[]).await.map(drop)) && member.client.think().await {}
+        sleep_ms(dice::pick(&[0, 1_000, 8_000])).await;
     }
 }
 
