@@ -208,7 +208,11 @@ impl Plan {
         let config = NodeConfig::parse("plan".as_ref(), &text, Overrides::default());
         let mut config = config.expect("a valid configuration");
         self.settings.apply(&mut config);
-        config.controller.initial_level = LEVEL_NEWEST - u16::from(self.has(Workload::Upgrade));
+        if self.has(Workload::Upgrade) {
+            config.controller.initial_level = LEVEL_NEWEST - 1;
+            // That level refuses a broker that has settings of the cluster.
+            config.cluster.clear();
+        }
         config
     }
 }
