@@ -30,3 +30,4 @@ pub use node::{
 pub use ottla_broker::{LogFilter, kafka_apis};
 pub use ottla_http::Drills;
 pub use ottla_shell::env::{self, Env};
+pub use ottla_shell::metrics::Metrics;

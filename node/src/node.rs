@@ -385,6 +385,11 @@ impl Node {
         Ok(())
     }
 
+    /// What `/metrics` shows.
+    pub fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
     /// Whether the node has joined its cluster, and serves.
     pub fn is_ready(&self) -> bool {
         let mut controller = self.controller.iter();

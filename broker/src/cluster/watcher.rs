@@ -170,6 +170,7 @@ impl Watcher {
         }
         let known = self.image.current().offset;
         self.check_history(known, image.activations.before(known))?;
+        tracing::info!(offset = %image.offset, "loading a snapshot of the metadata");
         self.apply(ImageChange {
             image: Arc::new(image),
             delta: None,

@@ -100,7 +100,7 @@ impl IsrUpdates {
 /// Returns the changes that may be sent. An ISR grows only when the leader's epoch and replicas are
 /// on its disk: after a restart it must not take part in an earlier epoch, whose leader does not
 /// wait for the new member. `saved` is at most as new as the copy on disk.
-async fn save_before_expansion(
+pub(super) async fn save_before_expansion(
     mut changes: Vec<(TopicIdPartition, IsrChange)>,
     manager: &ReplicaManager,
     image: &Arc<ImageStore>,

@@ -222,6 +222,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let storing = env::spawn_blocking(move || snapshots.store(&stored));
             storing.await.map_err(io::Error::other)??;
             self.newest = Some(meta.clone());
+            tracing::info!("installed a snapshot from the active controller");
         }
         Ok(())
     }

@@ -21,7 +21,9 @@ use rand::distr::{Distribution, StandardUniform};
 use rand::{Rng as _, RngCore};
 
 pub use network::{Acceptor, Detached, Network, Socket, Tcp};
-pub use spawner::{BlockingError, Runtime, Spawner, scheduler, spawn_blocking, start_runtime};
+pub use spawner::{
+    Blocking, BlockingError, Runtime, Spawner, scheduler, spawn_blocking, start_runtime,
+};
 
 /// Everything through which a node reaches the world.
 #[derive(Debug, Clone)]

@@ -17,11 +17,14 @@ use super::{Env, System, current};
 /// The most threads for the blocking calls of one runtime.
 const BLOCKING_THREADS_MAX: usize = 16;
 
+/// A call that may block. It returns the step that passes its result to the waiting task.
+pub type Blocking = Box<dyn FnOnce() -> Box<dyn FnOnce() + Send> + Send>;
+
 pub trait Spawner: Debug + Send + Sync + 'static {
     /// A runtime whose tasks run in `env`.
     fn runtime(&self, name: &str, env: Arc<Env>) -> io::Result<Runtime>;
     /// Runs a call that may block, or drops it if the node ends first. Called from a task.
-    fn blocking(&self, call: Box<dyn FnOnce() + Send>);
+    fn blocking(&self, call: Blocking);
     fn scheduler(&self) -> Arc<dyn Scheduler>;
 }
 
@@ -79,8 +82,8 @@ impl Spawner for System {
         })
     }
 
-    fn blocking(&self, call: Box<dyn FnOnce() + Send>) {
-        tokio::task::spawn_blocking(call);
+    fn blocking(&self, call: Blocking) {
+        tokio::task::spawn_blocking(|| call()());
     }
 
     fn scheduler(&self) -> Arc<dyn Scheduler> {
@@ -110,7 +113,8 @@ pub fn spawn_blocking<T: Send + 'static>(
     let (env, (sender, result)) = (current(), oneshot::channel());
     Arc::clone(&env.spawner).blocking(Box::new(move || {
         let done = env.enter(|| catch_unwind(AssertUnwindSafe(call)));
-        let _ = sender.send(done.map_err(|panic| BlockingError::Panicked(reason_of(&*panic))));
+        let done = done.map_err(|panic| BlockingError::Panicked(reason_of(&*panic)));
+        Box::new(move || drop(sender.send(done)))
     }));
     async { result.await.unwrap_or(Err(BlockingError::Cancelled)) }
 }

@@ -89,6 +89,7 @@ async fn one(run: Rc<Run>, fault: Fault) {
     let lasts = dice::range(0..pick(&[300, 3_000, 15_000]));
     trace::count(&format!("fault: {fault:?}"));
     trace::note(format_args!("{fault:?} of node {host} for {lasts} ms"));
+    run.disturb();
     let machine = || run.world.machine(host);
     match fault {
         Fault::Kill => {

@@ -5,6 +5,9 @@ use std::rc::Rc;
 
 use ottla_kafka::Text;
 use ottla_kafka::messages::cluster::DescribedTopic;
+use ottla_kafka::messages::reassignments::{
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+};
 use ottla_kafka::messages::transactions::{ListTransactionsRequest, ListTransactionsResponse};
 
 use crate::check::{Partition, TopicKind};
@@ -25,6 +28,14 @@ const TASKS_PER_NODE: usize = 30;
 const TASKS_BESIDE_COORDINATORS: usize = 60;
 /// The most files that a node without topics of clients keeps open, besides those of internal ones.
 const OPEN_FILES_MAX: usize = 64;
+const BUFFER_USED: &str = "ottla_buffer_used_bytes";
+/// The buffers that requests reserve memory of.
+const BUFFERS: [&str; 4] = [
+    "unsynced_records",
+    "incoming_requests",
+    "produce_responses",
+    "fetch_responses",
+];
 
 type Check = Result<(), String>;
 
@@ -94,7 +105,8 @@ async fn healthy_topics(client: &mut Client) -> Result<Vec<DescribedTopic>, Stri
         let topics = topics.map_err(|_| format!("broker {broker} does not answer"))?;
         for topic in &topics {
             let is_whole = |leader, replicas: &[i32], isr: &[i32]| {
-                leader >= 0 && replicas.len() == REPLICAS && isr.len() == REPLICAS
+                // As in Kafka, cancelling a reassignment that replaced another may leave more.
+                leader >= 0 && replicas.len() >= REPLICAS && isr.len() == replicas.len()
             };
             if let Some(it) = topic
                 .partitions
@@ -131,6 +143,18 @@ async fn is_healed(client: &mut Client) -> Check {
         .map(|it| it.brokers.len());
     if brokers != Ok(client.run.plan.brokers.len()) {
         return Err(format!("the number of active brokers is {brokers:?}"));
+    }
+    let request = ListPartitionReassignmentsRequest {
+        topics: None,
+        ..Default::default()
+    };
+    match client.call(client.any_broker(), 0, request).await {
+        Ok(ListPartitionReassignmentsResponse {
+            error_code: 0,
+            topics,
+            ..
+        }) if topics.is_empty() => {}
+        other => return Err(format!("reassignments do not end: {other:?}")),
     }
     let topics = healthy_topics(client).await?;
     let known = client.run.topics.borrow();
@@ -274,6 +298,14 @@ fn has_released(run: &Run) -> Check {
     for machine in &run.world.machines {
         let machine = machine.borrow();
         let process = machine.process.as_ref().ok_or("a node does not run")?;
+        let metrics = process.metrics().ok_or("a node has not started")?;
+        if run.plan.brokers.contains(&machine.host) {
+            let is_empty =
+                |name: &str| metrics.contains(&format!("{BUFFER_USED}{{buffer=\"{name}\"}} 0\n"));
+            if let Some(buffer) = BUFFERS.into_iter().find(|it| !is_empty(it)) {
+                return Err(format!("node {} keeps memory for {buffer}", machine.host));
+            }
+        }
         let internal = run.plan.internal_partitions();
         let segments =
             crate::world::files(&machine.disk, "/data/broker/log/partitions".as_ref()).len();

@@ -4,6 +4,7 @@
 mod batch;
 mod check;
 mod clients;
+mod coverage;
 mod durability;
 mod faults;
 mod heal;
@@ -62,6 +63,9 @@ struct RunArgs {
     /// Prints how often each fault, workload, error code and message occurred.
     #[arg(long)]
     counters: bool,
+    /// Fails if a fault, a workload or a rare path was not reached. Needs about 1,000 seeds.
+    #[arg(long)]
+    coverage: bool,
 }
 
 fn main() -> ExitCode {
@@ -110,6 +114,9 @@ fn run_batch(args: RunArgs) -> bool {
             println!("{seeds:>7} {times:>10}  {name}");
         }
     }
+    let mut missed = coverage::missed(&summary.counters.keys().collect::<Vec<_>>());
+    missed.retain(|_| args.coverage);
+    missed.iter().for_each(|it| println!("not reached: {it}"));
     println!(
         "{} seeds, {} failed; {} s simulated, {:.1} times as fast as real time on each core",
         summary.seeds,
@@ -117,5 +124,5 @@ fn run_batch(args: RunArgs) -> bool {
         summary.simulated.as_secs(),
         summary.simulated.as_secs_f64() / summary.real.as_secs_f64()
     );
-    summary.seeds > 0 && summary.failed.is_empty()
+    summary.seeds > 0 && summary.failed.is_empty() && missed.is_empty()
 }

@@ -39,7 +39,8 @@ pub enum Workload {
     Upgrade,
 }
 
-const WORKLOADS: [(Workload, u32); 13] = [
+/// With the share of the seeds that have it, in percent.
+pub const WORKLOADS: [(Workload, u32); 13] = [
     (Workload::IdempotentProducer, 70),
     (Workload::TransactionalProducer, 70),
     (Workload::UncommittedReader, 50),
@@ -73,6 +74,10 @@ pub struct Plan {
     pub fault_interval_ms: u64,
     /// The longest pause of a client between two operations.
     pub think_ms: u64,
+    /// The share of the faults and admin requests, in percent, during which clients do not pause.
+    pub bursts: u32,
+    /// The most partitions of a topic. With one, all clients of a topic meet.
+    pub partitions: i32,
     pub request_timeout_ms: u64,
     pub latency: Delay,
     pub window: usize,
@@ -115,9 +120,10 @@ impl Plan {
         let changes_quorum = workloads.contains(&Workload::QuorumChanges);
         let last = brokers[brokers.len() - 1];
         let mut topics = TopicKind::ALL.to_vec();
-        topics.retain(|_| percent(45));
+        let share = pick(&[25, 50]);
+        topics.retain(|_| percent(share));
         if topics.iter().all(|it| *it == TopicKind::Recreated) {
-            topics.push(TopicKind::Plain);
+            topics.push(pick(&TopicKind::LASTING));
         }
         // A quorum of one, or one that is changing, may need every directory that it has.
         let unreliable = dice::range(if changes_quorum || controllers.len() == 1 {
@@ -143,6 +149,8 @@ impl Plan {
             duration_ms: dice::range(15_000..45_000),
             fault_interval_ms: pick(&[2_000, 5_000, 10_000]),
             think_ms: pick(&[50, 200, 500]),
+            bursts: pick(&[0, 30, 100]),
+            partitions: pick(&[1, 3]),
             request_timeout_ms: pick(&[1_000, 3_000, 10_000]),
             latency: Delay {
                 usual: pick(&[0, 1, 5]),
@@ -154,6 +162,7 @@ impl Plan {
                     usual: pick(&[1, 3, 6]),
                     rare: pick(&[6, 30, 100]),
                 },
+                slow_threads: pick(&[0, 25, 50]),
                 disk: Delay {
                     usual: pick(&[0, 2, 10]),
                     rare: pick(&[10, 100]),
@@ -231,7 +240,7 @@ impl Settings {
             internal_partitions: pick(&[1, 2, 5]),
             leader_rebalance_delay_ms: pick(&[0, 2_000, 45_000]),
             balances: percent(30),
-            segment_bytes: pick(&[1 << 10, 4 << 10, 64 << 10]),
+            segment_bytes: pick(&[1 << 10, 1 << 10, 4 << 10, 64 << 10]),
             delete_retention_ms: pick(&[0, 1_000, 86_400_000]),
         }
     }

@@ -9,7 +9,7 @@ use tracing_subscriber::filter::Targets;
 
 use crate::check::{Commits, Leaders, Records, TopicKind, Topics};
 use crate::clients::{
-    Client, admin, commits, grpc, members, metadata, produce, read, transactions,
+    Burst, Client, admin, commits, grpc, members, metadata, produce, read, transactions,
 };
 use crate::plan::{Plan, Workload};
 use crate::world::machine::Machine;
@@ -32,12 +32,20 @@ pub struct Run {
     pub records: RefCell<Records>,
     pub commits: RefCell<Commits>,
     pub leaders: RefCell<Leaders>,
+    pub burst: Burst,
 }
 
 impl Run {
     /// Whether workloads and faults are to end.
     pub fn is_over(&self) -> bool {
         os::now() >= self.plan.duration_ms
+    }
+
+    /// A fault or an admin request begins.
+    pub fn disturb(&self) {
+        if dice::percent(self.plan.bursts) {
+            self.burst.begin();
+        }
     }
 }
 
@@ -63,6 +71,7 @@ pub fn simulate(seed: u64, log: Option<Targets>) -> Outcome {
             records: RefCell::default(),
             commits: RefCell::default(),
             leaders: RefCell::default(),
+            burst: Burst::default(),
         })));
         // A panic is noted as a violation.
         let world = std::panic::AssertUnwindSafe(|| run.world.run(scenario(Rc::clone(run))));

@@ -18,9 +18,10 @@ use super::*;
 use crate::base::Measures;
 use crate::base::config::BrokerConfig;
 use crate::base::identity::BrokerIdentity;
+use crate::cluster::image::ImageStore;
 use crate::fixture::config;
 use crate::partitions::DamageFound;
-use crate::partitions::isr::{IsrChange, IsrUpdates};
+use crate::partitions::isr::{IsrChange, IsrUpdates, save_before_expansion};
 use crate::partitions::replica::Alarms;
 use crate::partitions::replication::LeaderLinks;
 
@@ -182,6 +183,48 @@ async fn a_follower_that_never_comes_is_noticed_by_the_tick_that_its_leader_aske
         .map(|(id, change)| (*id, isr(change)))
         .collect();
     assert_eq!(asked, [(ID, vec![NodeId(1)])]);
+}
+
+#[tokio::test]
+async fn an_isr_grows_only_when_the_metadata_is_saved_and_shrinks_regardless() {
+    let dir = tempfile::tempdir().unwrap();
+    let manager = manager(dir.path());
+    let mut records = created(&[1, 2, 3]);
+    if let Some(MetadataRecord::PartitionCreated(partition)) = records.last_mut() {
+        partition.isr.pop();
+    }
+    let applied = change(&Arc::default(), &records);
+    manager.apply(&applied);
+    let partition = applied.image.partition(ID).unwrap().clone();
+    let disk = SimDisk::new();
+    let open = || {
+        let identity = BrokerIdentity::open(&RealDisk, dir.path(), NodeId(1), 7).unwrap();
+        Arc::new(ImageStore::open(
+            Arc::new(disk.clone()),
+            Path::new("/"),
+            identity,
+        ))
+    };
+    let (image, mut saved) = (open(), Arc::default());
+    image.publish(applied);
+    let mut is_sent = async |members| {
+        let change = IsrChange {
+            leader_epoch: partition.leader_epoch,
+            partition_epoch: partition.partition_epoch,
+            isr: (1..=members)
+                .map(|id| (NodeId(id), ottla_model::BrokerEpoch(1)))
+                .collect(),
+        };
+        let changes = vec![(ID, change)];
+        save_before_expansion(changes.clone(), &manager, &image, &mut saved).await == changes
+    };
+
+    disk.fail_next_write();
+    assert!(is_sent(1).await);
+    assert!(!is_sent(3).await);
+    assert!(is_sent(3).await);
+    disk.crash();
+    assert_eq!(open().current().partition(ID), Some(&partition));
 }
 
 /// With an empty log it would tell consumers that their offsets are out of range.

@@ -48,8 +48,16 @@ impl Replica {
                         }
                     }
                 }
-                Effect::Truncate { to } => self.log.truncate(*to),
-                Effect::RestartAt { offset } => self.log.restart_at(*offset),
+                Effect::Truncate { to } => {
+                    tracing::info!(partition = %self.id, offset = to.0,
+                        "truncating the log where it diverges from the leader's");
+                    self.log.truncate(*to)
+                }
+                Effect::RestartAt { offset } => {
+                    tracing::info!(partition = %self.id, offset = offset.0,
+                        "truncating the whole log; it continues at an offset that the leader has");
+                    self.log.restart_at(*offset)
+                }
                 Effect::AdvanceLogStart { ticket, to } => {
                     self.log.advance_log_start_told(*ticket, *to)
                 }

@@ -11,6 +11,9 @@ use super::{Partition, TopicKind};
 use crate::world::trace::{self, require};
 use crate::world::{dice, os};
 
+const KEYS_IN_USE: usize = 8;
+const RECORDS_PER_KEY: usize = 4;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordId(pub usize);
 
@@ -53,6 +56,8 @@ impl Record {
 
 #[derive(Debug, Default)]
 struct Log {
+    /// How many records were made for it.
+    sent: usize,
     records: BTreeMap<i64, RecordId>,
     /// The checksum and the leader epoch of the batch at each base offset.
     batches: BTreeMap<i64, (u32, i32)>,
@@ -80,7 +85,11 @@ impl Records {
             dice::range(0..300)
         };
         let is_tombstone = partition.kind == TopicKind::Compacted && dice::percent(20);
-        let (key, value_bytes) = (dice::range(b'a'..=b'j'), (!is_tombstone).then_some(bytes));
+        let log = self.logs.entry(partition).or_default();
+        log.sent += 1;
+        // Keys go out of use, so that later records do not repair what a fault left of a key.
+        let key = (log.sent / RECORDS_PER_KEY + dice::range(0..KEYS_IN_USE)) as u8;
+        let value_bytes = (!is_tombstone).then_some(bytes);
         self.records.push(Record {
             partition,
             key,

@@ -28,6 +28,14 @@ impl TopicKind {
         TopicKind::Recreated,
     ];
 
+    /// The kinds that are never deleted.
+    pub const LASTING: [TopicKind; 4] = [
+        TopicKind::Plain,
+        TopicKind::Retained,
+        TopicKind::Trimmed,
+        TopicKind::Compacted,
+    ];
+
     pub fn name(self) -> Text {
         Text::from(format!("{self:?}").to_lowercase())
     }

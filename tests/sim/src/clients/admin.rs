@@ -43,6 +43,7 @@ impl Client {
         request: impl Message,
         harmless: &[E],
     ) -> bool {
+        self.run.disturb();
         let Ok(response) = self.call::<R>(node, version, request).await else {
             return false;
         };
@@ -72,7 +73,7 @@ impl Client {
 
 /// Creates a topic, and deletes it again and again if it is of that kind.
 pub async fn keep_topic(mut client: Client, kind: TopicKind) {
-    let partitions = dice::range(1..=3);
+    let partitions = dice::range(1..=client.run.plan.partitions);
     while !client.run.is_over() {
         let Some(id) = create(&mut client, kind, partitions).await else {
             back_off().await;
@@ -165,38 +166,16 @@ pub async fn delete(client: &mut Client, topic_id: Id) -> bool {
         .await
 }
 
-/// Raises log starts. Now and then it tries an internal topic, whose state must survive that.
+/// Raises log starts. It also tries the internal topics, whose state must survive that.
 pub async fn trim(mut client: Client) {
-    let most_ms = dice::pick(&[200, 3_000]);
+    let (most_ms, depth) = (dice::pick(&[200, 3_000]), dice::pick(&[3, 30]));
     while client.rest(most_ms).await {
-        let Some(partition) = client
-            .run
-            .topics
-            .borrow()
-            .pick(|kind| kind == TopicKind::Trimmed)
-        else {
-            continue;
+        let target = match dice::percent(75) {
+            true => trimmed_partition(&mut client, depth).await,
+            false => internal_partition(&mut client).await,
         };
-        let (name, index, offset, node) = if dice::percent(90) {
-            let Ok(leader) = client.leader(partition).await else {
-                continue;
-            };
-            client.doubt_leader(partition);
-            let end = client.run.records.borrow().end(partition);
-            let offset = dice::range((end - 30).max(0)..=end);
-            client
-                .run
-                .records
-                .borrow_mut()
-                .request_trim(partition, offset);
-            (partition.name(), partition.index, offset, leader.node)
-        } else {
-            (
-                dice::pick(&INTERNAL_TOPICS).into(),
-                dice::range(0..2),
-                -1,
-                client.any_broker(),
-            )
+        let Some((name, index, offset, node)) = target else {
+            continue;
         };
         let topic = DeleteRecordsTopic {
             name,
@@ -213,6 +192,29 @@ pub async fn trim(mut client: Client) {
             .administer::<DeleteRecordsResponse>("log trimmed", node, 2, request, &[])
             .await;
     }
+}
+
+/// A topic, a partition, the offset to trim it to, and its leader.
+type Trim = (Text, i32, i64, i32);
+
+/// Keeps up to `depth` of the last records.
+async fn trimmed_partition(client: &mut Client, depth: i64) -> Option<Trim> {
+    let is_trimmed = |kind| kind == TopicKind::Trimmed;
+    let partition = client.run.topics.borrow().pick(is_trimmed)?;
+    let leader = client.leader(partition).await.ok()?;
+    client.doubt_leader(partition);
+    let mut records = client.run.records.borrow_mut();
+    let end = records.end(partition);
+    let offset = dice::range((end - depth).max(0)..=end);
+    records.request_trim(partition, offset);
+    Some((partition.name(), partition.index, offset, leader.node))
+}
+
+async fn internal_partition(client: &mut Client) -> Option<Trim> {
+    let topic = client.any_topic().await.filter(|it| it.is_internal)?;
+    let partition = dice::pick(&topic.partitions);
+    let leader = Some(partition.leader_id).filter(|it| *it >= 0)?;
+    Some((topic.name?, partition.partition_index, -1, leader))
 }
 
 /// So that the coordinators' logs are compacted within a run.

@@ -2,6 +2,7 @@
 //! an error that would end such a client is a violation, unless the client has deserved it.
 
 pub mod admin;
+mod burst;
 pub mod commits;
 mod connection;
 pub mod grpc;
@@ -25,6 +26,7 @@ use crate::plan::CLIENT_HOSTS;
 use crate::run::Run;
 use crate::world::net::Interface;
 use crate::world::{dice, sleep_ms, trace};
+pub use burst::Burst;
 use connection::Connection;
 
 /// The codes after which a client looks for the coordinator again.
@@ -91,7 +93,8 @@ impl Client {
 
     /// Pauses, and says whether the workload goes on.
     pub async fn think(&self) -> bool {
-        sleep_ms(dice::range(1..=self.run.plan.think_ms)).await;
+        let ms = dice::range(0..self.run.plan.think_ms);
+        self.run.burst.pause(ms).await;
         !self.run.is_over()
     }
 

@@ -43,6 +43,8 @@ pub struct Cursor {
     pub position: i64,
     /// The offsets of the records that were delivered.
     pub delivered: Vec<i64>,
+    /// The last log start that a leader has named.
+    start: i64,
     /// The last leader epoch and high watermark.
     seen: (i32, i64),
 }
@@ -54,6 +56,7 @@ impl Cursor {
             is_committed,
             position: 0,
             delivered: Vec::new(),
+            start: 0,
             seen: (-1, 0),
         }
     }
@@ -110,6 +113,7 @@ impl Cursor {
         }
         let found = fetched.inspect_err(|_| client.doubt_leader(partition))?;
         self.check_bounds(leader, &found);
+        self.start = found.log_start_offset;
         let mut history = client.run.records.borrow_mut();
         history.log_start(partition, found.log_start_offset);
         self.consume(&mut history, &found);
@@ -267,7 +271,7 @@ pub async fn list_offset(
 }
 
 pub async fn run(mut client: Client, is_committed: bool) {
-    let mut cursors = BTreeMap::new();
+    let (mut cursors, rewinds) = (BTreeMap::new(), dice::pick(&[10, 60]));
     while client.think().await {
         let Some(partition) = client.run.topics.borrow().pick(|_| true) else {
             continue;
@@ -275,8 +279,8 @@ pub async fn run(mut client: Client, is_committed: bool) {
         let cursor = cursors
             .entry(partition)
             .or_insert_with(|| Cursor::new(partition, is_committed));
-        if dice::percent(20) {
-            cursor.position = dice::range(0..=cursor.position);
+        if dice::percent(rewinds) {
+            cursor.position = dice::range(cursor.start.min(cursor.position)..=cursor.position);
         }
         for _ in 0..dice::range(1..=4) {
             let _ = cursor

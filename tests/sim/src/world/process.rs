@@ -1,16 +1,16 @@
 //! One run of a node's program, and the environment that it gets.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_log::SimDisk;
 use ottla_log::unit::{Next, Scheduler, Unit};
 use ottla_model::TimestampMs;
 use ottla_node::config::NodeConfig;
-use ottla_node::env::{Randomness, Runtime, Spawner, WallClock};
-use ottla_node::{Departure, Env, Hooks, Node};
+use ottla_node::env::{Blocking, Randomness, Runtime, Spawner, WallClock};
+use ottla_node::{Departure, Env, Hooks, Metrics, Node};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
@@ -21,10 +21,10 @@ use super::os;
 use super::thread::Thread;
 use super::units::Units;
 
-/// The main thread only starts and stops the node, so it seldom needs to run.
-const MAIN_DELAY: Delay = Delay {
-    usual: 20,
-    rare: 20,
+/// Of a thread that gets little CPU time. The main thread, which seldom has work, is one.
+const SLOW_THREAD: Delay = Delay {
+    usual: 30,
+    rare: 30,
 };
 
 /// A machine's time of day: how many milliseconds it is ahead of the simulation's.
@@ -64,6 +64,8 @@ pub enum Exit {
 #[derive(Debug, Clone, Copy)]
 pub struct Timing {
     pub thread: Delay,
+    /// The share of the threads that are slow, in percent. The others overtake them.
+    pub slow_threads: u32,
     pub disk: Delay,
 }
 
@@ -73,8 +75,16 @@ pub struct Process {
     threads: Arc<Threads>,
     env: Arc<Env>,
     disk: SimDisk,
-    sigterm: Arc<Notify>,
+    controls: Arc<Controls>,
     exit: oneshot::Receiver<Exit>,
+}
+
+/// What the supervisor shares with the main thread.
+#[derive(Default)]
+struct Controls {
+    sigterm: Notify,
+    /// Set once the node has started.
+    metrics: OnceLock<Metrics>,
 }
 
 impl Process {
@@ -88,7 +98,7 @@ impl Process {
         let units = Arc::new(Units::new(timing.disk));
         let threads = Arc::new(Threads {
             all: Mutex::default(),
-            delay: timing.thread,
+            timing,
             units: Arc::clone(&units),
         });
         let env = Env {
@@ -98,17 +108,17 @@ impl Process {
             random: Arc::new(Dice),
             spawner: threads.clone(),
         };
-        let (sigterm, (exits, exit)) = (Arc::new(Notify::new()), oneshot::channel());
+        let (controls, (exits, exit)) = (Arc::default(), oneshot::channel());
         threads
-            .add(MAIN_DELAY)
-            .spawn(main(env.clone(), config, Arc::clone(&sigterm), exits));
+            .add(SLOW_THREAD)
+            .spawn(main(env.clone(), config, Arc::clone(&controls), exits));
         Process {
             interface,
             units,
             threads,
             env: Arc::new(env),
             disk: disk.clone(),
-            sigterm,
+            controls,
             exit,
         }
     }
@@ -127,7 +137,13 @@ impl Process {
 
     /// Asks for a controlled shutdown.
     pub fn terminate(&self) {
-        self.sigterm.notify_one();
+        self.controls.sigterm.notify_one();
+    }
+
+    /// What `/metrics` shows, once the node has started.
+    pub fn metrics(&self) -> Option<String> {
+        self.env
+            .enter(|| self.controls.metrics.get().map(Metrics::text))
     }
 
     pub fn tasks(&self) -> usize {
@@ -140,18 +156,19 @@ impl Process {
 }
 
 /// What `ottla server` does.
-async fn main(env: Env, config: NodeConfig, sigterm: Arc<Notify>, exit: oneshot::Sender<Exit>) {
+async fn main(env: Env, config: NodeConfig, controls: Arc<Controls>, exit: oneshot::Sender<Exit>) {
     let node = match Node::start_in(env, config, Hooks::default()).await {
         Ok(node) => node,
         Err(error) => return drop(exit.send(Exit::DidNotStart(error.to_string()))),
     };
+    controls.metrics.get_or_init(|| node.metrics().clone());
     tokio::select! {
         reason = node.wait_failed() => {
             let _ = exit.send(Exit::Failed(reason));
             // A process that exits runs no destructors.
             std::future::pending::<()>().await;
         }
-        () = sigterm.notified() => {
+        () = controls.sigterm.notified() => {
             node.shutdown(Departure::FromTheCluster).await;
             let _ = exit.send(Exit::Stopped);
         }
@@ -161,7 +178,7 @@ async fn main(env: Env, config: NodeConfig, sigterm: Arc<Notify>, exit: oneshot:
 #[derive(Debug)]
 struct Threads {
     all: Mutex<Vec<Scheduled>>,
-    delay: Delay,
+    timing: Timing,
     units: Arc<Units>,
 }
 
@@ -200,11 +217,19 @@ impl Threads {
 
 impl Spawner for Threads {
     fn runtime(&self, _: &str, _: Arc<Env>) -> io::Result<Runtime> {
-        Ok(Runtime::borrowed(self.add(self.delay)))
+        let delay = match dice::percent(self.timing.slow_threads) {
+            true => SLOW_THREAD,
+            false => self.timing.thread,
+        };
+        Ok(Runtime::borrowed(self.add(delay)))
     }
 
-    fn blocking(&self, call: Box<dyn FnOnce() + Send>) {
-        let call = Box::new(BlockingCall(Handle::current(), Some(call)));
+    fn blocking(&self, call: Blocking) {
+        let call = Box::new(BlockingCall {
+            runtime: Handle::current(),
+            call: Some(call),
+            reply: None,
+        });
         let started = self.units.start("blocking call", Arc::default(), call);
         started.expect("simulated units always start");
     }
@@ -214,12 +239,21 @@ impl Spawner for Threads {
     }
 }
 
-struct BlockingCall(Handle, Option<Box<dyn FnOnce() + Send>>);
+/// Time passes before the call, and again before its task has the result.
+struct BlockingCall {
+    runtime: Handle,
+    call: Option<Blocking>,
+    reply: Option<Box<dyn FnOnce() + Send>>,
+}
 
 impl Unit for BlockingCall {
     fn step(&mut self) -> Next {
-        let _runtime = self.0.enter();
-        self.1.take().into_iter().for_each(|call| call());
+        let _runtime = self.runtime.enter();
+        if let Some(call) = self.call.take() {
+            self.reply = Some(call());
+            return Next::Now;
+        }
+        self.reply.take().into_iter().for_each(|reply| reply());
         Next::Never
     }
 }

@@ -1,5 +1,5 @@
 //! The units and blocking calls of one process, stepped by the seed. A step takes no time; the time
-//! that the disk would take passes before it.
+//! that the disk would take passes between steps.
 
 use std::fmt;
 use std::io;

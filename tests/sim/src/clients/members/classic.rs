@@ -9,7 +9,7 @@ use ottla_kafka::messages::groups::{
 use ottla_kafka::{Text, Wire as _, Writer};
 use ottla_model::ErrorCode as E;
 
-use super::{Member, REBALANCE_TIMEOUT_MS, RESTARTS, SESSION_TIMEOUT_MS};
+use super::{Member, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS};
 use crate::check::TopicKind;
 use crate::clients::commits::OUTDATED_MEMBER;
 use crate::clients::connection::FIXED;
@@ -40,7 +40,7 @@ pub async fn run(client: Client, number: usize) {
         if is_joined {
             member.work().await;
         }
-        if is_joined && dice::percent(RESTARTS) {
+        if is_joined && dice::percent(member.restarts) {
             member.leave().await;
             (is_joined, member.committer.member_id) = (false, Text::new());
         }

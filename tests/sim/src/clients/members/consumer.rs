@@ -6,7 +6,7 @@ use ottla_kafka::messages::consumer_groups::{
 };
 use ottla_model::ErrorCode as E;
 
-use super::{Member, REBALANCE_TIMEOUT_MS, RESTARTS};
+use super::{Member, REBALANCE_TIMEOUT_MS};
 use crate::clients::{COORDINATOR_MOVED, Client, Failure, expect};
 use crate::plan::Workload;
 use crate::world::{dice, sleep_ms, trace};
@@ -38,7 +38,7 @@ pub async fn run(client: Client, number: usize) {
                 || matches!(it, Err(Failure::Code(code)) if code.is_retriable())
         };
         while is_open(member.send_heartbeat(&[]).await.map(drop)) && member.client.think().await {}
-        sleep_ms(dice::pick(&[0, 1_000, 8_000])).await;
+        sleep_ms(dice::range(0..=dice::pick(&[0, 4_000, 8_000]))).await;
     }
 }
 
@@ -73,7 +73,7 @@ impl Member {
             }
             if self.committer.epoch > JOIN {
                 self.work().await;
-                if dice::percent(RESTARTS) {
+                if dice::percent(self.restarts) {
                     return;
                 }
             }

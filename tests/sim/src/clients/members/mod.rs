@@ -14,12 +14,12 @@ use crate::world::{dice, trace};
 
 const SESSION_TIMEOUT_MS: i32 = 6_000;
 const REBALANCE_TIMEOUT_MS: i32 = 5_000;
-/// The share of the rounds after which a member restarts, in percent.
-const RESTARTS: u32 = 3;
 
 struct Member {
     client: Client,
     number: usize,
+    /// The share of the rounds after which it restarts, in percent.
+    restarts: u32,
     committer: Committer,
     producer: Option<Producer>,
 }
@@ -35,6 +35,7 @@ impl Member {
         Member {
             client,
             number,
+            restarts: dice::pick(&[1, 3, 20]),
             committer,
             producer,
         }

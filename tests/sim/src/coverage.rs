@@ -1,0 +1,54 @@
+//! What a long series of seeds must reach. A path that none takes is not checked.
+
+use crate::faults::Fault;
+use crate::plan::WORKLOADS;
+
+/// The beginnings of the names of counters.
+const RARE_PATHS: [&str; 33] = [
+    "power lost within a step",
+    "node ended by a disk error",
+    "corrupt disk replaced",
+    "controlled shutdown",
+    "partition with an ELR",
+    "partition without a leader",
+    "voter added",
+    "voter removed",
+    "feature level raised",
+    "aborted batch skipped",
+    "acknowledgement checked on the disks",
+    "Produce: NOT_ENOUGH_REPLICAS_AFTER_APPEND",
+    "Fetch: OFFSET_OUT_OF_RANGE",
+    "Fetch: OFFSET_NOT_AVAILABLE",
+    "EndTxn: PRODUCER_FENCED",
+    "OffsetFetch of a partition: UNSTABLE_OFFSET_COMMIT",
+    "ConsumerGroupHeartbeat: FENCED_MEMBER_EPOCH",
+    "SyncGroup: REBALANCE_IN_PROGRESS",
+    "log: truncating the log where it diverges",
+    "log: truncating the whole log",
+    "log: installed a snapshot",
+    "log: loading a snapshot",
+    "log: compacted",
+    "log: moving partitions between brokers",
+    "log: handing over the active role",
+    "log: a round of changes was not committed",
+    "log: the coordinator's state could not be written",
+    "log: the journal is full",
+    "log: a replica is damaged",
+    "log: the store is damaged",
+    "log: the broker has a new data directory",
+    "log: this controller's directory is damaged",
+    "log: the new controller directory has caught up",
+];
+
+/// The faults, workloads and rare paths that none of the counters names.
+pub fn missed(counters: &[&String]) -> Vec<String> {
+    let faults = Fault::ALL.map(|it| format!("fault: {it:?}"));
+    let workloads = WORKLOADS.map(|(it, _)| format!("workload: {it:?}"));
+    let named = faults.into_iter().chain(workloads);
+    let is_reached = |path: &&str| counters.iter().any(|it| it.starts_with(path));
+    let paths = RARE_PATHS.into_iter().filter(|it| !is_reached(it));
+    named
+        .filter(|it| !counters.contains(&it))
+        .chain(paths.map(str::to_owned))
+        .collect()
+}
