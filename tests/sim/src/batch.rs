@@ -12,6 +12,7 @@ use crate::world::trace::Outcome;
 
 /// A seed that takes longer is in a loop that lets no time pass, or in a deadlock.
 const SEED_TIMEOUT: Duration = Duration::from_secs(600);
+const PROGRESS_SEEDS: u64 = 250;
 
 #[derive(Debug)]
 pub struct Batch {
@@ -50,8 +51,8 @@ impl Batch {
                 let began = Instant::now();
                 let mut outcome = in_process(seed);
                 let took = began.elapsed();
-                if self.is_run_twice && in_process(seed) != outcome {
-                    outcome.violation = Some("two runs have different traces".to_owned());
+                if self.is_run_twice {
+                    outcome = compared(outcome, &in_process(seed));
                 }
                 summary.lock().add(seed, outcome, took);
             }
@@ -64,12 +65,14 @@ impl Batch {
 impl Summary {
     fn add(&mut self, seed: u64, outcome: Outcome, took: Duration) {
         if let Some(violation) = outcome.violation {
-            println!(
-                "seed {seed}: {violation}\n    cargo run --release -p ottla-sim -- replay {seed}"
-            );
+            let program = std::env::args().next().unwrap_or_default();
+            println!("seed {seed}: {violation}\n    {program} replay {seed}");
             self.failed.push(seed);
         }
         self.seeds += 1;
+        if self.seeds.is_multiple_of(PROGRESS_SEEDS) {
+            eprintln!("{} seeds so far, {} failed", self.seeds, self.failed.len());
+        }
         self.simulated += Duration::from_millis(outcome.simulated_ms);
         self.real += took;
         for (name, count) in outcome.counters {
@@ -79,14 +82,34 @@ impl Summary {
     }
 }
 
+/// The first outcome, with a violation if the second differs.
+fn compared(mut first: Outcome, second: &Outcome) -> Outcome {
+    if first != *second {
+        let [one, other] = [&first, second].map(Outcome::verdict);
+        first.violation = Some(format!("two runs differ: {one}; {other}"));
+    }
+    first
+}
+
+/// The child's side of [`in_process`]: it ends when its parent does, which closes its input.
+pub fn end_with_parent() {
+    std::thread::spawn(|| {
+        let _ = std::io::stdin().read(&mut [0]);
+        std::process::exit(1);
+    });
+}
+
 fn in_process(seed: u64) -> Outcome {
-    let program = std::env::current_exe().expect("the path of this program");
-    let mut command = Command::new(program);
+    // This path stays valid when a build replaces the program.
+    let mut command = Command::new("/proc/self/exe");
     command
         .args(["outcome", &seed.to_string()])
+        .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::null());
     let mut child = command.spawn().expect("a process");
+    // Kept open while the child runs.
+    let _input = child.stdin.take();
     let (mut output, (sender, read)) = (child.stdout.take().expect("a pipe"), mpsc::channel());
     std::thread::spawn(move || {
         let mut text = String::new();
@@ -106,5 +129,30 @@ fn in_process(seed: u64) -> Outcome {
     Outcome {
         violation: Some(violation),
         ..Outcome::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn runs_that_differ_keep_both_verdicts() {
+        let outcome = |hash, violation: &str| Outcome {
+            hash,
+            violation: Some(violation.to_owned()),
+            ..Outcome::default()
+        };
+        assert_eq!(
+            compared(outcome(1, "I1"), &outcome(1, "I1")),
+            outcome(1, "I1")
+        );
+        let text = compared(outcome(1, "I1"), &outcome(0, "killed"))
+            .violation
+            .unwrap();
+        assert!(
+            text.contains("0001: I1") && text.contains("killed"),
+            "{text}"
+        );
     }
 }

@@ -12,7 +12,7 @@ use crate::world::{dice, files};
 /// A majority of the replicas.
 const MIN_ISR: usize = 2;
 /// The share of the acknowledgements that are checked, in percent.
-const SAMPLED: u32 = 3;
+const SAMPLED: u32 = 10;
 
 /// Checks some of the records that were just acknowledged, in batches without compression.
 pub fn sample(run: &Run, id: RecordId) {

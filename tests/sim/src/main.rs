@@ -16,8 +16,8 @@ use std::num::NonZeroUsize;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Args, Parser};
-use tracing_subscriber::filter::Targets;
+use clap::{Args, Parser, value_parser};
+use tracing_subscriber::filter::{LevelFilter, Targets};
 
 use batch::Batch;
 
@@ -29,9 +29,10 @@ enum Command {
     /// Runs one seed, and prints its faults and the logs of its nodes.
     Replay {
         seed: u64,
-        /// What is logged, as in RUST_LOG. `ottla_sim=trace` shows every request of the clients.
-        #[arg(long, default_value = "ottla=info")]
-        log: Targets,
+        /// Changes to the filter `ottla=info`, as in RUST_LOG. `ottla_sim=trace` shows the requests
+        /// of the clients.
+        #[arg(long)]
+        log: Option<Targets>,
     },
     /// Prints the outcome of one seed as JSON.
     #[command(hide = true)]
@@ -43,13 +44,13 @@ struct RunArgs {
     /// The seeds to run. Without any, consecutive ones from --from.
     seeds: Vec<u64>,
     /// The first seed. By default a random one.
-    #[arg(long, conflicts_with = "seeds")]
+    #[arg(long, conflicts_with = "seeds", value_parser = value_parser!(u64).range(..1 << 63))]
     from: Option<u64>,
     /// How many seeds to run.
-    #[arg(long, default_value_t = 100, conflicts_with = "seeds", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 100, conflicts_with = "seeds", value_parser = value_parser!(u64).range(1..1 << 63))]
     count: u64,
     /// Begins no seed after so many seconds.
-    #[arg(long)]
+    #[arg(long, value_parser = value_parser!(u64).range(1..))]
     seconds: Option<u64>,
     /// How many seeds run at a time. By default one for each core.
     #[arg(long)]
@@ -74,15 +75,16 @@ fn main() -> ExitCode {
         eprintln!("error: the simulation replaces functions of Linux's libc, and runs only there");
         return ExitCode::from(2);
     }
+    world::os::end_on_closed_pipe();
     let is_ok = match command {
         Command::Run(args) => run_batch(args),
         Command::Replay { seed, log } => {
-            let outcome = run::simulate(seed, Some(log));
-            let verdict = outcome.violation.as_deref().unwrap_or("no violation");
-            println!("seed {seed}, trace {:016x}: {verdict}", outcome.hash);
+            let outcome = run::simulate(seed, Some(with_default(log)));
+            println!("seed {seed}, {}", outcome.verdict());
             outcome.violation.is_none()
         }
         Command::Outcome { seed } => {
+            batch::end_with_parent();
             serde_json::to_writer(std::io::stdout(), &run::simulate(seed, None)).is_ok()
         }
     };
@@ -91,6 +93,15 @@ fn main() -> ExitCode {
     } else {
         ExitCode::FAILURE
     }
+}
+
+fn with_default(changes: Option<Targets>) -> Targets {
+    let changes = changes.unwrap_or_default();
+    let level = changes.default_level();
+    let usual = Targets::new().with_target("ottla", level.unwrap_or(LevelFilter::INFO));
+    usual
+        .with_default(level.unwrap_or(LevelFilter::OFF))
+        .with_targets(changes)
 }
 
 fn run_batch(args: RunArgs) -> bool {
@@ -104,7 +115,7 @@ fn run_batch(args: RunArgs) -> bool {
     let summary = if args.seeds.is_empty() {
         let from = args.from.unwrap_or_else(|| rand::random_range(0..1 << 48));
         println!("seeds from {from}");
-        batch.run(from..from.saturating_add(args.count))
+        batch.run(from..from + args.count)
     } else {
         batch.run(args.seeds.into_iter())
     };

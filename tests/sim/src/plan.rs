@@ -114,6 +114,7 @@ impl Plan {
             (1..=3, 1..=4),
             (1..=3, 4..=6),
             (1..=1, 2..=5),
+            (1..=5, 3..=5),
         ]);
         let (controllers, brokers): (Vec<Host>, Vec<Host>) =
             (controllers.collect(), brokers.collect());

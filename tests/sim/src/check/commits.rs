@@ -4,13 +4,24 @@
 //! offsets of a group and a partition must behave as one register.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use super::{Partition, Records, TransactionId};
+use crate::world::os;
 use crate::world::trace::{self, require};
 
 /// A position in the order of all events.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub struct Moment(u64);
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct Moment {
+    number: u64,
+    ms: u64,
+}
+
+impl fmt::Debug for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{:03} s", self.ms / 1_000, self.ms % 1_000)
+    }
+}
 
 #[derive(Debug)]
 struct Commit {
@@ -41,7 +52,8 @@ pub struct Commits {
 
 impl Commits {
     pub fn now(&mut self) -> Moment {
-        self.last.0 += 1;
+        self.last.number += 1;
+        self.last.ms = os::now();
         self.last
     }
 
@@ -132,9 +144,14 @@ impl Commits {
             None if offset == -1 => Some(Moment::default()),
             Some(commit) if is_of_key(&commit) && !commit.is_refused => commit.written,
             _ => {
+                let why = match found {
+                    None => "nobody committed",
+                    Some(commit) if is_of_key(&commit) => "the coordinator had refused",
+                    Some(_) => "was committed for another group, partition or topic id",
+                };
                 return trace::violation(
                     "I10",
-                    format_args!("{key:?} has the offset {offset}, which is of {found:?}"),
+                    format_args!("{key:?} has the offset {offset}, which {why}: {found:?}"),
                 );
             }
         };

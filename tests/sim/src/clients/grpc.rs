@@ -17,6 +17,7 @@ use super::Client;
 use super::produce::ID_HEADER;
 use super::read::Cursor;
 use crate::check::{Partition, TopicKind};
+use crate::durability;
 use crate::plan::CLIENT_PORT;
 use crate::world::socket::address;
 use crate::world::trace::{self, require};
@@ -81,7 +82,13 @@ pub async fn publish(client: Client) {
             records: vec![record],
             ..Default::default()
         };
-        match timeout(client.timeout(), service.publish(request)).await {
+        tracing::trace!(
+            "client {} publishes {id:?} to {partition:?}",
+            client.number()
+        );
+        let result = timeout(client.timeout(), service.publish(request)).await;
+        tracing::trace!("client {} {result:?}", client.number());
+        match result {
             Ok(Ok(response)) => {
                 trace::count("Publish: ok");
                 client
@@ -89,6 +96,7 @@ pub async fn publish(client: Client) {
                     .records
                     .borrow_mut()
                     .place(id, response.get_ref().records[0].offset);
+                durability::sample(&client.run, id);
             }
             _ => service = LogServiceClient::new(client.channel()),
         }
@@ -109,6 +117,7 @@ pub async fn subscribe(client: Client) {
             read_committed: cursor.is_committed,
             ..Default::default()
         };
+        tracing::trace!("client {} {request:?}", client.number());
         let follow = async {
             let mut stream = LogServiceClient::new(client.channel())
                 .subscribe(request)
@@ -129,6 +138,7 @@ pub async fn subscribe(client: Client) {
 fn deliver(client: &Client, cursor: &mut Cursor, record: v1::SubscribedRecord) {
     trace::count("Subscribe: ok");
     let (partition, offset) = (cursor.partition, record.offset);
+    tracing::trace!("client {} gets {offset} of {partition:?}", client.number());
     require!(
         "I1",
         offset >= cursor.position,

@@ -26,6 +26,13 @@ pub fn tick() {
     NOW_MS.fetch_add(1, Relaxed);
 }
 
+/// Lets a closed pipe end the program quietly, as it ends other commands.
+#[allow(unsafe_code)]
+pub fn end_on_closed_pipe() {
+    // SAFETY: the default action runs no code of this program.
+    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
+}
+
 #[cfg(target_os = "linux")]
 #[allow(unsafe_code)]
 mod replaced {

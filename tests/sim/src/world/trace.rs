@@ -23,6 +23,13 @@ pub struct Outcome {
     pub counters: BTreeMap<String, u64>,
 }
 
+impl Outcome {
+    pub fn verdict(&self) -> String {
+        let violation = self.violation.as_deref().unwrap_or("no violation");
+        format!("trace {:016x}: {violation}", self.hash)
+    }
+}
+
 #[derive(Default)]
 struct Trace {
     hasher: DefaultHasher,
@@ -79,7 +86,7 @@ pub fn note(text: impl Display) {
     let (is_printed, node) = TRACE.with_borrow(|trace| (trace.is_printed, trace.node));
     if is_printed {
         let who = node.map_or_else(|| "sim   ".to_owned(), |id| format!("node {id}"));
-        eprintln!(
+        println!(
             "{:4}.{:03} {who} {text}",
             os::now() / 1_000,
             os::now() % 1_000
@@ -115,6 +122,15 @@ fn is_counted(about: &Metadata<'_>) -> bool {
     *about.level() <= Level::INFO && about.target().starts_with("ottla")
 }
 
+/// With `#` for each word that has a digit: numbers, addresses and partitions.
+fn without_numbers(message: &str) -> String {
+    let has_digit = |word: &str| word.contains(|it: char| it.is_ascii_digit());
+    let words = message
+        .split(' ')
+        .map(|it| if has_digit(it) { "#" } else { it });
+    words.collect::<Vec<_>>().join(" ")
+}
+
 impl Subscriber for Collector {
     fn enabled(&self, about: &Metadata<'_>) -> bool {
         about.is_event()
@@ -131,8 +147,7 @@ impl Subscriber for Collector {
         });
         if is_counted(about) {
             hash((&message, &fields));
-            let constant = message.split(|it: char| it.is_ascii_digit()).next();
-            count(&format!("log: {}", constant.unwrap_or_default()));
+            count(&format!("log: {:.100}", without_numbers(&message)));
         }
         if self.0.would_enable(about.target(), about.level()) {
             note(format_args!("{} {message}{fields}", about.level()));
