@@ -69,7 +69,11 @@ pub async fn inject(run: Rc<Run>) {
         if run.is_over() {
             break;
         }
-        begun.push(spawn_local(one(Rc::clone(&run), pick(&run.plan.faults))));
+        let fault = pick(&run.plan.faults);
+        // A partition with fewer replicas may have its only copy on that disk.
+        if run.is_replicated.get() || !fault.loses_data() {
+            begun.push(spawn_local(one(Rc::clone(&run), fault)));
+        }
     }
     futures::future::join_all(begun).await;
     // Forward, so that nothing waits for a time that a clock has shown already.

@@ -22,6 +22,8 @@ use crate::world::{dice, os, sleep_ms};
 
 /// How long each step may take.
 const TIMEOUT_MS: u64 = 90_000;
+/// Long enough for a whole log over the slowest connection.
+const REQUEST_TIMEOUT_MS: u64 = 20_000;
 /// The most connections and tasks of an idle node, for each node of the cluster and in all.
 const CONNECTIONS_PER_NODE: usize = 12;
 const TASKS_PER_NODE: usize = 30;
@@ -42,6 +44,7 @@ type Check = Result<(), String>;
 pub async fn check(run: &Rc<Run>) {
     trace::note("the faults have ended");
     let mut client = Client::new(run);
+    client.timeout_ms = REQUEST_TIMEOUT_MS;
     until("I9", async || is_healed(&mut client).await).await;
     if dice::percent(30) {
         // What was only in memory is missing from now on.

@@ -28,6 +28,8 @@ pub struct Run {
     /// The furthest that any clock has been ahead.
     pub latest_clock: Cell<i64>,
     pub clocks_jumped: Cell<bool>,
+    /// Internal topics that were created before all brokers had joined have got all their replicas.
+    pub is_replicated: Cell<bool>,
     pub topics: RefCell<Topics>,
     pub records: RefCell<Records>,
     pub commits: RefCell<Commits>,
@@ -67,6 +69,7 @@ pub fn simulate(seed: u64, log: Option<Targets>) -> Outcome {
             clock: Clock::default(),
             latest_clock: Cell::default(),
             clocks_jumped: Cell::default(),
+            is_replicated: Cell::default(),
             topics: RefCell::default(),
             records: RefCell::default(),
             commits: RefCell::default(),

@@ -42,7 +42,7 @@ impl Client {
     }
 
     fn timeout(&self) -> Duration {
-        Duration::from_millis(self.run.plan.request_timeout_ms)
+        Duration::from_millis(self.timeout_ms)
     }
 
     /// These calls name topics by name.

@@ -7,6 +7,7 @@ use ottla_kafka::messages::cluster::{
     QuorumTopic,
 };
 
+use super::admin::REPLICAS;
 use super::{Client, Failure};
 use crate::world::sleep_ms;
 
@@ -51,11 +52,24 @@ pub async fn quorum(client: &mut Client) -> Result<QuorumPartitionResponse, Fail
     Ok(found)
 }
 
+async fn is_replicated(client: &mut Client, broker: i32) -> bool {
+    let Ok(metadata) = client.metadata(broker).await else {
+        return false;
+    };
+    let mut partitions = metadata.topics.iter().flat_map(|it| &it.partitions);
+    metadata.brokers.len() == client.run.plan.brokers.len()
+        && partitions.all(|it| it.replica_nodes.len() == REPLICAS && it.isr_nodes.len() == REPLICAS)
+}
+
 pub async fn observe(mut client: Client) {
     while !client.run.is_over() {
         let broker = client.any_broker();
         let _ = topics(&mut client, broker).await;
         let _ = quorum(&mut client).await;
+        if !client.run.is_replicated.get() {
+            let is_replicated = is_replicated(&mut client, broker).await;
+            client.run.is_replicated.set(is_replicated);
+        }
         sleep_ms(500).await;
     }
 }

@@ -60,6 +60,7 @@ pub struct Client {
     pub run: Rc<Run>,
     /// How many requests were sent and not answered.
     pub unanswered: usize,
+    pub timeout_ms: u64,
     interface: Interface,
     connections: BTreeMap<i32, Connection>,
     /// The last known epoch stays when the leader is in doubt.
@@ -72,6 +73,7 @@ impl Client {
         Client {
             run: Rc::clone(run),
             unanswered: 0,
+            timeout_ms: run.plan.request_timeout_ms,
             interface: run
                 .world
                 .net
@@ -119,7 +121,7 @@ impl Client {
                 .await?;
             std::io::Result::Ok(connection)
         };
-        let timeout = std::time::Duration::from_millis(self.run.plan.request_timeout_ms + wait_ms);
+        let timeout = std::time::Duration::from_millis(self.timeout_ms + wait_ms);
         match tokio::time::timeout(timeout, exchange).await {
             Ok(Ok(connection)) => drop(self.connections.insert(node, connection)),
             _ => self.unanswered += usize::from(is_sent),
