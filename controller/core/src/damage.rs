@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::Cause;
+use ottla_metadata::{Cause, LeaderChange, MetadataImage, PartitionChanged};
 use ottla_model::error::ApiError;
 use ottla_model::{NodeId, TopicIdPartition};
 
@@ -21,15 +21,43 @@ pub(crate) fn report_damage(
     request: &ReportDamage,
 ) -> Result<Reply, ApiError> {
     current_registration(draft.image(), request.broker, request.broker_epoch)?;
-    let cause = Cause::ReplicaDamaged;
     match &request.partitions {
-        None => forget_all_replicas(draft, gone, request.broker, cause)?,
-        Some(partitions) => forget_replicas(draft, gone, request.broker, partitions, cause)?,
+        None => forget_all_replicas(draft, gone, request.broker, Cause::ReplicaDamaged)?,
+        Some(partitions) => {
+            for id in partitions {
+                forget_replica(draft, gone, request.broker, *id)?;
+            }
+        }
     }
     Ok(Reply::Done)
 }
 
-/// Marks all replicas of the broker as lost.
+/// Marks one replica as lost, in a new leader epoch also if the leader stays. The broker keeps its
+/// broker epoch, so the leader could otherwise add it to the ISR for what it acknowledged before.
+fn forget_replica(
+    draft: &mut Draft,
+    gone: &BTreeSet<NodeId>,
+    broker: NodeId,
+    id: TopicIdPartition,
+) -> Result<(), ApiError> {
+    let (image, cause) = (draft.image(), Cause::ReplicaDamaged);
+    let Some(partition) = image
+        .partition(id)
+        .filter(|it| it.replicas.contains(&broker))
+    else {
+        return Ok(());
+    };
+    let mut change = match without_replica(image, gone, broker, id, cause) {
+        Some(change) => change,
+        None if partition.leader.is_none() => return Ok(()),
+        None => PartitionChanged::new(id, cause),
+    };
+    change.leader = change.leader.or(partition.leader.map(LeaderChange::To));
+    draft.push(change)
+}
+
+/// Marks all replicas of a broker as lost. That is only found at a start, so leaders know the lost
+/// records under an earlier broker epoch.
 pub(crate) fn forget_all_replicas(
     draft: &mut Draft,
     gone: &BTreeSet<NodeId>,
@@ -37,31 +65,26 @@ pub(crate) fn forget_all_replicas(
     cause: Cause,
 ) -> Result<(), ApiError> {
     let partitions: Vec<_> = draft.image().partitions_with_replica(broker).collect();
-    forget_replicas(draft, gone, broker, &partitions, cause)
-}
-
-fn forget_replicas(
-    draft: &mut Draft,
-    gone: &BTreeSet<NodeId>,
-    broker: NodeId,
-    partitions: &[TopicIdPartition],
-    cause: Cause,
-) -> Result<(), ApiError> {
-    let wish = Wish {
-        lost: Some(broker),
-        ..Wish::default()
-    };
     for id in partitions {
-        let image = draft.image();
-        let held = |replicas: &[NodeId]| replicas.contains(&broker);
-        if !image.partition(*id).is_some_and(|p| held(&p.replicas)) {
-            continue;
-        }
-        if let Some(change) = decide_partition(image, gone, *id, &wish, cause) {
+        if let Some(change) = without_replica(draft.image(), gone, broker, id, cause) {
             draft.push(change)?;
         }
     }
     Ok(())
+}
+
+fn without_replica(
+    image: &MetadataImage,
+    gone: &BTreeSet<NodeId>,
+    broker: NodeId,
+    id: TopicIdPartition,
+    cause: Cause,
+) -> Option<PartitionChanged> {
+    let wish = Wish {
+        lost: Some(broker),
+        ..Wish::default()
+    };
+    decide_partition(image, gone, id, &wish, cause)
 }
 
 #[cfg(test)]
@@ -98,6 +121,30 @@ mod tests {
         let request = report(&fixture, None);
         fixture.must(request);
         assert_eq!(fixture.state(whole), "isr [2] elr [] leader 2");
+    }
+
+    /// The leader still has the follower's acknowledgements of the lost records.
+    #[test]
+    fn a_leader_cannot_add_a_follower_to_the_isr_for_records_that_it_has_lost() {
+        for isr in [&[1, 2, 3][..], &[1, 2]] {
+            let mut fixture = Fixture::with_brokers(3);
+            let topic = fixture.topic("t", &[1, 2, 3], &[]);
+            fixture.alter(topic, isr).unwrap();
+            let in_flight = fixture.proposal(topic, &[1, 2, 3]);
+            fixture.must(Request::ReportDamage(ReportDamage {
+                broker: NodeId(3),
+                broker_epoch: fixture.epoch(3),
+                partitions: Some(vec![first(topic)]),
+            }));
+            let later = crate::AlterPartition {
+                partition_epoch: fixture.partition(topic).partition_epoch,
+                ..in_flight.clone()
+            };
+            for change in [in_flight, later] {
+                assert!(fixture.propose(1, change).is_err());
+                assert_eq!(fixture.state(topic), "isr [1, 2] elr [] leader 1");
+            }
+        }
     }
 
     #[test]
