@@ -67,6 +67,15 @@ impl Machine for Groups {
                 .filter_map(before_level_3)
                 .collect();
         }
+        if effects.records.is_empty() && effects.replies.iter().any(|(_, it)| it.is_fatal()) {
+            // No topic has an empty name.
+            effects.records.push(Record::Offset {
+                group: "".into(),
+                topic: "".into(),
+                partition: 0,
+                value: None,
+            });
+        }
         let is_of_group = |record: &Record| {
             let is_other = matches!(
                 record,
@@ -188,4 +197,45 @@ fn read(batch: &Bytes) -> Result<Vec<Record>, ReadFault> {
         }
     }
     Ok(records)
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_broker_core::groups::ReplyId;
+    use ottla_metadata::MetadataImage;
+    use ottla_model::ErrorCode;
+
+    use super::*;
+
+    #[test]
+    fn only_a_fatal_reply_waits_for_a_write_that_changes_nothing() {
+        let image = MetadataImage::default();
+        let moment = Moment {
+            now: Instant::ZERO,
+            wall: TimestampMs(1),
+            image: &image,
+        };
+        for (reply, writes) in [
+            (Reply::Done(Err(ErrorCode::FencedInstanceId)), 1),
+            (
+                Reply::Beaten(Err((ErrorCode::UnreleasedInstanceId, String::new()))),
+                1,
+            ),
+            (Reply::Committed(vec![Err(ErrorCode::FencedInstanceId)]), 1),
+            (Reply::Done(Err(ErrorCode::UnknownMemberId)), 0),
+        ] {
+            let (mut groups, mut effects) = (Groups::default(), Effects::at(moment.wall));
+            effects.replies.push((ReplyId(0), reply));
+            let decided = groups.decided(&moment, effects).unwrap();
+            assert_eq!(decided.writes.len(), writes);
+            let before = format!("{groups:?}");
+            for write in decided.writes {
+                read(&write.batch)
+                    .unwrap()
+                    .iter()
+                    .for_each(|it| groups.replay(it));
+            }
+            assert_eq!(format!("{groups:?}"), before);
+        }
+    }
 }

@@ -125,8 +125,15 @@ impl Machine for Coordinator {
     fn decided(
         &mut self,
         moment: &Moment<'_>,
-        effects: Effects,
+        mut effects: Effects,
     ) -> Result<Decided<Reply>, BuildError> {
+        if effects.records.is_empty() && effects.replies.iter().any(|(_, it)| it.is_fatal()) {
+            // No transactional id is empty.
+            effects.records.push(Record {
+                id: Name::from(""),
+                value: None,
+            });
+        }
         let mut writes = Vec::new();
         let mut builder = BatchBuilder::new(Compression::None);
         for record in &effects.records {
@@ -230,6 +237,43 @@ fn from_wire(value: TransactionValue) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_fatal_reply_waits_for_a_write_that_changes_nothing() {
+        use ottla_broker_core::transactions::{Added, Refusal, ReplyId};
+        let image = MetadataImage::default();
+        let moment = Moment {
+            now: Instant::ZERO,
+            wall: TimestampMs(1),
+            image: &image,
+        };
+        let added = |count| {
+            let partition = |index| TopicIdPartition::new(TopicId::ZERO, PartitionIndex(index));
+            let missing = (0..count).map(partition).collect();
+            Reply::Added(Ok(Added {
+                number: TransactionNumber(1),
+                missing,
+            }))
+        };
+        for (reply, writes) in [
+            (Reply::Added(Err(Refusal::Fenced)), 1),
+            (Reply::Ended(Err(Refusal::UnknownProducer)), 1),
+            (added(1), 1),
+            (added(0), 0),
+            (Reply::Added(Err(Refusal::Unfinished)), 0),
+        ] {
+            let effects = Effects {
+                replies: vec![(ReplyId(0), reply)],
+                ..Effects::default()
+            };
+            let decided = Coordinator::default().decided(&moment, effects).unwrap();
+            assert_eq!(decided.writes.len(), writes);
+            for write in decided.writes {
+                let records = Coordinator::read(&write.batch).unwrap();
+                assert!(matches!(&records[..], [Record { id, value: None }] if id.is_empty()));
+            }
+        }
+    }
 
     #[test]
     fn a_record_reads_as_it_was_written() {

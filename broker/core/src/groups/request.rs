@@ -264,6 +264,28 @@ pub enum Reply {
     Described(Option<GroupDescription>),
 }
 
+impl Reply {
+    /// Whether it ends a member because of the coordinator's state. After other errors it rejoins.
+    pub fn is_fatal(&self) -> bool {
+        let is_fatal = |code: &ErrorCode| {
+            matches!(
+                code,
+                ErrorCode::FencedInstanceId | ErrorCode::UnreleasedInstanceId
+            )
+        };
+        match self {
+            Reply::Joined(Err(JoinRefused { code, .. }))
+            | Reply::Synced(Err(code))
+            | Reply::Done(Err(code))
+            | Reply::Beaten(Err((code, _))) => is_fatal(code),
+            Reply::Left(results) | Reply::Committed(results) => {
+                results.iter().any(|it| it.as_ref().is_err_and(is_fatal))
+            }
+            _ => false,
+        }
+    }
+}
+
 /// The metadata of topics that a coordinator looks at.
 pub trait Topics {
     /// The id and the number of partitions.

@@ -65,6 +65,25 @@ pub enum Reply {
     Aborted(Result<(), Refusal>),
 }
 
+impl Reply {
+    /// Whether it ends a producer or its transaction because of the coordinator's state.
+    pub fn is_fatal(&self) -> bool {
+        let refusal = match self {
+            Reply::Added(Ok(added)) => return !added.missing.is_empty(),
+            Reply::Initialized(Err(it)) | Reply::Added(Err(it)) | Reply::Ended(Err(it)) => it,
+            _ => return false,
+        };
+        matches!(
+            refusal,
+            Refusal::UnknownProducer
+                | Refusal::Fenced
+                | Refusal::NotOpen
+                | Refusal::Aborted
+                | Refusal::WrongState { .. }
+        )
+    }
+}
+
 /// A decided transaction, and the partitions that still need its marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Decision<'a> {
