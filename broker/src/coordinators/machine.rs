@@ -77,8 +77,8 @@ pub trait Machine: Default + Send + 'static {
     }
 
     /// What the effects of a step come to. A reply that is fatal to a client needs a write, if only
-    /// one that changes nothing: a coordinator that was replaced cannot commit it, so its stale state
-    /// ends no client.
+    /// one that changes nothing: a coordinator that was replaced cannot commit it, so its stale
+    /// state ends no client.
     fn decided(
         &mut self,
         moment: &Moment<'_>,
