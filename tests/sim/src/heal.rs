@@ -108,7 +108,7 @@ async fn healthy_topics(client: &mut Client) -> Result<Vec<DescribedTopic>, Stri
         let topics = topics.map_err(|_| format!("broker {broker} does not answer"))?;
         for topic in &topics {
             let is_whole = |leader, replicas: &[i32], isr: &[i32]| {
-                // As in Kafka, cancelling a reassignment that replaced another may leave more.
+                // Cancelling a reassignment that replaced another may leave more.
                 leader >= 0 && replicas.len() >= REPLICAS && isr.len() == replicas.len()
             };
             if let Some(it) = topic

@@ -64,7 +64,7 @@ struct RunArgs {
     /// Prints how often each fault, workload, error code and message occurred.
     #[arg(long)]
     counters: bool,
-    /// Fails if a fault, a workload or a rare path was not reached. Needs about 1,000 seeds.
+    /// Fails if a fault, a workload or a rare path was not reached. For thousands of seeds.
     #[arg(long)]
     coverage: bool,
 }
