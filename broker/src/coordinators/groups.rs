@@ -54,6 +54,22 @@ impl Machine for Groups {
         Some(effects)
     }
 
+    fn is_fatal(reply: &Reply) -> bool {
+        reply.is_fatal()
+    }
+
+    fn no_op(moment: &Moment<'_>) -> Effects {
+        let mut effects = Effects::at(moment.wall);
+        // No topic has an empty name.
+        effects.records.push(Record::Offset {
+            group: "".into(),
+            topic: "".into(),
+            partition: 0,
+            value: None,
+        });
+        effects
+    }
+
     fn decided(
         &mut self,
         moment: &Moment<'_>,
@@ -66,15 +82,6 @@ impl Machine for Groups {
                 .into_iter()
                 .filter_map(before_level_3)
                 .collect();
-        }
-        if effects.records.is_empty() && effects.replies.iter().any(|(_, it)| it.is_fatal()) {
-            // No topic has an empty name.
-            effects.records.push(Record::Offset {
-                group: "".into(),
-                topic: "".into(),
-                partition: 0,
-                value: None,
-            });
         }
         let is_of_group = |record: &Record| {
             let is_other = matches!(
@@ -206,6 +213,7 @@ mod tests {
     use ottla_model::ErrorCode;
 
     use super::*;
+    use crate::coordinators::machine::decide;
 
     #[test]
     fn only_a_fatal_reply_waits_for_a_write_that_changes_nothing() {
@@ -226,7 +234,7 @@ mod tests {
         ] {
             let (mut groups, mut effects) = (Groups::default(), Effects::at(moment.wall));
             effects.replies.push((ReplyId(0), reply));
-            let decided = groups.decided(&moment, effects).unwrap();
+            let decided = decide(&mut groups, &moment, effects).unwrap();
             assert_eq!(decided.writes.len(), writes);
             let before = format!("{groups:?}");
             for write in decided.writes {

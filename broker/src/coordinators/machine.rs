@@ -76,9 +76,13 @@ pub trait Machine: Default + Send + 'static {
         None
     }
 
-    /// What the effects of a step come to. A reply that is fatal to a client needs a write, if only
-    /// one that changes nothing: a coordinator that was replaced cannot commit it, so its stale
-    /// state ends no client.
+    /// Whether a reply ends a client because of the coordinator's state.
+    fn is_fatal(reply: &Self::Reply) -> bool;
+
+    /// Effects with a record that changes nothing.
+    fn no_op(moment: &Moment<'_>) -> Self::Effects;
+
+    /// What the effects of a step come to. See [`decide`].
     fn decided(
         &mut self,
         moment: &Moment<'_>,
@@ -88,4 +92,18 @@ pub trait Machine: Default + Send + 'static {
     /// What was written up to there is committed. Returns whether there may be something new for
     /// those who watch the state.
     fn committed(&mut self, written: u64) -> bool;
+}
+
+/// What the effects of a step come to. A fatal reply waits for a write, if only one that changes
+/// nothing: a coordinator that was replaced cannot commit it, so its stale state ends no client.
+pub fn decide<M: Machine>(
+    machine: &mut M,
+    moment: &Moment<'_>,
+    effects: M::Effects,
+) -> Result<Decided<M::Reply>, BuildError> {
+    let mut decided = machine.decided(moment, effects)?;
+    if decided.writes.is_empty() && decided.replies.iter().any(|(_, it)| M::is_fatal(it)) {
+        decided.writes = machine.decided(moment, M::no_op(moment))?.writes;
+    }
+    Ok(decided)
 }

@@ -25,7 +25,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout_at};
 
-use super::machine::{Decided, Machine, Moment, Write};
+use super::machine::{Decided, Machine, Moment, Write, decide};
 use crate::base::blocking::{read_blocking, read_failed};
 use crate::cluster::image::ImageStore;
 use crate::partitions::pending::{AllAppended, Appended, PendingAppends};
@@ -241,7 +241,7 @@ impl<M: Machine> Shard<M> {
             replies,
             written,
             is_news,
-        } = match inner.machine.decided(moment, effects) {
+        } = match decide(&mut inner.machine, moment, effects) {
             Ok(decided) => decided,
             Err(error) => {
                 tracing::error!(partition = %self.replica.id, %error, "cannot write the coordinator's state");

@@ -122,18 +122,24 @@ impl Machine for Coordinator {
         })
     }
 
+    fn is_fatal(reply: &Reply) -> bool {
+        reply.is_fatal()
+    }
+
+    fn no_op(_: &Moment<'_>) -> Effects {
+        // No transactional id is empty.
+        let id = Name::from("");
+        Effects {
+            records: vec![Record { id, value: None }],
+            ..Effects::default()
+        }
+    }
+
     fn decided(
         &mut self,
         moment: &Moment<'_>,
-        mut effects: Effects,
+        effects: Effects,
     ) -> Result<Decided<Reply>, BuildError> {
-        if effects.records.is_empty() && effects.replies.iter().any(|(_, it)| it.is_fatal()) {
-            // No transactional id is empty.
-            effects.records.push(Record {
-                id: Name::from(""),
-                value: None,
-            });
-        }
         let mut writes = Vec::new();
         let mut builder = BatchBuilder::new(Compression::None);
         for record in &effects.records {
@@ -237,6 +243,7 @@ fn from_wire(value: TransactionValue) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::coordinators::machine::decide;
 
     #[test]
     fn only_a_fatal_reply_waits_for_a_write_that_changes_nothing() {
@@ -266,7 +273,7 @@ mod tests {
                 replies: vec![(ReplyId(0), reply)],
                 ..Effects::default()
             };
-            let decided = Coordinator::default().decided(&moment, effects).unwrap();
+            let decided = decide(&mut Coordinator::default(), &moment, effects).unwrap();
             assert_eq!(decided.writes.len(), writes);
             for write in decided.writes {
                 let records = Coordinator::read(&write.batch).unwrap();
