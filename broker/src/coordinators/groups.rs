@@ -225,11 +225,9 @@ mod tests {
         };
         for (reply, writes) in [
             (Reply::Done(Err(ErrorCode::FencedInstanceId)), 1),
-            (
-                Reply::Beaten(Err((ErrorCode::UnreleasedInstanceId, String::new()))),
-                1,
-            ),
-            (Reply::Committed(vec![Err(ErrorCode::FencedInstanceId)]), 1),
+            (Reply::Returned(vec![ErrorCode::UnreleasedInstanceId]), 1),
+            (Reply::Returned(vec![ErrorCode::GroupMaxSizeReached]), 1),
+            (Reply::Returned(vec![]), 0),
             (Reply::Done(Err(ErrorCode::UnknownMemberId)), 0),
         ] {
             let (mut groups, mut effects) = (Groups::default(), Effects::at(moment.wall));

@@ -119,8 +119,31 @@ pub async fn sync(broker: &Broker, caller: &Caller, sync: Sync) -> Result<Synced
     }
 }
 
+/// A result whose errors the coordinator must see: see [`Reply::is_fatal`].
+trait Errors {
+    fn errors(&self) -> Vec<ErrorCode>;
+}
+
+impl<T> Errors for Result<T, ErrorCode> {
+    fn errors(&self) -> Vec<ErrorCode> {
+        self.as_ref().err().into_iter().copied().collect()
+    }
+}
+
+impl Errors for Result<Beaten, (ErrorCode, String)> {
+    fn errors(&self) -> Vec<ErrorCode> {
+        self.as_ref().err().into_iter().map(|it| it.0).collect()
+    }
+}
+
+impl Errors for Vec<Result<(), ErrorCode>> {
+    fn errors(&self) -> Vec<ErrorCode> {
+        self.iter().filter_map(|it| it.err()).collect()
+    }
+}
+
 /// Asks for something that is decided at once.
-async fn decided<T: Send + 'static>(
+async fn decided<T: Errors + Send + 'static>(
     broker: &Broker,
     caller: &Caller,
     group: &str,
@@ -133,8 +156,8 @@ async fn decided<T: Send + 'static>(
         group,
         PATIENCE,
         |groups, context, id, effects| {
-            result = Some(decide(groups, context, effects));
-            effects.replies.push((id, Reply::Done(Ok(()))));
+            let errors = result.insert(decide(groups, context, effects)).errors();
+            effects.replies.push((id, Reply::Returned(errors)));
         },
     )
     .await?;
@@ -193,17 +216,18 @@ pub async fn commit(
     let permitted: Vec<bool> = permitted.collect();
     let mut each = permitted.iter();
     commit.offsets.retain(|_| each.next() == Some(&true));
+    let mut change = None;
     let committed = decided(
         broker,
         caller,
         &commit.at.group,
         |groups, context, effects| {
             let results = groups.commit(context, &commit, effects);
-            let change = groups.set_from_outside(&commit, &results);
-            (results, change)
+            change = groups.set_from_outside(&commit, &results);
+            results
         },
     );
-    let (results, change) = committed.await?;
+    let results = committed.await?;
     if let Some(change) = change {
         let change = format!("group {}: {change}", commit.at.group);
         audit!(caller, change, "changed");

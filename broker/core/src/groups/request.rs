@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_model::ErrorCode;
 
-use super::record::{ClassicSession, CommittedOffset, Name, Partitions};
+use super::record::{ClassicSession, Name, Partitions};
 
 /// Identifies a request, whose reply may come later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -255,13 +255,8 @@ pub enum Reply {
     Joined(Result<Joined, JoinRefused>),
     Synced(Result<Synced, ErrorCode>),
     Done(Result<(), ErrorCode>),
-    Left(Vec<Result<(), ErrorCode>>),
-    Beaten(Result<Beaten, (ErrorCode, String)>),
-    /// One result for each offset, in order.
-    Committed(Vec<Result<(), ErrorCode>>),
-    Offsets(Result<Vec<(Name, i32, Option<CommittedOffset>)>, ErrorCode>),
-    Groups(Vec<GroupSummary>),
-    Described(Option<GroupDescription>),
+    /// The errors in a result that a step returned to its caller.
+    Returned(Vec<ErrorCode>),
 }
 
 impl Reply {
@@ -270,18 +265,18 @@ impl Reply {
         let is_fatal = |code: &ErrorCode| {
             matches!(
                 code,
-                ErrorCode::FencedInstanceId | ErrorCode::UnreleasedInstanceId
+                ErrorCode::FencedInstanceId
+                    | ErrorCode::UnreleasedInstanceId
+                    | ErrorCode::GroupMaxSizeReached
+                    | ErrorCode::InconsistentGroupProtocol
             )
         };
         match self {
             Reply::Joined(Err(JoinRefused { code, .. }))
             | Reply::Synced(Err(code))
-            | Reply::Done(Err(code))
-            | Reply::Beaten(Err((code, _))) => is_fatal(code),
-            Reply::Left(results) | Reply::Committed(results) => {
-                results.iter().any(|it| it.as_ref().is_err_and(is_fatal))
-            }
-            _ => false,
+            | Reply::Done(Err(code)) => is_fatal(code),
+            Reply::Returned(codes) => codes.iter().any(is_fatal),
+            Reply::Joined(Ok(_)) | Reply::Synced(Ok(_)) | Reply::Done(Ok(())) => false,
         }
     }
 }
