@@ -46,7 +46,7 @@ use crate::service::markers;
 use crate::service::produce::BYTES_IN_FLIGHT;
 use crate::service::validation::Validators;
 use crate::service::{Broker, BrokerCell};
-use crate::upkeep::compaction::{Compaction, Unreadable};
+use crate::upkeep::compaction::{Compaction, Schedule, Unreadable};
 use crate::upkeep::damage::DamageReports;
 use crate::upkeep::periodic::{self, CaughtUp};
 use crate::upkeep::{producer_state, scrubber};
@@ -220,7 +220,7 @@ impl Starter {
             manager: Arc::clone(&broker.manager),
             compactor: store.compactor(),
             clock: broker.clock,
-            interval: self.config.compaction_check_interval,
+            schedule: Schedule::new(self.config.compaction_check_interval),
             caught_up,
             paused: BTreeMap::new(),
             told: Unreadable::default(),

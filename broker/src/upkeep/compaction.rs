@@ -17,18 +17,55 @@ use crate::partitions::replica::Replica;
 
 /// How long a log is skipped after its files could not be read or written.
 const FAILURE_PAUSE: Duration = Duration::from_secs(600);
+/// How long a checkpoint usually takes at most.
+const CHECKPOINT_WAIT: Duration = Duration::from_secs(1);
 
 /// Compacts the logs that need it, one in each step.
 pub struct Compaction {
     pub manager: Arc<ReplicaManager>,
     pub compactor: Compactor,
     pub clock: Clock,
-    pub interval: Duration,
+    pub schedule: Schedule,
     pub caught_up: CaughtUp,
     /// Logs whose compaction failed, and until when they are skipped.
     pub paused: BTreeMap<TopicIdPartition, Instant>,
     /// The batches that cannot be unpacked, as far as they were logged.
     pub told: Unreadable,
+}
+
+/// When to search for logs. A pass takes only segments that a checkpoint contains, so a search that
+/// requests a checkpoint is followed by a second one. That happens once in an interval.
+#[derive(Debug)]
+pub struct Schedule {
+    interval: Duration,
+    second_search: Option<Instant>,
+}
+
+impl Schedule {
+    pub fn new(interval: Duration) -> Schedule {
+        Schedule {
+            interval,
+            second_search: None,
+        }
+    }
+
+    /// For a log that needs a checkpoint: whether to request one, and when to try the log again.
+    fn await_checkpoint(&mut self, now: Instant) -> (bool, Instant) {
+        match self.second_search {
+            Some(at) if now < at => (true, at),
+            Some(at) if now < at + self.interval => (false, at + self.interval),
+            _ => {
+                let at = now + CHECKPOINT_WAIT.min(self.interval);
+                (true, *self.second_search.insert(at))
+            }
+        }
+    }
+
+    /// The time until the next search.
+    fn pause(&self, now: Instant) -> Duration {
+        let second = self.second_search.filter(|at| now < *at);
+        second.map_or(self.interval, |at| at - now)
+    }
 }
 
 /// For each log, the number of batches that cannot be unpacked, as last logged. Every pass finds
@@ -62,7 +99,7 @@ impl Compaction {
             Some(_) => Next::Never,
             None => {
                 self.told.retain(|id| self.manager.get(id).is_some());
-                Next::OnSignal(Some(self.interval))
+                Next::OnSignal(Some(self.schedule.pause(now)))
             }
         }
     }
@@ -125,8 +162,11 @@ impl Compaction {
             }
             // The log changed during the pass or waits for a checkpoint. A later pass compacts it.
             Ok(_) => {
-                self.manager.request_checkpoint();
-                self.paused.insert(id, Instant::now() + self.interval);
+                let (is_requested, until) = self.schedule.await_checkpoint(Instant::now());
+                if is_requested {
+                    self.manager.request_checkpoint();
+                }
+                self.paused.insert(id, until);
             }
             Err(LogError::Closed | LogError::Failed { .. }) => return false,
             Err(LogError::Gone { .. }) => {}
@@ -148,6 +188,24 @@ mod tests {
     use ottla_model::{PartitionIndex, TopicId};
 
     use super::*;
+
+    #[test]
+    fn a_log_waits_for_its_checkpoint_and_not_for_another_interval() {
+        let (interval, start) = (Duration::from_secs(15), Instant::now());
+        let mut schedule = Schedule::new(interval);
+        assert_eq!(schedule.pause(start), interval);
+        let second = start + CHECKPOINT_WAIT;
+        for _ in 0..2 {
+            assert_eq!(schedule.await_checkpoint(start), (true, second));
+        }
+        assert_eq!(schedule.pause(start), CHECKPOINT_WAIT);
+        // Segments that were sealed meanwhile cause no series of checkpoints.
+        let next = second + interval;
+        assert_eq!(schedule.await_checkpoint(second), (false, next));
+        assert_eq!(schedule.pause(second), interval);
+        let again = schedule.await_checkpoint(next);
+        assert_eq!(again, (true, next + CHECKPOINT_WAIT));
+    }
 
     #[test]
     fn batches_that_cannot_be_unpacked_are_told_once_until_there_are_more() {
