@@ -177,22 +177,29 @@ async fn send(broker: Arc<Broker>, leader: NodeId, due: Vec<Due>) -> NodeId {
     let mut is_complete = written.len() == due.len();
     for (due, written) in due.iter().zip(&written) {
         is_complete &= written.len() == due.ended.partitions.len();
-        if written.is_empty() {
-            continue;
+        if !written.is_empty() {
+            is_complete &= note_written(due, written);
         }
-        let number = TransactionNumber(due.ended.transaction);
-        // Another broker may coordinate by now.
-        let _ = due.shard.tell(|coordinator, moment| {
-            let marked = coordinator.step(moment, |core, context, effects| {
-                core.marked(context, &due.id, number, written, effects);
-            });
-            marked.unwrap_or_default()
-        });
     }
     if !is_complete {
         sleep(RETRY_PAUSE).await;
     }
     leader
+}
+
+/// Tells the coordinator which partitions have their marker. False if it lacks a producer id for
+/// the step, could not write, or was replaced: the markers may be due again at once then.
+fn note_written(due: &Due, written: &Partitions) -> bool {
+    let number = TransactionNumber(due.ended.transaction);
+    let mut is_noted = false;
+    let told = due.shard.tell(|coordinator, moment| {
+        let marked = coordinator.step(moment, |core, context, effects| {
+            core.marked(context, &due.id, number, written, effects);
+        });
+        is_noted = marked.is_some();
+        marked.unwrap_or_default()
+    });
+    told.is_ok() && is_noted && due.shard.serves()
 }
 
 /// Writes markers to partitions that this broker leads. Returns, for each transaction, the
@@ -311,5 +318,39 @@ fn write_to_groups(
             Ok(Reply::Done(done)) => done,
             _ => Err(ErrorCode::NotCoordinator),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_model::{PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+
+    use super::*;
+    use crate::fixture::LoneBroker;
+
+    #[tokio::test]
+    async fn a_coordinator_without_a_producer_id_pauses_before_it_sends_markers_again() {
+        let lone = LoneBroker::start().await;
+        let (broker, image) = (Arc::clone(&lone.broker), Arc::clone(&lone.broker.image));
+        let shard = Shard::<Coordinator>::new(broker.clock, image, lone.replica(), Arc::default());
+        let mut changes = shard.changes();
+        tokio::spawn(Arc::clone(&shard).run());
+        let serves = timeout(Duration::from_secs(60), changes.changed()).await;
+        assert!(serves.is_ok() && shard.serves());
+        let deleted = TopicIdPartition::new(TopicId::ZERO, PartitionIndex(0));
+        let ended = Ended {
+            marker: Marker {
+                producer_id: ProducerId(1),
+                producer_epoch: ProducerEpoch(0),
+                ending: Ending::Committed,
+                coordinator_epoch: 0,
+            },
+            transaction: 1,
+            partitions: [(deleted, LeaderEpoch::NONE)].into(),
+        };
+        let (id, began) = (Name::from("x"), std::time::Instant::now());
+        send(broker, NodeId(1), vec![Due { shard, id, ended }]).await;
+        assert!(began.elapsed() >= RETRY_PAUSE);
+        lone.stop().await;
     }
 }
