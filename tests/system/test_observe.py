@@ -108,9 +108,15 @@ class Prometheus:
             return json.loads(get(url))["data"]["result"]
         except urllib.error.HTTPError as error:
             fail(f"{text}: {error.read().decode()}")
+
+    def is_ready(self):
+        """It listens before its database is open, and answers 503 until then."""
+        if self.process.poll() is not None:
+            fail(f"Prometheus ended with {self.process.returncode}: see prometheus.log")
+        try:
+            return bool(get(f"{self.url}/-/ready"))
         except OSError:
-            # It is starting.
-            return []
+            return False
 
     def firing(self):
         alerts = self.query('ALERTS{alertstate="firing"}')
@@ -152,6 +158,7 @@ def prometheus(cluster):
     directory.mkdir()
     prometheus = Prometheus(cluster, directory)
     cluster.callback(prometheus.stop)
+    wait_for("Prometheus to be ready", prometheus.is_ready)
     up = f"count(up == 1) == {2 * len(cluster.nodes)}"
     wait_for("all nodes to be scraped", lambda: prometheus.query(up))
     prometheus.is_quiet()
