@@ -183,10 +183,7 @@ impl Partition {
         following.compacted_to = data.compacted_to;
         let mut fit = self.fit(data);
         if let Fit::RestartAt(offset) = fit {
-            self.log.restart_at(offset, effects);
-            self.high_watermark = offset;
-            let ticket = self.log.confirm_start();
-            effects.push(Effect::AdvanceLogStart { ticket, to: offset });
+            self.restart_log_at(offset, effects);
             fit = match data.headers.is_empty() {
                 true if data.from <= offset => Fit::Skips,
                 true => Fit::Nothing,
@@ -224,6 +221,14 @@ impl Partition {
         }
         self.follow_log_start(effects);
         self.raise_high_watermark(data.high_watermark, effects);
+    }
+
+    /// Empties the log, and continues at the leader's log start or the batch that contains it.
+    fn restart_log_at(&mut self, offset: Offset, effects: &mut Vec<Effect>) {
+        self.log.restart_at(offset, effects);
+        self.high_watermark = offset;
+        let ticket = self.log.confirm_start();
+        effects.push(Effect::AdvanceLogStart { ticket, to: offset });
     }
 
     /// A push continued the log.
@@ -299,6 +304,12 @@ impl Partition {
     ) {
         if self.listening_in(leader_epoch).is_none() {
             return;
+        }
+        if epoch == LeaderEpoch::NONE && end_offset > self.log.start() {
+            // The offsets below the leader's log start were committed. This replica may be elected,
+            // so its log must not end below them.
+            self.restart_log_at(end_offset, effects);
+            return self.state_position(Phase::Stated, effects);
         }
         let before = (self.log.last_epoch(), self.log.end());
         let to = match self.log.end_offset_for(epoch) {

@@ -66,7 +66,7 @@ pub enum Input {
     LeaderData(LeaderData),
     /// The leader's answer to a reported position: the logs diverge. Holds the largest epoch, up to
     /// the reported one, that the leader knows, and the offset at which it ends in the leader's
-    /// log.
+    /// log. If it knows none: [`LeaderEpoch::NONE`] and its log start.
     LeaderDiverged {
         leader_epoch: LeaderEpoch,
         epoch: LeaderEpoch,

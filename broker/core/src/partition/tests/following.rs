@@ -306,11 +306,28 @@ fn a_follower_without_stream_neither_takes_nor_acknowledges() {
     assert_eq!(follower.data(push(5, &[(11, 5, 1)], 0)), vec![]);
 }
 
+/// The follower may be in the ISR. If it is elected, it must not assign committed offsets again.
 #[test]
-fn a_log_with_nothing_in_common_is_emptied() {
+fn a_log_with_nothing_in_common_restarts_at_the_leaders_log_start() {
+    for log_end in [7, 19] {
+        let mut follower = Replica::follower(&[(1, 0)], log_end);
+        let offset = Offset(7);
+        assert_eq!(
+            follower.step(told(-1, 7)),
+            vec![Effect::RestartAt { offset }, starts(1, 7), states(7, -1)]
+        );
+        follower.step(Input::Assignment(assignment(1, 6, 6, &[1, 2, 3])));
+        assert_eq!(follower.core.log_end(), offset);
+        assert_eq!(follower.core.high_watermark(), offset);
+    }
+}
+
+/// A restart would also drop the state of producers.
+#[test]
+fn a_log_with_nothing_in_common_that_starts_with_the_leaders_is_truncated() {
     let mut follower = Replica::follower(&[(1, 0)], 19);
     assert_eq!(
-        follower.step(told(-1, 7)),
+        follower.step(told(-1, 0)),
         vec![Effect::Truncate { to: Offset(0) }, states(0, -1)]
     );
 }
