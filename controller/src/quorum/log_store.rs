@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
-use openraft::{LogState, OptionalSend, RaftLogReader};
+use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
 use ottla_log::wal::{Wal, WalConfig, WalPosition};
 use ottla_log::{Disk, LogError};
 use ottla_shell::env;
@@ -21,6 +21,10 @@ use super::log_cache::{LogCache, Replay};
 use super::log_writer::{Change, LogWriter, Waiter};
 use super::types::{Entry, LogId, TypeConfig, Vote};
 use crate::dir_lock::DirLock;
+
+/// The most bytes of entries in one append to a follower, unless a single entry is larger. It keeps
+/// appends within the message size limit and their timeout.
+const APPEND_BYTES_MAX: usize = 1024 * 1024;
 
 /// The log store. Clones are the same store.
 #[derive(Debug, Clone)]
@@ -118,6 +122,23 @@ impl RaftLogReader<TypeConfig> for LogStore {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         Ok(self.cache.read().range(&range))
+    }
+
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry>, io::Error> {
+        let mut entries = self.cache.read().range(&(start..end));
+        let mut bytes = 0;
+        let fitting = entries.iter().take_while(|entry| {
+            if let EntryPayload::Normal(data) = &entry.payload {
+                bytes += data.0.len();
+            }
+            bytes <= APPEND_BYTES_MAX
+        });
+        entries.truncate(fitting.count().max(1));
+        Ok(entries)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

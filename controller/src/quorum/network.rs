@@ -38,6 +38,9 @@ use super::types::{
 use super::wire::{PreVoteBody, SnapshotHead, decode, encode};
 use crate::connection::channel;
 
+/// How long the response to an append with entries may take. After a timeout they are sent again,
+/// so a follower that needs longer for them never catches up.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// The size of one part of a snapshot, in bytes.
 const SNAPSHOT_PART_BYTES: usize = 1024 * 1024;
 /// How long one part of a snapshot may take.
@@ -338,7 +341,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            let results = self.peer().append_stream(input, option.soft_ttl()).await?;
+            // openraft's timeout is its heartbeat interval, also for entries.
+            let ttl = match self.is_urgent {
+                true => option.soft_ttl(),
+                false => APPEND_TIMEOUT,
+            };
+            let results = self.peer().append_stream(input, ttl).await?;
             let results: BoxStream<'s, _> = results;
             Ok(results)
         })
@@ -487,4 +495,57 @@ fn with_ttl<T>(message: T, ttl: Duration) -> Request<T> {
 
 fn unreachable(status: Status) -> Unreachable<TypeConfig> {
     Unreachable::from_string(status)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use ottla_log::{Disk, SimDisk};
+    use ottla_model::DirectoryId;
+    use tokio::io::AsyncReadExt as _;
+    use tokio::net::TcpListener;
+    use tokio::time::Instant;
+
+    use super::super::types::Vote;
+    use super::*;
+    use crate::identity::Identity;
+
+    fn peers() -> Peers {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new());
+        let dir = Path::new("/controller");
+        disk.create_dir_all(dir).unwrap();
+        let identity = Identity::open(disk, dir, NodeId(1), DirectoryId::from_random(1)).unwrap();
+        let guard = Guard::new(Arc::new(identity), Arc::new(|error| panic!("{error}")));
+        Peers::new(Arc::new(guard), BTreeMap::new(), Dialer::default())
+    }
+
+    #[tokio::test]
+    async fn an_append_may_take_much_longer_than_a_heartbeat_but_times_out() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let node = VoterNode {
+            directory: [2; 16],
+            host: "127.0.0.1".to_owned(),
+            port: listener.local_addr().unwrap().port(),
+        };
+        let mut network = peers().new_client(2, &node).await;
+        let requests = futures::stream::iter([AppendRequest {
+            vote: Vote::new_committed(1, 1),
+            prev_log_id: None,
+            entries: Vec::new(),
+            leader_commit: None,
+        }]);
+        // openraft passes its heartbeat interval.
+        let option = RPCOption::new(Duration::from_millis(100));
+        let began = Instant::now();
+        let silent_peer = async {
+            let (mut peer, _) = listener.accept().await.unwrap();
+            peer.read_u8().await.unwrap();
+            tokio::time::pause();
+            peer
+        };
+        let (result, _peer) = tokio::join!(network.stream_append(requests, option), silent_peer);
+        assert!(matches!(result, Err(RPCError::Timeout(_))));
+        assert!(began.elapsed() >= Duration::from_secs(5));
+    }
 }

@@ -76,6 +76,22 @@ fn the_store_passes_the_consensus_own_suite() {
 }
 
 #[test]
+fn a_read_for_a_follower_is_limited_in_bytes_but_never_empty() {
+    runtime().block_on(async {
+        let mut store = open(&SimDisk::new());
+        let sizes = [400 << 10, 400 << 10, 400 << 10, 2 << 20, 10, 10];
+        let entries = (1..)
+            .zip(sizes)
+            .map(|(index, bytes)| entry(1, index, bytes));
+        store.blocking_append(entries).await.unwrap();
+        for (start, count) in [(1, 2), (3, 1), (4, 1), (5, 2)] {
+            let read = store.limited_get_log_entries(start, 7).await.unwrap();
+            assert_eq!((read[0].log_id.index, read.len()), (start, count));
+        }
+    });
+}
+
+#[test]
 fn a_reported_append_and_a_saved_vote_survive_a_crash() {
     runtime().block_on(async {
         let disk = SimDisk::new();
