@@ -15,7 +15,11 @@ from clients import scenarios
 HERE = Path(__file__).resolve().parent
 TOPIC = "login"
 PASSWORD = "correct horse battery staple"
-LOGIN_SECONDS_MAX = 90
+LOGIN_SECONDS_MAX = 150
+# The clients' own timeouts. A refused client may wait for all of its timeout. A served one must not
+# reach it on a busy machine, where a JVM takes half a minute to connect.
+REFUSED_TIMEOUT = 15
+SERVED_TIMEOUT = 60
 
 
 def commands(folder):
@@ -79,11 +83,11 @@ class Logins:
         self.folder, self.commands = cluster.data_dir, commands(cluster.data_dir)
         self.bootstrap = cluster.bootstrap
 
-    def log_in(self, client, login):
+    def log_in(self, client, login, timeout):
         """The errors of a client that logs in; `None` if it could write and read."""
         (self.folder / "login.properties").write_text(properties(login, self.folder))
         command = [*map(str, self.commands[client]), self.bootstrap, TOPIC]
-        environment = os.environ | {"LOGIN": json.dumps(login)}
+        environment = os.environ | {"LOGIN": json.dumps(login), "LOGIN_TIMEOUT": str(timeout)}
         try:
             done = subprocess.run(command, capture_output=True, text=True, env=environment,
                                   timeout=LOGIN_SECONDS_MAX)
@@ -93,13 +97,13 @@ class Logins:
 
     def serves(self, client, login):
         began = time.monotonic()
-        error = self.log_in(client, login)
+        error = self.log_in(client, login, SERVED_TIMEOUT)
         what = login.get("mechanism") or "a certificate"
         if error:
             fail(f"{client} cannot log in with {what}: {error}")
         print(f"{client}: {what} in {time.monotonic() - began:.1f} s", flush=True)
 
     def refuses(self, client, login, why):
-        if self.log_in(client, login) is None:
+        if self.log_in(client, login, REFUSED_TIMEOUT) is None:
             fail(f"{client} was served with {why}")
         print(f"{client}: {why} is refused", flush=True)

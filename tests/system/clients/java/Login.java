@@ -14,7 +14,8 @@ public class Login {
         var config = new Properties();
         config.load(new FileReader(args[0]));
         config.put("bootstrap.servers", args[1]);
-        config.put("max.block.ms", 15000);
+        var timeout = Duration.ofSeconds(Long.parseLong(System.getenv("LOGIN_TIMEOUT")));
+        config.put("max.block.ms", timeout.toMillis());
         var partition = new TopicPartition(args[2], 0);
         long offset;
         try (var producer =
@@ -25,7 +26,7 @@ public class Login {
                 new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
             consumer.assign(List.of(partition));
             consumer.seek(partition, offset);
-            long deadline = System.nanoTime() + 15_000_000_000L;
+            long deadline = System.nanoTime() + timeout.toNanos();
             while (System.nanoTime() < deadline)
                 for (var record : consumer.poll(Duration.ofMillis(500)))
                     if (record.value().equals("hello")) return;

@@ -1,12 +1,13 @@
 """Writes and reads one record as a user, with librdkafka or kafka-python. The environment's LOGIN says
 how the user proves its identity."""
 
+import os
 import sys
 import time
 
 import secured
 
-PATIENCE = 15
+PATIENCE = int(os.environ["LOGIN_TIMEOUT"])
 
 
 def librdkafka(bootstrap, topic):
