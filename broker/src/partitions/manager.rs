@@ -269,8 +269,10 @@ impl ReplicaManager {
         let registration = image.brokers.get(&self.node_id);
         let this_run = registration.is_some_and(|it| it.incarnation == self.incarnation);
         // Until this run is registered, the metadata may count on records that a new or restored
-        // directory lacks. Consumers and followers must not take its logs for the leader's.
-        if !this_run && registration.is_some_and(|it| !self.has_data_of(it)) {
+        // directory lacks, or on a log that later metadata had deleted. Consumers and followers
+        // must not take an empty or older log for the leader's.
+        let lacks_data = |it| !self.has_data_of(it) || self.store.get(id).is_none();
+        if !this_run && registration.is_some_and(lacks_data) {
             return self.retire(id);
         }
         let replica = match self.get_or_create(id, &topic.config) {

@@ -234,7 +234,7 @@ fn bounds(
         false => replica.fetch_bounds(epoch),
     };
     let bounds = bounds.map_err(|code| ApiError::new(code, not_leader(&name(), epoch)))?;
-    if replica.is_behind_earlier_run() {
+    if replica.with_core(|core| core.is_behind_earlier_run()) {
         let name = name();
         let message = format!("the leader of {name} has restarted, and waits for its followers");
         return Err(ApiError::new(ErrorCode::OffsetNotAvailable, message));

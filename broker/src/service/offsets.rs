@@ -31,6 +31,9 @@ pub fn end_of_epoch(
     let replica = broker.replica(&broker.image.current(), at)?;
     let end = replica.with_core(|core| {
         core.fetch_bounds(leader_epoch)?;
+        if core.is_behind_earlier_run() {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         Ok(core.end_offset_for_epoch(epoch))
     });
     end.map_err(|code| {

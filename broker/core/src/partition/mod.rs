@@ -339,8 +339,22 @@ impl Partition {
             State::Leading(leading) if bounds.limit < leading.epoch_start => {
                 Err(ErrorCode::OffsetNotAvailable)
             }
+            _ if self.is_behind_earlier_run() => Err(ErrorCode::OffsetNotAvailable),
             _ => Ok(bounds.limit),
         }
+    }
+
+    /// Whether this replica leads by metadata from before a restart, and consumers may have read
+    /// beyond its high watermark, which is not stored. That holds until every follower has
+    /// confirmed the log's end, also that of an empty log.
+    pub fn is_behind_earlier_run(&self) -> bool {
+        let (State::Leading(leading), Some(assignment)) = (&self.state, &self.assignment) else {
+            return false;
+        };
+        let mut followers = leading.followers.values();
+        assignment.is_from_earlier_run
+            && (self.high_watermark < leading.epoch_start
+                || followers.any(|it| it.durable_end().is_none()))
     }
 
     /// The last stable offset; `None` while the transactions are being read from the log.

@@ -229,20 +229,25 @@ async fn an_isr_grows_only_when_the_metadata_is_saved_and_shrinks_regardless() {
 
 /// With an empty log it would tell consumers that their offsets are out of range.
 #[tokio::test]
-async fn a_broker_with_a_new_directory_has_no_replicas_until_it_is_registered() {
-    for (directory, has_replica) in [(1, true), (2, false)] {
+async fn a_broker_with_a_new_directory_or_a_deleted_log_has_no_replica_until_it_is_registered() {
+    for (directory, has_log, has_replica) in [(1, true, true), (2, true, false), (1, false, false)]
+    {
         let dir = tempfile::tempdir().unwrap();
         let manager = manager_with(dir.path(), Arc::default(), |config| {
             config.incarnation = IncarnationId::from_bytes([9; 16]);
             config.identity.directory_id = DirectoryId::from_random(directory);
         });
+        if has_log {
+            let settings = log_settings(&TopicConfig::default());
+            manager.store.get_or_create(ID, settings).unwrap();
+        }
         manager.apply(&change(&Arc::default(), &created(&[1, 2])));
         assert_eq!(manager.get(ID).is_some(), has_replica);
     }
 }
 
 #[tokio::test]
-async fn a_restarted_leader_with_records_waits_for_its_followers() {
+async fn a_restarted_leader_waits_for_its_followers() {
     for has_record in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let manager = manager_with(dir.path(), Arc::default(), |config| {
@@ -257,6 +262,7 @@ async fn a_restarted_leader_with_records_waits_for_its_followers() {
             log.append(1, batch.build().unwrap()).unwrap();
         }
         manager.apply(&change(&Arc::default(), &created(&[1, 2])));
-        assert_eq!(manager.get(ID).unwrap().is_behind_earlier_run(), has_record);
+        let latest = manager.get(ID).unwrap().with_core(Partition::latest_offset);
+        assert_eq!(latest, Err(ottla_model::ErrorCode::OffsetNotAvailable));
     }
 }

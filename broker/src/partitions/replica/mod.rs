@@ -405,13 +405,6 @@ impl Replica {
         self.writable.load(Ordering::Acquire)
     }
 
-    /// Whether it leads in an epoch from before a restart, with a high watermark that may be lower
-    /// than it was then. The high watermark is not stored.
-    pub fn is_behind_earlier_run(&self) -> bool {
-        !self.is_writable()
-            && self.with_core(Partition::latest_offset) == Err(ErrorCode::OffsetNotAvailable)
-    }
-
     /// The followers' streams that the effects concern.
     fn links_to_wake(&self, inner: &Inner, effects: &[Effect]) -> Vec<Arc<FollowerLink>> {
         let concerns_all = effects.iter().any(|effect| {

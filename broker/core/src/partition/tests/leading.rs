@@ -242,6 +242,27 @@ fn a_restarted_leader_commits_only_what_all_replicas_have() {
 }
 
 #[test]
+fn a_restarted_leader_with_an_empty_log_is_behind_until_all_replicas_confirm_it() {
+    for (end, last_epoch, latest) in [
+        (0, -1, Ok(Offset(0))),
+        (9, 6, Err(ErrorCode::OffsetNotAvailable)),
+    ] {
+        let mut leader = Replica::with_log(&[], 0);
+        leader.step(Input::Assignment(Assignment {
+            is_from_earlier_run: true,
+            ..assignment(1, 5, 5, &[1, 2])
+        }));
+        leader.state(2, 0, -1);
+        assert_eq!(
+            leader.core.latest_offset(),
+            Err(ErrorCode::OffsetNotAvailable)
+        );
+        leader.state(3, end, last_epoch);
+        assert_eq!(leader.core.latest_offset(), latest);
+    }
+}
+
+#[test]
 fn a_restarted_leader_truncates_no_follower() {
     let refused = Effect::RefuseFollower {
         follower: NodeId(2),
