@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_metadata::{Activation, MetadataDelta, MetadataRecord, decode_snapshot};
-use ottla_model::{MetadataOffset, NodeId};
+use ottla_model::{IncarnationId, MetadataOffset, NodeId};
 use ottla_proto::v1;
 use ottla_proto::v1::watch_metadata_response::Message as Event;
 use ottla_shell::env;
@@ -33,6 +33,7 @@ pub type Apply = Arc<dyn Fn(&ImageChange) + Send + Sync>;
 /// Follows the metadata log for one broker.
 pub struct Watcher {
     pub node_id: NodeId,
+    pub incarnation: IncarnationId,
     pub image: Arc<ImageStore>,
     /// Applies a change to the replicas. May block on the disk.
     pub apply: Apply,
@@ -43,7 +44,7 @@ pub struct Watcher {
 impl Watcher {
     /// Watches for the life of the broker, and changes to another controller when one fails.
     pub async fn run(self: Arc<Self>) {
-        let save = tokio::spawn(Arc::clone(&self.image).save_changes());
+        let save = tokio::spawn(Arc::clone(&self).save_changes());
         loop {
             for id in self.order() {
                 if let Err(status) = self.watch(id).await {
@@ -213,15 +214,17 @@ impl Watcher {
         }
         Ok(())
     }
-}
 
-impl ImageStore {
-    /// Writes the image to disk when it has changed, at most every [`SAVE_INTERVAL`].
+    /// Writes the image to disk when it has changed, at most every [`SAVE_INTERVAL`]. An image from
+    /// before the registration is not written, because the logs may not reflect it yet.
     async fn save_changes(self: Arc<Self>) {
-        let mut applied = self.applied();
+        let mut applied = self.image.applied();
         while applied.changed().await.is_ok() {
+            if !(self.image.current()).is_registered(self.node_id, self.incarnation) {
+                continue;
+            }
             let next = Instant::now() + SAVE_INTERVAL;
-            let store = Arc::clone(&self);
+            let store = Arc::clone(&self.image);
             let saved = env::spawn_blocking(move || store.save()).await;
             if let Ok(Err(error)) = saved {
                 tracing::warn!(%error, "cannot write the copy of the metadata to disk");

@@ -291,6 +291,7 @@ impl Starter {
         let manager = Arc::clone(&broker.manager);
         let watcher = Watcher {
             node_id: self.config.node_id,
+            incarnation: self.config.incarnation,
             image: Arc::clone(&broker.image),
             apply: Arc::new(move |change| manager.apply(change)),
             controllers: Arc::clone(&broker.controllers),

@@ -37,9 +37,20 @@ pub struct ReplicaManager {
     replicas: RwLock<HashMap<TopicIdPartition, Arc<Replica>>>,
     /// What this broker may send to replicas that are far behind.
     pub refill_limit: RefillLimit,
-    /// The image that was applied last. Locked while an image is applied, so that they are applied
-    /// in order.
-    applied: Mutex<Arc<MetadataImage>>,
+    /// Locked while an image is applied, so that they are applied in order.
+    applied: Mutex<Applied>,
+}
+
+/// Until this run is registered, an image may be older than the logs. So it deletes only those of
+/// deleted topics.
+#[derive(Default)]
+struct Applied {
+    /// The image that was applied last.
+    image: Arc<MetadataImage>,
+    /// The last image that the logs reflect in full: the copy on disk, until this run is registered.
+    settled: Option<Arc<MetadataImage>>,
+    /// Logs that are out of use until the registration shows whether they stay.
+    undecided: BTreeSet<TopicIdPartition>,
 }
 
 struct SetupDefaults {
@@ -103,14 +114,15 @@ impl ReplicaManager {
     /// Applies a new image to the replicas. Blocks on the disk if logs are created or deleted.
     pub fn apply(&self, change: &ImageChange) {
         let mut applied = self.applied.lock();
-        *applied = Arc::clone(&change.image);
         let image = &change.image;
+        applied.image = Arc::clone(image);
+        applied.settled.get_or_insert_with(|| Arc::clone(image));
         self.refill_limit.set(image.cluster_config().refill_rate);
         if image.level() >= PLACING_SINCE {
             self.store.place_from(PLACE_FROM_BYTES);
         }
         match &change.delta {
-            None => self.apply_all(image),
+            None => self.apply_all(&mut applied),
             Some(delta) => {
                 for topic in delta.deleted_topics().keys() {
                     self.remove_topic(*topic);
@@ -130,27 +142,41 @@ impl ReplicaManager {
                     }
                 }
                 for id in ids {
-                    self.apply_partition(image, id);
+                    self.apply_partition(&mut applied, id);
                 }
             }
         }
+        if self.is_registered_in(image) {
+            let undecided = std::mem::take(&mut applied.undecided).into_iter();
+            for id in undecided.filter(|id| !self.is_placed_here(image, *id)) {
+                self.remove(id);
+            }
+            applied.settled = Some(Arc::clone(image));
+        }
+    }
+
+    fn is_registered_in(&self, image: &MetadataImage) -> bool {
+        image.is_registered(self.node_id, self.incarnation)
     }
 
     /// Applies the last image again, for replicas that could not be created before. It must be the
     /// last one: an image that the caller has may be older.
     pub fn apply_again(&self) {
-        let applied = self.applied.lock();
-        self.apply_all(&applied);
+        self.apply_all(&mut self.applied.lock());
     }
 
-    fn apply_all(&self, image: &MetadataImage) {
+    fn apply_all(&self, applied: &mut Applied) {
+        let image = &applied.image;
         let local: BTreeSet<_> = image.partitions_with_replica(self.node_id).collect();
         let known: Vec<_> = self.replicas.read().keys().copied().collect();
         for id in known.into_iter().filter(|id| !local.contains(id)) {
-            self.remove(id);
+            match applied.image.partition(id) {
+                Some(_) => self.apply_partition(applied, id),
+                None => self.remove(id),
+            }
         }
         for id in local {
-            self.apply_partition(image, id);
+            self.apply_partition(applied, id);
         }
     }
 
@@ -162,19 +188,22 @@ impl ReplicaManager {
             if self.is_placed_here(image, id) || self.get(id).is_some() {
                 continue;
             }
-            let holds_none = |log: &Arc<PartitionLog>| log.log_start() == log.log_end();
-            if self.store.get(id).as_ref().is_some_and(holds_none) {
-                self.remove(id);
-                continue;
-            }
-            match self.store.set_aside(id) {
-                Ok(path) => tracing::warn!(partition = %id, path = %path.display(),
-                    "the metadata does not assign this log to this broker; it was set aside"),
-                Err(error) => {
-                    tracing::error!(partition = %id, %error, "cannot set a stray log aside")
-                }
+            if let Err(error) = self.set_aside(id) {
+                tracing::error!(partition = %id, %error, "cannot set a stray log aside");
             }
         }
+    }
+
+    fn set_aside(&self, id: TopicIdPartition) -> Result<(), LogError> {
+        let holds_none = |log: &Arc<PartitionLog>| log.log_start() == log.log_end();
+        if self.store.get(id).as_ref().is_some_and(holds_none) {
+            self.remove(id);
+            return Ok(());
+        }
+        let path = self.store.set_aside(id)?;
+        tracing::warn!(partition = %id, path = %path.display(),
+            "the metadata does not assign this log to this broker; it was set aside");
+        Ok(())
     }
 
     fn is_placed_here(&self, image: &MetadataImage, id: TopicIdPartition) -> bool {
@@ -251,14 +280,49 @@ impl ReplicaManager {
         }
     }
 
-    fn apply_partition(&self, image: &MetadataImage, id: TopicIdPartition) {
+    /// Discards the log of an assignment that has ended. That includes a replica that was removed
+    /// and added again: meanwhile the others may have removed tombstones and markers that its
+    /// records need. Returns whether the partition may have a replica here now.
+    fn discard_outdated_log(
+        &self,
+        applied: &mut Applied,
+        id: TopicIdPartition,
+        partition: &PartitionImage,
+    ) -> bool {
+        let is_assigned = partition.replicas.contains(&self.node_id);
+        let settled = applied.settled.as_ref().and_then(|it| it.partition(id));
+        let is_outdated = match is_assigned {
+            true => partition.is_added_since(self.node_id, settled) && self.store.get(id).is_some(),
+            false => self.get(id).is_some(),
+        };
+        if !is_outdated {
+            return is_assigned;
+        }
+        self.retire(id);
+        if !self.is_registered_in(&applied.image) {
+            applied.undecided.insert(id);
+            return false;
+        }
+        if !is_assigned {
+            self.remove(id);
+        } else if settled.is_some() {
+            tracing::info!(partition = %id, "the replica was added again; deleting its old log");
+            self.remove(id);
+        } else if let Err(error) = self.set_aside(id) {
+            self.fail(format!(
+                "cannot set the old log of partition {id} aside: {error}"
+            ));
+            return false;
+        }
+        is_assigned
+    }
+
+    fn apply_partition(&self, applied: &mut Applied, id: TopicIdPartition) {
+        let image = &Arc::clone(&applied.image);
         let (Some(topic), Some(partition)) = (image.topic(id.topic), image.partition(id)) else {
             return;
         };
-        if !partition.replicas.contains(&self.node_id) {
-            if self.get(id).is_some() {
-                self.remove(id);
-            }
+        if !self.discard_outdated_log(applied, id, partition) {
             return;
         }
         // Other nodes may still count on the lost data. The replica starts again only after the
@@ -267,7 +331,7 @@ impl ReplicaManager {
             return;
         }
         let registration = image.brokers.get(&self.node_id);
-        let this_run = registration.is_some_and(|it| it.incarnation == self.incarnation);
+        let this_run = self.is_registered_in(image);
         // Until this run is registered, the metadata may count on records that a new or restored
         // directory lacks, or on a log that later metadata had deleted. Consumers and followers
         // must not take an empty or older log for the leader's.

@@ -70,6 +70,7 @@ impl MetadataDelta {
             elr: Vec::new(),
             adding: Vec::new(),
             removing: Vec::new(),
+            catching_up: Vec::new(),
             leader: Some(record.leader),
             leader_epoch: LeaderEpoch(0),
             partition_epoch: PartitionEpoch(0),
@@ -85,7 +86,8 @@ impl MetadataDelta {
     ) -> Result<(), ReplayError> {
         let id = record.id();
         let old = self.image.partition(id);
-        let mut state = old.ok_or(ReplayError::NoSuchPartition { id })?.clone();
+        let old = old.ok_or(ReplayError::NoSuchPartition { id })?;
+        let mut state = old.clone();
         let fields = [
             (&record.replicas, &mut state.replicas),
             (&record.isr, &mut state.isr),
@@ -103,6 +105,12 @@ impl MetadataDelta {
             state.leader_epoch = state.leader_epoch.next();
         }
         state.partition_epoch = state.partition_epoch.next();
+        let added = (state.replicas.iter()).filter(|node| !old.replicas.contains(node));
+        let added = added.map(|node| (*node, state.partition_epoch));
+        let catching_up = old.catching_up.iter().copied().chain(added);
+        state.catching_up = catching_up
+            .filter(|(node, _)| state.replicas.contains(node) && !state.isr.contains(node))
+            .collect();
         self.put_partition(id, state)
     }
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use ottla_access::Access;
 use ottla_model::config::{ClusterConfig, GroupConfig, Overrides, TopicConfig};
-use ottla_model::{BrokerEpoch, ClusterId, MetadataOffset, NodeId, ProducerId};
+use ottla_model::{BrokerEpoch, ClusterId, IncarnationId, MetadataOffset, NodeId, ProducerId};
 use ottla_model::{TopicId, TopicIdPartition};
 
 pub use activations::{Activation, Activations};
@@ -102,6 +102,13 @@ impl MetadataImage {
 
     pub fn broker(&self, id: NodeId) -> Option<&BrokerRegistration> {
         self.brokers.get(&id)
+    }
+
+    /// Whether this run of the broker is registered. Then the image is newer than everything that
+    /// its earlier runs did.
+    pub fn is_registered(&self, id: NodeId, incarnation: IncarnationId) -> bool {
+        self.broker(id)
+            .is_some_and(|it| it.incarnation == incarnation)
     }
 
     /// Whether a controller was removed from the quorum, and not added again.

@@ -17,6 +17,9 @@ pub struct PartitionImage {
     pub adding: Vec<NodeId>,
     /// Replicas that a reassignment under way removes.
     pub removing: Vec<NodeId>,
+    /// The replicas that were added and have not been in sync since, each with the partition epoch
+    /// that added it. No committed record depends on their logs.
+    pub catching_up: Vec<(NodeId, PartitionEpoch)>,
     pub leader: Option<NodeId>,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: PartitionEpoch,
@@ -42,6 +45,13 @@ impl PartitionImage {
 
     pub fn is_reassigning(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
+    }
+
+    /// Whether this replica is catching up, and was added after an `earlier` state of the partition.
+    pub fn is_added_since(&self, node: NodeId, earlier: Option<&PartitionImage>) -> bool {
+        let known = earlier.map(|it| it.partition_epoch);
+        let mut catching_up = self.catching_up.iter();
+        catching_up.any(|(it, added)| *it == node && Some(*added) > known)
     }
 
     /// The first violated invariant, if any.

@@ -150,6 +150,17 @@ struct PartitionRow {
     leader_epoch: i32,
     #[prost(int32, tag = "8")]
     partition_epoch: i32,
+    /// Versions before 0.3 skip it.
+    #[prost(message, repeated, tag = "9")]
+    catching_up: Vec<CatchingUpRow>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct CatchingUpRow {
+    #[prost(int32, tag = "1")]
+    node: i32,
+    #[prost(int32, tag = "2")]
+    partition_epoch: i32,
 }
 
 impl Row {
@@ -270,6 +281,12 @@ fn partition_row(partition: &PartitionImage) -> Kind {
         leader: partition.leader.map(|leader| leader.0),
         leader_epoch: partition.leader_epoch.0,
         partition_epoch: partition.partition_epoch.0,
+        catching_up: (partition.catching_up.iter())
+            .map(|(node, epoch)| CatchingUpRow {
+                node: node.0,
+                partition_epoch: epoch.0,
+            })
+            .collect(),
     })
 }
 
@@ -438,6 +455,9 @@ impl Restore {
             elr: nodes(row.elr),
             adding: nodes(row.adding),
             removing: nodes(row.removing),
+            catching_up: (row.catching_up.iter())
+                .map(|it| (NodeId(it.node), PartitionEpoch(it.partition_epoch)))
+                .collect(),
             leader: row.leader.map(NodeId),
             leader_epoch: LeaderEpoch(row.leader_epoch),
             partition_epoch: PartitionEpoch(row.partition_epoch),

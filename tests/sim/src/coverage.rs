@@ -4,7 +4,7 @@ use crate::faults::Fault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 33] = [
+const RARE_PATHS: [&str; 34] = [
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",
@@ -29,6 +29,7 @@ const RARE_PATHS: [&str; 33] = [
     "log: loading a snapshot",
     "log: compacted",
     "log: moving partitions between brokers",
+    "log: the replica was added again",
     "log: handing over the active role",
     "log: a round of changes was not committed",
     "log: the coordinator's state could not be written",

@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 use ottla_log::RealDisk;
 use ottla_log::{Disk as _, Flushed, SimDisk, StoreConfig};
 use ottla_metadata::{
-    BrokerRegistered, Endpoint, MetadataDelta, MetadataRecord, PartitionCreated, TopicCreated,
-    TopicDeleted,
+    BrokerRegistered, Cause, Endpoint, LeaderChange, MetadataDelta, MetadataRecord,
+    PartitionChanged, PartitionCreated, TopicCreated, TopicDeleted, snapshot_from_bytes,
+    snapshot_to_bytes,
 };
 use ottla_model::batch::{BatchBuilder, NewRecord};
 use ottla_model::compression::Compression;
@@ -265,4 +266,155 @@ async fn a_restarted_leader_waits_for_its_followers() {
         let latest = manager.get(ID).unwrap().with_core(Partition::latest_offset);
         assert_eq!(latest, Err(ottla_model::ErrorCode::OffsetNotAvailable));
     }
+}
+
+/// Broker 2 leads these replicas, in a new leader epoch.
+fn reassigned(replicas: &[i32], isr: &[i32]) -> MetadataRecord {
+    let nodes = |ids: &[i32]| Some(ids.iter().copied().map(NodeId).collect());
+    MetadataRecord::PartitionChanged(PartitionChanged {
+        replicas: nodes(replicas),
+        isr: nodes(isr),
+        leader: Some(LeaderChange::To(NodeId(2))),
+        ..PartitionChanged::new(ID, Cause::Reassignment)
+    })
+}
+
+fn removed() -> MetadataRecord {
+    reassigned(&[2], &[2])
+}
+
+fn added() -> MetadataRecord {
+    reassigned(&[2, 1], &[2])
+}
+
+/// The registration of a `Restarted` broker.
+fn registered_again() -> MetadataRecord {
+    let mut record = registered(1);
+    if let MetadataRecord::BrokerRegistered(it) = &mut record {
+        it.incarnation = IncarnationId::from_bytes([9; 16]);
+    }
+    record
+}
+
+/// Broker 1 after a restart. Its log has one record.
+struct Restarted {
+    manager: ReplicaManager,
+    image: Arc<MetadataImage>,
+    disk: Arc<SimDisk>,
+    _dir: tempfile::TempDir,
+}
+
+impl Restarted {
+    /// `saved` are the records in its copy of the metadata.
+    fn with(saved: &[MetadataRecord]) -> Restarted {
+        let (dir, disk) = (tempfile::tempdir().unwrap(), Arc::default());
+        let manager = manager_with(dir.path(), Arc::clone(&disk), |config| {
+            config.incarnation = IncarnationId::from_bytes([9; 16]);
+            config.identity.directory_id = DirectoryId::from_random(1);
+        });
+        let mut broker = Restarted {
+            manager,
+            image: Arc::default(),
+            disk,
+            _dir: dir,
+        };
+        broker.append();
+        broker.load_snapshot(saved);
+        broker
+    }
+
+    fn append(&self) {
+        let settings = log_settings(&TopicConfig::default());
+        let log = self.manager.store.get_or_create(ID, settings).unwrap();
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.push(&NewRecord::default()).unwrap();
+        log.append(1, batch.build().unwrap()).unwrap();
+    }
+
+    fn replay(&mut self, records: &[MetadataRecord]) {
+        let change = change(&self.image, records);
+        self.manager.apply(&change);
+        self.image = change.image;
+    }
+
+    fn load_snapshot(&mut self, records: &[MetadataRecord]) {
+        let bytes = snapshot_to_bytes(&change(&self.image, records).image);
+        self.image = Arc::new(snapshot_from_bytes(&bytes).unwrap());
+        self.manager.apply(&ImageChange {
+            image: Arc::clone(&self.image),
+            delta: None,
+        });
+    }
+
+    fn log_end(&self) -> Option<i64> {
+        self.manager.store.get(ID).map(|log| log.log_end().0)
+    }
+
+    fn logs_set_aside(&self) -> usize {
+        let kept = self.disk.list(Path::new("/log/stray"));
+        kept.map_or(0, |kept| kept.len())
+    }
+}
+
+const WAYS_TO_LEARN: [fn(&mut Restarted, &[MetadataRecord]); 2] =
+    [Restarted::replay, Restarted::load_snapshot];
+
+/// Meanwhile the other replicas may have removed tombstones and markers that the old log needs.
+#[tokio::test]
+async fn a_replica_that_was_removed_and_added_unnoticed_starts_empty() {
+    for learn in WAYS_TO_LEARN {
+        let mut broker = Restarted::with(&created(&[2, 1]));
+        learn(&mut broker, &[removed(), added()]);
+        assert!(broker.manager.get(ID).is_none());
+        learn(&mut broker, &[registered_again()]);
+        assert_eq!(broker.log_end(), Some(0));
+        // The same happens to a running broker, also in the middle of a copy.
+        broker.append();
+        learn(&mut broker, &[removed(), added()]);
+        assert_eq!(broker.log_end(), Some(0));
+        assert!(broker.manager.get(ID).is_some());
+        assert_eq!(broker.logs_set_aside(), 0);
+    }
+}
+
+#[tokio::test]
+async fn a_copy_continues_after_a_restart_and_a_leader_change() {
+    for learn in WAYS_TO_LEARN {
+        let saved = [created(&[2, 1]), vec![removed(), added()]].concat();
+        let mut broker = Restarted::with(&saved);
+        learn(&mut broker, &[registered_again()]);
+        learn(&mut broker, &[added()]);
+        assert_eq!(broker.log_end(), Some(1));
+    }
+}
+
+/// The log may be that of a later assignment, and hold the only copy of committed records.
+#[tokio::test]
+async fn a_removal_deletes_no_log_before_the_broker_is_registered() {
+    for learn in WAYS_TO_LEARN {
+        let in_sync = vec![added(), reassigned(&[2, 1], &[2, 1])];
+        for (later, log_end) in [(in_sync, Some(1)), (vec![], None)] {
+            let mut broker = Restarted::with(&created(&[2, 1]));
+            for record in [vec![removed()], later].concat() {
+                learn(&mut broker, &[record]);
+                assert_eq!(broker.log_end(), Some(1));
+            }
+            learn(&mut broker, &[registered_again()]);
+            assert_eq!(broker.log_end(), log_end);
+        }
+    }
+}
+
+/// Restored controllers may not know that the move has ended, and that this log has the records.
+#[tokio::test]
+async fn without_a_copy_of_the_metadata_the_log_of_an_added_replica_is_set_aside() {
+    let mut broker = Restarted::with(&[]);
+    broker.replay(
+        &[
+            created(&[2, 1]),
+            vec![removed(), added(), registered_again()],
+        ]
+        .concat(),
+    );
+    assert_eq!((broker.log_end(), broker.logs_set_aside()), (Some(0), 1));
 }
