@@ -47,7 +47,7 @@ pub struct ReplicaManager {
 struct Applied {
     /// The image that was applied last.
     image: Arc<MetadataImage>,
-    /// The last image that the logs reflect in full: the copy on disk, until this run is registered.
+    /// The last image that the logs reflect in full: the saved copy, until this run is registered.
     settled: Option<Arc<MetadataImage>>,
     /// Logs that are out of use until the registration shows whether they stay.
     undecided: BTreeSet<TopicIdPartition>,

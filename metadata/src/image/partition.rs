@@ -47,7 +47,7 @@ impl PartitionImage {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
-    /// Whether this replica is catching up, and was added after an `earlier` state of the partition.
+    /// Whether this replica is catching up, and was added after an `earlier` state.
     pub fn is_added_since(&self, node: NodeId, earlier: Option<&PartitionImage>) -> bool {
         let known = earlier.map(|it| it.partition_epoch);
         let mut catching_up = self.catching_up.iter();
