@@ -165,6 +165,12 @@ async function resetGroup(page, visitor) {
   await page.goto("/");
   const late = page.locator("#live tr", { has: page.getByRole("link", { name: GROUP }) });
   await late.getByText("1m").waitFor();
+  // A link is not replaced when the figures beside it change.
+  const link = await late.getByRole("link", { name: GROUP }).elementHandle();
+  const shown = await link.evaluate((it) => it.closest("tr").textContent);
+  await page.waitForFunction(
+    ([it, shown]) => !it.isConnected || it.closest("tr").textContent !== shown, [link, shown]);
+  assert(await link.evaluate((it) => it.isConnected), "the link was replaced");
   // A slow click counts, although the group's lag changes meanwhile.
   const click = late.getByRole("link", { name: GROUP }).click({ delay: 2_500 });
   await send(TOPIC, [order(ORDERS + 35, since)]);

@@ -25,7 +25,21 @@ function tellFailure(error) {
   tell(isRefused ? `Not current: ${error.message}` : "No answer from this broker; trying again.");
 }
 
-// Puts an element in the place of an older one. The focus and the tables' positions stay.
+// Replaces only the nodes that differ, so that a link stays under the pointer while figures
+// change. Returns the node that stands in the old one's place.
+function patch(old, fresh) {
+  if (old.isEqualNode(fresh)) return old;
+  if (!old.cloneNode().isEqualNode(fresh.cloneNode())) {
+    old.replaceWith(fresh);
+    return fresh;
+  }
+  const [before, after] = [[...old.childNodes], [...fresh.childNodes]];
+  before.forEach((child, at) => (at < after.length ? patch(child, after[at]) : child.remove()));
+  for (const child of after.slice(before.length)) old.append(child);
+  return old;
+}
+
+// Makes an element equal to a newer one. The focus and the tables' positions stay.
 function renew(old, fresh) {
   const focused = old.contains(document.activeElement) ? document.activeElement : null;
   const href = focused?.getAttribute("href");
@@ -33,9 +47,9 @@ function renew(old, fresh) {
     [...within.querySelectorAll("a, .scroll")].filter((it) => it.getAttribute("href") === href);
   const index = focused ? alike(old).indexOf(focused) : -1;
   const scrolled = [...old.querySelectorAll(".scroll")].map((it) => it.scrollLeft);
-  old.replaceWith(document.adoptNode(fresh));
-  fresh.querySelectorAll(".scroll").forEach((it, at) => { it.scrollLeft = scrolled[at] ?? 0; });
-  alike(fresh)[index]?.focus({ preventScroll: true });
+  const now = patch(old, fresh);
+  now.querySelectorAll(".scroll").forEach((it, at) => { it.scrollLeft = scrolled[at] ?? 0; });
+  alike(now)[index]?.focus({ preventScroll: true });
 }
 
 function isSelected(element) {
@@ -50,7 +64,7 @@ for (const type of ["pointerup", "pointercancel"]) {
   addEventListener(type, () => { isPressed = false; }, true);
 }
 
-// Elements with data-live are replaced by what the server shows now.
+// Elements with data-live follow what the server shows now.
 async function refresh() {
   for (let took = 0; ; ) {
     // Pages that take long, as those of large clusters, are asked for less often.
