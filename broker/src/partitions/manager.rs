@@ -1,5 +1,7 @@
 //! All replicas of this broker, and how metadata changes are applied to them.
 
+mod disposal;
+
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -13,6 +15,7 @@ use ottla_model::{IncarnationId, NodeId, Offset, TopicId, TopicIdPartition};
 use ottla_shell::error_chain;
 use parking_lot::{Mutex, RwLock};
 
+use self::disposal::Disposal;
 use crate::base::config::BrokerConfig;
 use crate::base::identity::BrokerIdentity;
 use crate::cluster::image::ImageChange;
@@ -147,10 +150,12 @@ impl ReplicaManager {
             }
         }
         if self.is_registered_in(image) {
-            let undecided = std::mem::take(&mut applied.undecided).into_iter();
-            for id in undecided.filter(|id| !self.is_placed_here(image, *id)) {
-                self.remove(id);
+            for id in applied.undecided.clone() {
+                if !self.is_placed_here(image, id) {
+                    self.apply_unassigned(&mut applied, id);
+                }
             }
+            applied.undecided.clear();
             applied.settled = Some(Arc::clone(image));
         }
     }
@@ -170,13 +175,18 @@ impl ReplicaManager {
         let local: BTreeSet<_> = image.partitions_with_replica(self.node_id).collect();
         let known: Vec<_> = self.replicas.read().keys().copied().collect();
         for id in known.into_iter().filter(|id| !local.contains(id)) {
-            match applied.image.partition(id) {
-                Some(_) => self.apply_partition(applied, id),
-                None => self.remove(id),
-            }
+            self.apply_unassigned(applied, id);
         }
         for id in local {
             self.apply_partition(applied, id);
+        }
+    }
+
+    /// Ends a replica that was moved away, or whose topic was deleted.
+    fn apply_unassigned(&self, applied: &mut Applied, id: TopicIdPartition) {
+        match applied.image.partition(id) {
+            Some(_) => self.apply_partition(applied, id),
+            None => self.remove(id),
         }
     }
 
@@ -202,7 +212,7 @@ impl ReplicaManager {
         }
         let path = self.store.set_aside(id)?;
         tracing::warn!(partition = %id, path = %path.display(),
-            "the metadata does not assign this log to this broker; it was set aside");
+            "this log belongs to no current assignment of this broker; it was set aside");
         Ok(())
     }
 
@@ -280,9 +290,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Discards the log of an assignment that has ended. That includes a replica that was removed
-    /// and added again: meanwhile the others may have removed tombstones and markers that its
-    /// records need. Returns whether the partition may have a replica here now.
+    /// Discards the log of an assignment that has ended. Returns whether the partition may have a
+    /// replica here now.
     fn discard_outdated_log(
         &self,
         applied: &mut Applied,
@@ -290,30 +299,37 @@ impl ReplicaManager {
         partition: &PartitionImage,
     ) -> bool {
         let is_assigned = partition.replicas.contains(&self.node_id);
-        let settled = applied.settled.as_ref().and_then(|it| it.partition(id));
-        let is_outdated = match is_assigned {
-            true => partition.is_added_since(self.node_id, settled) && self.store.get(id).is_some(),
-            false => self.get(id).is_some(),
-        };
-        if !is_outdated {
+        let Some(disposal) = disposal::decide(disposal::Facts {
+            local: self.node_id,
+            partition,
+            settled: applied.settled.as_ref().and_then(|it| it.partition(id)),
+            has_log: self.store.get(id).is_some(),
+            had_replica: self.get(id).is_some() || applied.undecided.contains(&id),
+            is_registered: self.is_registered_in(&applied.image),
+        }) else {
             return is_assigned;
-        }
+        };
         self.retire(id);
-        if !self.is_registered_in(&applied.image) {
-            applied.undecided.insert(id);
-            return false;
+        match disposal {
+            Disposal::Defer => {
+                applied.undecided.insert(id);
+                return false;
+            }
+            Disposal::Delete if is_assigned => {
+                tracing::info!(partition = %id, "the replica was added again; deleting its log");
+                self.remove(id);
+            }
+            Disposal::Delete => self.remove(id),
+            Disposal::SetAside => {
+                if let Err(error) = self.set_aside(id) {
+                    self.fail(format!(
+                        "cannot set the old log of partition {id} aside: {error}"
+                    ));
+                    return false;
+                }
+            }
         }
-        if !is_assigned {
-            self.remove(id);
-        } else if settled.is_some() {
-            tracing::info!(partition = %id, "the replica was added again; deleting its old log");
-            self.remove(id);
-        } else if let Err(error) = self.set_aside(id) {
-            self.fail(format!(
-                "cannot set the old log of partition {id} aside: {error}"
-            ));
-            return false;
-        }
+        applied.undecided.remove(&id);
         is_assigned
     }
 

@@ -418,3 +418,17 @@ async fn without_a_copy_of_the_metadata_the_log_of_an_added_replica_is_set_aside
     );
     assert_eq!((broker.log_end(), broker.logs_set_aside()), (Some(0), 1));
 }
+
+/// Without that copy nothing shows that the log belongs to the assignment that ended.
+#[tokio::test]
+async fn without_a_copy_of_the_metadata_the_log_of_a_removed_replica_is_set_aside() {
+    let in_turn = vec![vec![removed()], vec![registered_again()]];
+    for changes in [vec![in_turn.concat()], in_turn] {
+        let mut broker = Restarted::with(&[]);
+        broker.replay(&created(&[2, 1]));
+        for records in changes {
+            broker.replay(&records);
+        }
+        assert_eq!((broker.log_end(), broker.logs_set_aside()), (None, 1));
+    }
+}
