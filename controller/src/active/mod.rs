@@ -16,6 +16,7 @@ use ottla_model::limits::CONTROLLER_QUEUE_MAX;
 use ottla_model::{BrokerEpoch, ErrorCode, Instant, MetadataOffset, NodeId};
 use ottla_shell::Clock;
 use parking_lot::Mutex;
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use crate::metrics::Measures;
@@ -92,12 +93,8 @@ impl Decisions {
             return Err(not_active(status));
         }
         let (answer, decided) = oneshot::channel();
-        if self.asks.try_send(Ask { request, answer }).is_err() {
-            let message = format!(
-                "the active controller's queue is full ({CONTROLLER_QUEUE_MAX} requests); try again later"
-            );
-            return Err(ApiError::new(ErrorCode::ThrottlingQuotaExceeded, message));
-        }
+        let queued = self.asks.try_send(Ask { request, answer });
+        queued.map_err(|error| not_queued(&error))?;
         match tokio::time::timeout(timeout, decided).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(no_quorum(
@@ -177,6 +174,49 @@ pub fn not_active(status: QuorumStatus) -> ApiError {
     }
 }
 
+fn not_queued(error: &TrySendError<Ask>) -> ApiError {
+    match error {
+        TrySendError::Full(_) => ApiError::new(
+            ErrorCode::ThrottlingQuotaExceeded,
+            format!(
+                "the active controller's queue is full ({CONTROLLER_QUEUE_MAX} requests); try \
+                 again later"
+            ),
+        ),
+        TrySendError::Closed(_) => {
+            ApiError::new(ErrorCode::NotController, "this controller is stopping")
+        }
+    }
+}
+
 fn no_quorum(message: &str) -> ApiError {
     ApiError::new(ErrorCode::NoControllerQuorum, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_controller_core::ControllerConfig;
+    use ottla_metadata::QuorumChanged;
+    use ottla_shell::metrics::Metrics;
+
+    use super::*;
+
+    /// The caller then asks another controller.
+    #[tokio::test]
+    async fn a_stopping_controller_is_not_active() {
+        let (_sender, status) = watch::channel(QuorumStatus {
+            is_leader: true,
+            ..QuorumStatus::default()
+        });
+        let core = ControllerCore::new(ControllerConfig::default());
+        let measures = Arc::new(Measures::new(&Metrics::new()));
+        let (decisions, _, asks) = Decisions::new(core, Clock::start(), measures, status);
+        drop(asks);
+        let request = Request::ChangeQuorum(QuorumChanged {
+            controller: NodeId(2),
+            endpoint: None,
+        });
+        let refused = decisions.ask(request, Duration::from_secs(1)).await;
+        assert_eq!(refused.unwrap_err().code, ErrorCode::NotController);
+    }
 }
