@@ -42,6 +42,7 @@ use ottla_proto::v1;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use tonic::Status;
 
 pub use guard::{Guard, OnFatal};
@@ -52,6 +53,9 @@ pub use types::Applied;
 use types::{EntryData, TypeConfig, node_id};
 pub use view::{MemberView, QuorumView};
 
+/// How often a new leader checks whether all voters have answered it.
+const CONTACT_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
 /// The leader and the membership, as this node knows them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct QuorumStatus {
@@ -59,6 +63,8 @@ pub struct QuorumStatus {
     pub term: u64,
     /// Whether this node leads, and a majority has followed it lately.
     pub is_leader: bool,
+    /// When `is_leader` became true in this term.
+    pub leader_since: Option<Instant>,
     /// Whether the quorum has been founded, as far as this node knows.
     pub has_members: bool,
     /// One more than the index in the log of the membership that this node goes by; 0 before
@@ -177,10 +183,19 @@ impl Quorum {
         )
     }
 
-    /// The members of the quorum.
-    pub fn members(&self) -> Vec<quorum::Member> {
-        self.view()
-            .members(self.guard().identity().node_id, self.lease * 2)
+    /// The members of the quorum. A new leader first gives every voter the time to answer it, so
+    /// that one that is only slower than the majority does not count as down.
+    pub async fn members(&self) -> Vec<quorum::Member> {
+        let (me, timeout) = (self.guard().identity().node_id, self.lease * 2);
+        loop {
+            let since = self.member.status.borrow().leader_since;
+            let is_new = since.is_some_and(|since| since.elapsed() < timeout);
+            let members = self.view().members(me, timeout);
+            if !is_new || members.iter().all(|it| it.is_heard || !it.is_voter) {
+                return members;
+            }
+            tokio::time::sleep(CONTACT_POLL_INTERVAL).await;
+        }
     }
 
     /// Where a controller is reached.

@@ -10,6 +10,7 @@ use openraft::errors::Fatal;
 use openraft::{RaftMetrics, ServerState};
 use ottla_metadata::Endpoint;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::QuorumStatus;
 use super::address_book::Listed;
@@ -86,10 +87,15 @@ impl StatusFollower {
         let leads = metrics.state == ServerState::Leader;
         let is_running = metrics.running_state.is_ok();
         let leader = metrics.current_leader.map(node_id);
+        let is_leader = is_running && leads && is_followed;
+        let before = *self.sender.borrow();
+        let since = before.leader_since;
+        let since = since.filter(|_| before.term == metrics.current_term);
         let status = QuorumStatus {
             leader: leader.filter(|_| is_running && (!leads || is_followed)),
             term: metrics.current_term,
-            is_leader: is_running && leads && is_followed,
+            is_leader,
+            leader_since: is_leader.then(|| since.unwrap_or_else(Instant::now)),
             has_members: !directories.is_empty(),
             membership,
         };

@@ -24,6 +24,7 @@ pub async fn serve(
     handler: &ControllerHandler,
     request: v1::ChangeQuorumRequest,
 ) -> Result<v1::ChangeQuorumResponse, ApiError> {
+    let members = handler.quorum.members().await;
     let status = *handler.decisions.status().borrow();
     if !status.is_leader {
         return Err(not_active(status));
@@ -41,7 +42,7 @@ pub async fn serve(
     let facts = Facts {
         image: &handler.feed.current().image,
         active: handler.quorum.guard().identity().node_id,
-        members: &handler.quorum.members(),
+        members: &members,
         found: found.as_ref(),
     };
     let plan = plan(facts, &wanted)?;

@@ -4,6 +4,7 @@
 // A test that cannot go on says so by panicking, in its helpers too.
 #![allow(clippy::unwrap_used)]
 
+mod changing;
 mod contacts;
 mod founding;
 mod harness;
