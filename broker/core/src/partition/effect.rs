@@ -128,6 +128,11 @@ pub enum ProduceFault {
     NotLeader,
     #[error("the partition's leader changed before the batch was committed; it may be lost")]
     LeadershipLost,
+    #[error(
+        "the batch does not continue its producer's sequence here, and in-sync replica {follower} \
+         does not follow this broker; the partition may have a new leader"
+    )]
+    LeadershipInDoubt { follower: NodeId },
     #[error("leader epoch {given} is outdated; the partition is at leader epoch {current}")]
     FencedLeaderEpoch {
         given: LeaderEpoch,
@@ -178,9 +183,9 @@ impl ProduceFault {
     pub fn code(self) -> ErrorCode {
         match self {
             ProduceFault::NotAssigned => ErrorCode::UnknownTopicOrPartition,
-            ProduceFault::NotLeader | ProduceFault::LeadershipLost => {
-                ErrorCode::NotLeaderOrFollower
-            }
+            ProduceFault::NotLeader
+            | ProduceFault::LeadershipLost
+            | ProduceFault::LeadershipInDoubt { .. } => ErrorCode::NotLeaderOrFollower,
             ProduceFault::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             ProduceFault::UnknownLeaderEpoch { .. } => ErrorCode::UnknownLeaderEpoch,
             ProduceFault::ProducersLoading => ErrorCode::LeaderNotAvailable,

@@ -10,6 +10,7 @@ use super::leader::Leading;
 use super::parked::{PARKED_PRODUCES_MAX, WaitFor};
 use super::transactions::Earlier;
 use super::{Partition, State};
+use crate::producers::SequenceError;
 
 /// The end offset of an accepted write, and the acknowledgement that its producer will get.
 struct Accepted {
@@ -49,7 +50,8 @@ impl Partition {
             TimestampType::LogAppendTime => Some(produce.wall_ms),
             TimestampType::CreateTime => None,
         };
-        if let Some(earlier) = leading.endings.earlier(&produce, producers)? {
+        let earlier = leading.endings.earlier(&produce, producers);
+        if let Some(earlier) = earlier.map_err(|fault| unless_replaced(leading, fault))? {
             let batch = match earlier {
                 Earlier::Batch(batch) => Some(batch),
                 Earlier::Marker => None,
@@ -172,6 +174,19 @@ impl Partition {
             let result = Err(self.produce_error(fault));
             effects.push(Effect::Reply { reply, result });
         }
+    }
+}
+
+/// A leader that was replaced, and does not know it yet, lacks the batches that its successor has
+/// acknowledged. So a sequence gap is final only while all in-sync replicas follow.
+fn unless_replaced(leading: &Leading, fault: ProduceFault) -> ProduceFault {
+    let mut followers = leading.followers.iter();
+    let absent = followers.find(|(id, it)| leading.isr.is_committed(**id) && !it.is_connected());
+    match (fault, absent) {
+        (ProduceFault::Sequence(SequenceError::OutOfOrder { .. }), Some((&follower, _))) => {
+            ProduceFault::LeadershipInDoubt { follower }
+        }
+        _ => fault,
     }
 }
 

@@ -363,6 +363,9 @@ fn hand_over(
     for stop in message.stops {
         if let Ok(id) = topic_id_partition(&stop.topic_id, stop.partition, "stops") {
             link.stop(id);
+            if let Some(replica) = broker.manager.get(id) {
+                replica.follower_gone(link);
+            }
         }
     }
     for state in message.states {

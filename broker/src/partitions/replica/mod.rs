@@ -280,7 +280,8 @@ impl Replica {
         }
     }
 
-    /// A follower's stream ended. Has no effect if the follower has opened another one since.
+    /// A follower's stream ended, or no longer carries this partition. Has no effect if the
+    /// follower has opened another one since.
     pub fn follower_gone(&self, link: &Arc<FollowerLink>) {
         let now = self.context.clock.now();
         let follower = link.follower();

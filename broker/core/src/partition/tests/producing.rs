@@ -232,6 +232,23 @@ fn a_sequence_gap_is_refused_and_nothing_is_appended() {
     assert_eq!(leader.core.log_end(), Offset(2));
 }
 
+/// The missing batches may be with a later leader, of which this one has not heard yet.
+#[test]
+fn a_sequence_gap_is_retriable_while_an_in_sync_follower_does_not_follow() {
+    let mut leader = Replica::leader_with_followers();
+    leader.produce_batch(Acks::None, producer_batch(4, 0, 0, 2));
+    let gap = |leader: &mut Replica| {
+        let effects = leader.produce_batch(Acks::All, producer_batch(4, 0, 3, 1));
+        failures(&effects)[0].1
+    };
+    let follower = NodeId(3);
+    leader.step(Input::FollowerGone { follower });
+    assert_eq!(gap(&mut leader), ErrorCode::NotLeaderOrFollower);
+    leader.step(Input::Assignment(assignment(1, 1, 2, &[1, 2])));
+    assert_eq!(gap(&mut leader), ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(leader.core.log_end(), Offset(2));
+}
+
 #[test]
 fn an_idempotent_retry_is_recognised_by_the_next_leader() {
     let mut replica = Replica::follower(&[], 0);
