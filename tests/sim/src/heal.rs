@@ -24,6 +24,9 @@ use crate::world::{dice, os, sleep_ms};
 const TIMEOUT_MS: u64 = 90_000;
 /// Long enough for a whole log over the slowest connection.
 const REQUEST_TIMEOUT_MS: u64 = 20_000;
+/// A scan goes on after errors for so long. It may take longer than a step, and the balancer may
+/// move a leader meanwhile.
+const LEADER_MOVE_MS: u64 = 5_000;
 /// The most connections and tasks of an idle node, for each node of the cluster and in all.
 const CONNECTIONS_PER_NODE: usize = 12;
 const TASKS_PER_NODE: usize = 30;
@@ -271,9 +274,17 @@ async fn scan(
             .await
             .map_err(failed)?;
     }
+    let mut progressed_at = os::now();
     loop {
         let before = cursor.position;
-        cursor.fetch(client, 1 << 20, 0).await.map_err(failed)?;
+        match cursor.fetch(client, 1 << 20, 0).await {
+            Ok(_) => progressed_at = os::now(),
+            Err(_) if os::now() < progressed_at + LEADER_MOVE_MS => {
+                sleep_ms(200).await;
+                continue;
+            }
+            Err(failure) => return Err(failed(failure)),
+        }
         if cursor.position >= end {
             return Ok(cursor.delivered);
         }
