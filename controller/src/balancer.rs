@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_controller_core::Request;
-use ottla_controller_core::balance::{self, Move, Pace};
+use ottla_controller_core::balance::{self, Move, Pace, Spread};
 use ottla_metadata::LEVEL_0_2;
 use ottla_model::admin::{AdminRequest, Reassign};
 use ottla_shell::env::spawn_blocking;
@@ -65,14 +65,16 @@ impl Balancer {
         let end = image.offset;
         let looking = spawn_blocking(move || {
             let bytes_of = |id| sizes.get(&id).copied().unwrap_or(0);
-            let is_uneven = config.balances && balance::is_uneven(&image, &bytes_of);
-            (is_uneven, balance::next_moves(&image, evens, &bytes_of))
+            let spread = match config.balances {
+                true => balance::spread(&image, &bytes_of),
+                false => Spread::Even,
+            };
+            (spread, balance::next_moves(&image, evens, &bytes_of))
         });
-        let Ok((is_uneven, moves)) = looking.await else {
+        let Ok((spread, moves)) = looking.await else {
             return;
         };
-        self.pace
-            .looked(end, is_uneven, evens, moves.is_some(), now);
+        self.pace.looked(end, spread, evens, moves.is_some(), now);
         if let Some(moves) = moves.filter(|it| !it.is_empty()) {
             self.begin(moves).await;
         }

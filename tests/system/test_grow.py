@@ -44,6 +44,17 @@ def brokers(cluster):
     return {it["id"]: it for it in json.loads(cluster.run("broker", "list", "-o", "json"))}
 
 
+def load_share(cluster, broker):
+    """A broker's part of the load that the balancer evens: half the replicas, half their bytes."""
+    held = {it: json.loads(cluster.run("broker", "describe", str(it), "-o", "json"))["replicas"]
+            for it in brokers(cluster)}
+    sizes = {it: sum(replica["size_bytes"] or 0 for replica in held[it]) for it in held}
+    if not all(sizes.values()):
+        # A broker does not answer, or has nothing yet.
+        return 0
+    return (len(held[broker]) / sum(map(len, held.values())) + sizes[broker] / sum(sizes.values())) / 2
+
+
 def wait_for_moves(cluster):
     command = ("partition", "reassign", "status", "-o", "json")
     wait_for("partitions move", lambda: json.loads(cluster.run(*command)), 180)
@@ -86,9 +97,9 @@ def test_brokers_come_and_go(cluster, pytestconfig):
 
     def spread():
         new = cluster.nodes[-1]["id"]
-        share = 3 * PARTITIONS * 3 // 4
-        wait_for(f"broker {new} has its share",
-                 lambda: brokers(cluster)[new]["replicas"] >= share * 0.8, 180)
+        wait_for(f"broker {new} has its share", lambda: load_share(cluster, new) >= 0.85 / 4, 180,
+                 detail=lambda: f"{load_share(cluster, new):.3f} of the load\n" + cluster.run("broker", "list")
+                 + cluster.run("partition", "reassign", "status"))
 
     source = cluster.leading_broker("old")
     new = add_broker(cluster)

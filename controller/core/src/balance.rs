@@ -72,10 +72,17 @@ pub fn plan(image: &MetadataImage, wanted: &Wanted<'_>) -> Planned {
     }
 }
 
-/// Whether replicas, bytes or leaders are so uneven that moving some is worth it: the loads of two
-/// brokers differ by more than a quarter of the mean. False while a broker is down, which would
-/// have to be evened again when it is back.
-pub fn is_uneven(image: &MetadataImage, bytes_of: &dyn Fn(TopicIdPartition) -> u64) -> bool {
+/// How replicas, bytes and leaders are spread.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Spread {
+    Even,
+    /// Moving some is worth it: two brokers differ by more than a quarter of the mean.
+    Uneven,
+    /// Nothing is evened now, because it would have to be evened again when the broker is back.
+    BrokerDown,
+}
+
+pub fn spread(image: &MetadataImage, bytes_of: &dyn Fn(TopicIdPartition) -> u64) -> Spread {
     let wanted = Wanted {
         evens: true,
         bytes_of,
@@ -84,16 +91,19 @@ pub fn is_uneven(image: &MetadataImage, bytes_of: &dyn Fn(TopicIdPartition) -> u
     };
     let plan = Plan::new(image, &wanted);
     if !plan.is_complete() {
-        return false;
+        return Spread::BrokerDown;
     }
     let takers = || plan.sites.values().filter(|site| site.takes);
-    let spread = |load: fn(&Site<'_>) -> u128| {
+    let differs = |load: fn(&Site<'_>) -> u128| {
         let total: u128 = takers().map(load).sum();
         let mean = total / (takers().count() as u128).max(1);
         let (low, high) = (takers().map(load).min(), takers().map(load).max());
         high.unwrap_or(0) - low.unwrap_or(0) > mean / UNEVEN
     };
-    spread(|site| site.load) || spread(|site| site.leaders as u128)
+    match differs(|site| site.load) || differs(|site| site.leaders as u128) {
+        true => Spread::Uneven,
+        false => Spread::Even,
+    }
 }
 
 struct Site<'a> {
@@ -568,13 +578,13 @@ mod tests {
     #[test]
     fn small_differences_and_absent_brokers_move_nothing() {
         let mut fixture = Fixture::with_brokers(3);
-        let uneven = |fixture: &Fixture| is_uneven(fixture.image(), &|_| 0);
+        let spread = |fixture: &Fixture| spread(fixture.image(), &|_| 0);
         topic(&mut fixture, "t", &[&[1, 2, 3][..], &[2, 3, 1], &[3, 1, 2]]);
-        assert!(!uneven(&fixture));
+        assert_eq!(spread(&fixture), Spread::Even);
         fixture.start(4, 4);
-        assert!(uneven(&fixture));
+        assert_eq!(spread(&fixture), Spread::Uneven);
         fixture.disconnect(4);
         fixture.fence(4);
-        assert!(!uneven(&fixture));
+        assert_eq!(spread(&fixture), Spread::BrokerDown);
     }
 }

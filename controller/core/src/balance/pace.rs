@@ -9,7 +9,7 @@ use std::time::Duration;
 use ottla_metadata::{MetadataImage, PartitionImage};
 use ottla_model::{Instant, MetadataOffset, NodeId, TopicIdPartition};
 
-use super::{Move, Wanted, plan};
+use super::{Move, Spread, Wanted, plan};
 use crate::internal_topic::replication_factor;
 
 /// The most partitions that move at the same time.
@@ -46,25 +46,28 @@ impl Pace {
         self.uneven_since.is_some_and(|at| now.since(at) >= delay)
     }
 
-    /// Remembers what a look found: whether the cluster is uneven, and whether there is a plan.
+    /// Remembers what a look found: how even the cluster is, and whether there is a plan.
     /// `evened` tells whether the plan was to even it.
     pub fn looked(
         &mut self,
         end: MetadataOffset,
-        is_uneven: bool,
+        spread: Spread,
         evened: bool,
         is_planned: bool,
         now: Instant,
     ) {
-        match is_uneven {
-            true => _ = self.uneven_since.get_or_insert(now),
+        match spread {
+            Spread::Uneven => _ = self.uneven_since.get_or_insert(now),
+            _ if !evened => self.uneven_since = None,
             // Once it has begun, small differences are evened, too.
-            false if !evened => self.uneven_since = None,
-            false => {}
+            _ => {}
         }
-        if !is_planned && (evened || !is_uneven) {
-            self.uneven_since = None;
+        if !is_planned && (evened || spread != Spread::Uneven) {
             self.rests = Some((now, end));
+            // A broker that is down only interrupts the evening.
+            if spread != Spread::BrokerDown {
+                self.uneven_since = None;
+            }
         }
     }
 }
@@ -151,6 +154,7 @@ fn moving(image: &MetadataImage) -> impl Iterator<Item = (TopicIdPartition, &Par
 mod tests {
     use ottla_model::admin::AdminRequest;
 
+    use super::Spread::{BrokerDown, Even, Uneven};
     use super::*;
     use crate::fixture::Fixture;
 
@@ -160,21 +164,32 @@ mod tests {
     fn a_cluster_is_evened_when_it_was_uneven_for_long_and_until_it_is_even() {
         let (mut pace, end) = (Pace::default(), MetadataOffset(7));
         let (delay, mut now) = (SECOND * 10, Instant::ZERO);
-        let mut look = |is_uneven, has_moves| {
+        let mut look = |spread, has_moves| {
             now = now + SECOND;
             let evens = pace.evens(delay, now);
-            pace.looked(end, is_uneven, evens, evens && has_moves, now);
+            pace.looked(end, spread, evens, evens && has_moves, now);
             evens
         };
         // Twice for a short time, as while a broker restarts.
-        assert!((0..9).all(|_| !look(true, true)));
-        assert!(!look(false, true));
-        assert!((0..10).all(|_| !look(true, true)));
-        assert!(look(true, true));
+        assert!((0..9).all(|_| !look(Uneven, true)));
+        assert!(!look(Even, true));
+        assert!((0..10).all(|_| !look(Uneven, true)));
+        assert!(look(Uneven, true));
         // Small differences are evened, too, once it has begun.
-        assert!(look(false, true));
-        assert!(look(false, false), "nothing is left to do");
-        assert!(!look(true, true));
+        assert!(look(Even, true));
+        assert!(look(Even, false), "nothing is left to do");
+        assert!(!look(Uneven, true));
+    }
+
+    #[test]
+    fn evening_goes_on_after_a_broker_was_down() {
+        let (mut pace, end, now) = (Pace::default(), MetadataOffset(7), Instant::ZERO + SECOND);
+        pace.looked(end, Uneven, false, false, Instant::ZERO);
+        pace.looked(end, Even, true, true, now);
+        pace.looked(end, BrokerDown, true, false, now);
+        assert!(pace.evens(SECOND, now), "the brokers still differ a little");
+        pace.looked(end, Even, true, false, now);
+        assert!(!pace.evens(SECOND, now));
     }
 
     #[test]
@@ -182,9 +197,9 @@ mod tests {
         let fixture = Fixture::with_brokers(1);
         let (mut pace, image) = (Pace::default(), fixture.image());
         assert!(!pace.rests(image, Instant::ZERO));
-        pace.looked(image.offset, true, false, false, Instant::ZERO);
+        pace.looked(image.offset, Uneven, false, false, Instant::ZERO);
         assert!(!pace.rests(image, Instant::ZERO), "it is uneven");
-        pace.looked(image.offset, false, false, false, Instant::ZERO);
+        pace.looked(image.offset, Even, false, false, Instant::ZERO);
         assert!(pace.rests(image, Instant::ZERO + SECOND * 59));
         assert!(!pace.rests(image, Instant::ZERO + SECOND * 60));
         let mut changed = image.clone();
@@ -195,9 +210,9 @@ mod tests {
     #[test]
     fn time_in_which_a_broker_is_emptied_does_not_count_as_uneven() {
         let (mut pace, end) = (Pace::default(), MetadataOffset(7));
-        pace.looked(end, true, false, true, Instant::ZERO);
+        pace.looked(end, Uneven, false, true, Instant::ZERO);
         assert!(pace.evens(SECOND, Instant::ZERO + SECOND));
-        pace.looked(end, false, false, true, Instant::ZERO + SECOND);
+        pace.looked(end, Even, false, true, Instant::ZERO + SECOND);
         assert!(!pace.evens(SECOND, Instant::ZERO + SECOND * 2));
     }
 
