@@ -25,6 +25,10 @@ use clap::Parser;
 use crate::args::{Cli, Command};
 use crate::exit::{CommandResult, Exit};
 
+/// Batches are allocated by one thread and freed by another, which is slow in the C library.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let cli = match Cli::try_parse_from(kafka::as_command(std::env::args_os())) {
         Ok(cli) => cli,
