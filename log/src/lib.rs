@@ -17,6 +17,7 @@ pub mod dump;
 mod entry;
 mod error;
 mod handles;
+mod lanes;
 mod partition;
 #[cfg(feature = "planted-bugs")]
 pub mod planted;

@@ -1,5 +1,5 @@
-//! A queue between units that counts its bytes. It never waits: it signals its consumer when there
-//! is something to take, and a producer that respects a bound checks [`Queue::bytes`].
+//! A queue between units that counts its bytes. It never waits: it signals its consumer when it
+//! ceases to be empty, and a producer that respects a bound checks [`Queue::bytes`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -52,8 +52,11 @@ impl<T> Queue<T> {
         }
         inner.items.push_back((item, bytes));
         inner.bytes += bytes;
+        let is_first = inner.items.len() == 1;
         drop(inner);
-        self.consumer.set();
+        if is_first {
+            self.consumer.set();
+        }
         Ok(())
     }
 
@@ -99,6 +102,10 @@ impl<T> Queue<T> {
     /// Whether the queue is closed.
     pub fn is_closed(&self) -> bool {
         self.inner.lock().closed
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.inner.lock().items.is_empty()
     }
 
     /// The bytes that are queued now.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ottla_model::{Offset, TopicIdPartition};
 use parking_lot::Mutex;
@@ -16,6 +16,7 @@ use crate::disk::{Disk, DiskFile, FileSystem, PatientDisk, Room};
 use crate::entry::Op;
 use crate::error::{IoContext as _, LogError};
 use crate::handles::Handles;
+use crate::lanes::Lanes;
 use crate::partition::PartitionLog;
 use crate::queue::Queue;
 use crate::store::StoreConfig;
@@ -31,16 +32,25 @@ pub(crate) struct Queued {
     pub done: Option<Done>,
 }
 
-/// Changes that one sync made durable.
-#[derive(Debug)]
+/// The changes for one lane that one sync made durable.
+#[derive(Debug, Default)]
 pub(crate) struct Group {
     /// Each change with the journal position after it.
     pub ops: Vec<(WalPosition, Queued)>,
-    pub end: WalPosition,
+    /// The size of the changes.
+    pub bytes: usize,
     /// The logs whose appends are placed, each with the first offset of them.
     pub placed: BTreeMap<TopicIdPartition, Offset>,
     /// To be reported once the segments have the group.
     pub tickets: Vec<Ticket>,
+}
+
+impl Group {
+    /// Whether somebody may wait until the segments have it.
+    pub fn is_awaited(&self) -> bool {
+        let is_append = |(_, it): &(_, Queued)| matches!(it.op, Op::Append { .. });
+        !self.tickets.is_empty() || !self.ops.iter().all(is_append)
+    }
 }
 
 /// Everything appended to a log up to a ticket.
@@ -153,7 +163,7 @@ pub(crate) struct Shared {
     pub dirs: Dirs,
     pub config: StoreConfig,
     pub journal: Queue<Queued>,
-    pub lane: Queue<Group>,
+    pub lanes: Lanes,
     pub handles: Handles,
     pub syncs: Syncs,
     pub dirty: Mutex<Dirty>,
@@ -163,8 +173,6 @@ pub(crate) struct Shared {
     pub catalog: Mutex<BTreeMap<TopicIdPartition, Arc<PartitionLog>>>,
     /// Everything before this journal position is durable, and the observer knows.
     pub journal_end: AtomicU64,
-    /// Everything before this journal position is in the segments.
-    pub applied: AtomicU64,
     /// See [`StoreConfig::place_from_bytes`].
     pub place_from_bytes: AtomicUsize,
     /// The size of the placed batches since the last checkpoint.
@@ -173,11 +181,13 @@ pub(crate) struct Shared {
     pub trim_to: AtomicU64,
     /// The journal is waiting until it may be trimmed further.
     pub awaits_checkpoint: AtomicBool,
-    /// The journal is waiting until the lane takes from its queue.
+    /// The journal is waiting until a lane takes from its queue.
     pub awaits_lane: AtomicBool,
     pub cached_bytes: AtomicU64,
     /// How many reads from the disk for consumers have begun, and how many have ended.
     pub disk_reads: ReadCount,
+    /// When the bytes of all compactors so far are paid off.
+    pub compaction_paid_at: Mutex<Option<Instant>>,
     pub commit_times: Mutex<CommitTimes>,
     pub commit_observer: OnceLock<CommitObserver>,
     pub damage: DamageNotes,
@@ -240,22 +250,22 @@ impl Shared {
             file_system: OnceLock::new(),
             dirs: Dirs::new(dir),
             place_from_bytes: AtomicUsize::new(config.place_from_bytes),
+            lanes: Lanes::new(config.lanes),
             config,
             journal: Queue::new(),
-            lane: Queue::new(),
             handles,
             syncs: Syncs::default(),
             dirty: Mutex::default(),
             discards: Mutex::default(),
             catalog: Mutex::default(),
             journal_end: AtomicU64::new(0),
-            applied: AtomicU64::new(0),
             placed_bytes: AtomicU64::new(0),
             trim_to: AtomicU64::new(0),
             awaits_checkpoint: AtomicBool::new(false),
             awaits_lane: AtomicBool::new(false),
             cached_bytes: AtomicU64::new(0),
             disk_reads: ReadCount::default(),
+            compaction_paid_at: Mutex::default(),
             commit_times: Mutex::default(),
             commit_observer: OnceLock::new(),
             damage: DamageNotes::default(),
@@ -274,7 +284,7 @@ impl Shared {
     /// error.
     pub fn fail(&self, error: LogError) {
         let _ = self.failure.set(error);
-        drop(self.lane.abort());
+        self.lanes.abort();
         self.journal.close();
     }
 
@@ -298,7 +308,7 @@ impl Shared {
 
     /// Whether the segments have received enough since the last checkpoint to be worth another.
     pub fn is_checkpoint_due(&self) -> bool {
-        let applied = self.applied.load(Ordering::Acquire);
+        let applied = self.lanes.applied().0;
         let since = applied.saturating_sub(self.trim_to.load(Ordering::Acquire))
             + self.placed_bytes.load(Ordering::Relaxed);
         let dirty = self.dirty.lock().files.len();

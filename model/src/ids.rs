@@ -203,6 +203,15 @@ impl TopicIdPartition {
     pub const fn new(topic: TopicId, partition: PartitionIndex) -> TopicIdPartition {
         TopicIdPartition { topic, partition }
     }
+
+    /// Which of so many threads or streams has this partition. Multiples of the golden ratio
+    /// spread any arithmetic sequence evenly, such as the partitions that one broker leads.
+    pub fn shard(self, shards: usize) -> usize {
+        const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
+        let topic = u128::from_be_bytes(*self.topic.as_bytes()) as u64;
+        let number = topic.wrapping_add(self.partition.0 as u64);
+        ((u128::from(number.wrapping_mul(GOLDEN_RATIO)) * shards as u128) >> 64) as usize
+    }
 }
 
 impl fmt::Display for TopicIdPartition {

@@ -141,7 +141,7 @@ impl Compactor {
                 copied += output.segment.bytes - before;
                 Ok(true)
             })?;
-            self.pace.spend(&shared, copied)?;
+            super::pace::spend(&shared, copied)?;
         }
         let end = pass.seen.end_of(group.end - 1);
         output.fill_to(end);

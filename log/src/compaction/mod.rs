@@ -37,7 +37,6 @@ use crate::partition::{Cleanable, PartitionLog};
 use crate::segment::{Segment, log_path, read_batches};
 use crate::shared::Shared;
 use key_table::KeyTable;
-use pace::Pace;
 
 /// The size of a read, in bytes. A larger batch is read whole.
 const READ_BYTES: usize = 256 * 1024;
@@ -97,7 +96,6 @@ impl KnownProducers {
 #[derive(Debug)]
 pub struct Compactor {
     shared: Arc<Shared>,
-    pace: Pace,
 }
 
 /// The state of a pass over one log.
@@ -155,8 +153,7 @@ impl PartitionLog {
 
 impl Compactor {
     pub(crate) fn new(shared: Arc<Shared>) -> Compactor {
-        let pace = Pace::new(shared.config.compaction_bytes_per_second);
-        Compactor { shared, pace }
+        Compactor { shared }
     }
 
     /// Compacts a log below `bound`, where everything is committed and all transactions have ended.
@@ -303,7 +300,7 @@ impl Compactor {
             let (range, all) = (position..segment.bytes, Offset(i64::MAX));
             let chunk = read_batches(&*file, &path, range, next, all, READ_BYTES);
             let chunk = chunk.map_err(unreadable)?;
-            self.pace.spend(&self.shared, chunk.len() as u64)?;
+            pace::spend(&self.shared, chunk.len() as u64)?;
             let mut rest: &[u8] = &chunk;
             while let Ok((header, batch, behind)) = next_batch(rest) {
                 let place = log.check_place(&path, position, &header, next..end);

@@ -121,6 +121,12 @@ pub trait DiskFile: Send + Sync + Debug {
     fn set_modified(&self, time: TimestampMs) -> io::Result<()>;
     /// Reads from `offset` until `buffer` is full or the file ends; returns how many bytes.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
+    /// Fills `buffer` from the page cache. Fails if it would have to wait for the disk.
+    fn read_cached(&self, _buffer: &mut [u8], _offset: u64) -> io::Result<()> {
+        Err(io::ErrorKind::WouldBlock.into())
+    }
+    /// Starts to read a range into the page cache. Only a hint.
+    fn read_ahead(&self, _offset: u64, _bytes: u64) {}
     /// Writes the parts one after the other, starting at `offset`.
     fn write_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
     fn set_len(&self, len: u64) -> io::Result<()>;

@@ -176,6 +176,14 @@ impl DiskFile for PatientFile {
         self.file.read_at(buffer, offset)
     }
 
+    fn read_cached(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        self.file.read_cached(buffer, offset)
+    }
+
+    fn read_ahead(&self, offset: u64, bytes: u64) {
+        self.file.read_ahead(offset, bytes);
+    }
+
     /// A write that ran out of space is repeated as a whole, over the bytes that it wrote.
     fn write_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         let write = || self.file.write_at(parts, offset);

@@ -200,6 +200,17 @@ impl DiskFile for RealFile {
         })
     }
 
+    fn read_cached(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        match platform().read_cached(&self.file, buffer, offset)? == buffer.len() {
+            true => Ok(()),
+            false => Err(io::ErrorKind::WouldBlock.into()),
+        }
+    }
+
+    fn read_ahead(&self, offset: u64, bytes: u64) {
+        platform().read_ahead(&self.file, offset, bytes);
+    }
+
     fn write_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         if self.aligned {
             check_all_aligned(parts, offset)?;

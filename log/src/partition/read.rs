@@ -1,4 +1,5 @@
-//! Reads batches: from the tail cache at once, and from segments on a thread that may block.
+//! Reads batches: from the tail cache and the page cache at once, and from the disk on a thread
+//! that may block.
 //!
 //! A reader gets its place in a segment under the log's lock and reads without the lock. If the log
 //! was truncated in the meantime, the generation has changed and the reader starts again. It never
@@ -18,10 +19,14 @@ use super::PartitionLog;
 use super::state::State;
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::{LogError, ReadError};
-use crate::segment::{Floor, Scanner, SegmentIndex, SparseIndex, log_path, read_batches};
+use crate::segment::{Floor, Scanner, SegmentIndex, Source, SparseIndex, log_path, read_batches};
 
 /// The number of headers that are read between two checks of the generation.
 const HEADERS_AT_A_TIME: usize = 1024;
+/// After a read from the disk of at least this size, as much again is read ahead.
+const READ_AHEAD_FROM_BYTES: u64 = 128 * 1024;
+/// Any duration of a read, to ask whether readers have to pause.
+const PROBE: Duration = Duration::from_millis(1);
 
 /// The result of a read that must not block.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,6 +81,29 @@ impl PartitionLog {
             return Ok(ReadOutcome::OnDisk);
         }
         Ok(ReadOutcome::Cached(state.tail.read(from, limit, max_bytes)))
+    }
+
+    /// Like [`PartitionLog::read_blocking`] for batches that are in segments, but never blocks.
+    /// `None` unless the page cache has them and they are as written; the blocking read says why.
+    pub fn read_page_cache(&self, from: Offset, limit: Offset, max_bytes: usize) -> Option<Bytes> {
+        let place = {
+            let state = self.state.lock();
+            check_range(&state, from).ok()?;
+            let index = state.physical.segment_of(from)?;
+            (from < limit.min(state.tail_start())).then(|| place(&state, index, from, limit))?
+        };
+        let handles = &self.shared.handles;
+        let file = handles.open_file(place.serial)?;
+        let of_cached_index = || Some(handles.index(place.serial)?.floor(from));
+        let floor = place.floor.or_else(of_cached_index)?;
+        let (source, path) = (Source::page_cache(&*file), log_path(&self.dir, place.base));
+        let mut scanner = Scanner::new(source, &path, floor.at, place.bytes, floor.base);
+        if !floor.holds(&mut scanner).ok()? {
+            return None;
+        }
+        let read = self.read_scanning(source, &path, scanner, &place, from, max_bytes);
+        let (_, bytes) = read.ok()??;
+        self.is_current(&place).ok()?.then_some(bytes)
     }
 
     /// Like [`PartitionLog::read`], but reads from disk what is not in memory, and verifies the
@@ -133,12 +161,33 @@ impl PartitionLog {
         max_bytes: usize,
     ) -> Result<Option<Bytes>, ReadError> {
         let (file, path) = self.open_place(place)?;
-        let mut scanner = self.scan_from(&*file, &path, place, from)?;
+        let scanner = self.scan_from(&*file, &path, place, from)?;
+        let read = self.read_scanning((&*file).into(), &path, scanner, place, from, max_bytes)?;
+        Ok(read.map(|(at, bytes)| {
+            // A reader that gets a large portion is likely to come for the next.
+            let (length, end) = (bytes.len() as u64, at + bytes.len() as u64);
+            if length >= READ_AHEAD_FROM_BYTES && self.pause_after_read(PROBE).is_zero() {
+                file.read_ahead(end, (length + READ_AHEAD_FROM_BYTES).min(place.bytes - end));
+            }
+            bytes
+        }))
+    }
+
+    /// The batches from the one that contains `from`, and their position.
+    fn read_scanning(
+        &self,
+        file: Source<'_>,
+        path: &std::path::Path,
+        mut scanner: Scanner<'_>,
+        place: &Place,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<Option<(u64, Bytes)>, ReadError> {
         let mut before = None;
         let mut found = None;
         while let Some((at, header)) = scanner.next()? {
             if header.base_offset >= place.limit {
-                self.check_header(place, &path, at, &header)?;
+                self.check_header(place, path, at, &header)?;
                 break;
             }
             if header.next_offset() > from {
@@ -154,16 +203,16 @@ impl PartitionLog {
         {
             let end = at + header.size as u64;
             let limit = Offset(i64::MAX);
-            let batch = read_batches(&*file, &path, at..end, header.base_offset, limit, 0)?;
-            self.check_headers(place, &path, at, &batch)?;
+            let batch = read_batches(file, path, at..end, header.base_offset, limit, 0)?;
+            self.check_headers(place, path, at, &batch)?;
         }
         let Some((at, base)) = found else {
             return Ok(None);
         };
         let range = at..place.bytes;
-        let bytes = read_batches(&*file, &path, range, base, place.limit, max_bytes)?;
-        self.check_headers(place, &path, at, &bytes)?;
-        Ok(Some(bytes))
+        let bytes = read_batches(file, path, range, base, place.limit, max_bytes)?;
+        self.check_headers(place, path, at, &bytes)?;
+        Ok(Some((at, bytes)))
     }
 
     /// Checks the headers of the batches that begin at `at`.

@@ -114,7 +114,7 @@ fn recover_logs(shared: &Arc<Shared>) -> Result<Recovered, LogError> {
     add_empty(shared, &mut recovered, &damaged);
     let end = recovered.wal.end().0;
     shared.journal_end.store(end, Ordering::Release);
-    shared.applied.store(end, Ordering::Release);
+    shared.lanes.start_at(WalPosition(end));
     let catalog = recovered.logs.clone();
     *shared.catalog.lock() = catalog;
     Ok(recovered)

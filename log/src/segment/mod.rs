@@ -11,7 +11,7 @@ use ottla_model::batch::{BatchError, BatchHeader, HEADER_BYTES, next_batch};
 use ottla_model::{LeaderEpoch, Offset, TimestampMs};
 
 pub(crate) use index::{Floor, SparseIndex, TimeFloor};
-pub(crate) use scan::{Scanner, check_batch, read_batches};
+pub(crate) use scan::{Scanner, Source, check_batch, read_batches};
 
 /// What the log remembers of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -20,9 +20,38 @@ const CRC_START: usize = 21;
 const BLOCK_BYTES: usize = 8 * 1024;
 const BLOCK_BYTES_MAX: usize = 256 * 1024;
 
+/// Where the bytes of a segment are read from.
+#[derive(Clone, Copy)]
+pub(crate) struct Source<'a> {
+    file: &'a dyn DiskFile,
+    may_block: bool,
+}
+
+impl<'a> Source<'a> {
+    /// Its reads fail where they would wait for the disk.
+    pub fn page_cache(file: &'a dyn DiskFile) -> Source<'a> {
+        let may_block = false;
+        Source { file, may_block }
+    }
+
+    fn read_at(self, buffer: &mut [u8], offset: u64) -> std::io::Result<usize> {
+        match self.may_block {
+            true => self.file.read_at(buffer, offset),
+            false => self.file.read_cached(buffer, offset).map(|()| buffer.len()),
+        }
+    }
+}
+
+impl<'a> From<&'a dyn DiskFile> for Source<'a> {
+    fn from(file: &'a dyn DiskFile) -> Source<'a> {
+        let may_block = true;
+        Source { file, may_block }
+    }
+}
+
 /// Reads header after header in a range of a segment that consists of whole batches.
 pub(crate) struct Scanner<'a> {
-    file: &'a dyn DiskFile,
+    file: Source<'a>,
     path: &'a Path,
     position: u64,
     end: u64,
@@ -36,14 +65,14 @@ pub(crate) struct Scanner<'a> {
 impl<'a> Scanner<'a> {
     /// Scans from the batch at `position`, which begins at `lowest` or above, to `end`.
     pub fn new(
-        file: &'a dyn DiskFile,
+        file: impl Into<Source<'a>>,
         path: &'a Path,
         position: u64,
         end: u64,
         lowest: Offset,
     ) -> Scanner<'a> {
         Scanner {
-            file,
+            file: file.into(),
             path,
             position,
             end,
@@ -141,8 +170,8 @@ pub(crate) fn check_batch(path: &Path, at: u64, batch: &[u8]) -> Result<BatchHea
 /// Reads whole batches from the one at `position` on, which begins at `lowest` or above. Returns
 /// `max_bytes` at most, but at least one batch. No batch starts at or above `limit` or lies beyond
 /// `end`. Every checksum is verified.
-pub(crate) fn read_batches(
-    file: &dyn DiskFile,
+pub(crate) fn read_batches<'a>(
+    file: impl Into<Source<'a>>,
     path: &Path,
     Range {
         start: position,
@@ -152,6 +181,7 @@ pub(crate) fn read_batches(
     limit: Offset,
     max_bytes: usize,
 ) -> Result<Bytes, ReadError> {
+    let file: Source<'_> = file.into();
     let mut scanner = Scanner::new(file, path, position, end, lowest);
     let Some((_, first)) = scanner.next()? else {
         return Ok(Bytes::new());
@@ -171,7 +201,7 @@ pub(crate) fn read_batches(
         if header.base_offset >= limit && whole > 0 {
             break;
         }
-        if !planted::in_file(file, Bug::ChecksumSkipped) {
+        if !planted::in_file(file.file, Bug::ChecksumSkipped) {
             check_batch(path, position + whole as u64, batch)?;
         }
         check_order(path, position + whole as u64, lowest, &header)?;
@@ -284,6 +314,7 @@ mod tests {
 
     fn scan(file: &Noted) -> Vec<i64> {
         let end = file.bytes.len() as u64;
+        let file: &dyn DiskFile = file;
         let mut scanner = Scanner::new(file, Path::new("segment"), 0, end, Offset::ZERO);
         let mut bases = Vec::new();
         while let Some((_, header)) = scanner.next().unwrap() {

@@ -2,6 +2,7 @@
 
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_model::TopicIdPartition;
 
@@ -28,8 +29,11 @@ pub struct StoreConfig {
     /// Appends to a log that have this size together, when the journal commits them, go straight to
     /// its segment.
     pub place_from_bytes: usize,
-    /// The number of threads that sync the segments of such appends.
-    pub sync_threads: usize,
+    /// The number of threads that write segments, and sync those of such appends.
+    pub lanes: usize,
+    /// How long appends that the journal has may wait for their segments, so that one write takes
+    /// many.
+    pub linger: Duration,
     /// A checkpoint is made after this many journal bytes, or after half of them if few files were
     /// written. The journal can grow to eight times this size; then it waits for a checkpoint.
     pub checkpoint_bytes: u64,
@@ -97,6 +101,12 @@ impl StoreConfig {
             .saturating_mul(JOURNAL_CHECKPOINTS_MAX)
     }
 
+    /// A lane lingers while fewer bytes wait for it. They cannot leave the tail cache meanwhile.
+    pub(crate) fn linger_bytes(&self) -> usize {
+        let share = self.cache_bytes / 2 / self.lanes.max(1) as u64;
+        share.min(self.group_bytes_max as u64 / 2) as usize
+    }
+
     /// How many spare files a journal should have: as many as one checkpoint releases, so that it
     /// needs no new files under load.
     pub fn spare_files_for(checkpoint_bytes: u64, journal_file_bytes: u64) -> usize {
@@ -115,7 +125,8 @@ impl Default for StoreConfig {
             journal_id_if_new: RandomState::new().build_hasher().finish(),
             group_bytes_max: 8 * 1024 * 1024,
             place_from_bytes: PLACE_FROM_BYTES,
-            sync_threads: 8,
+            lanes: 1,
+            linger: Duration::ZERO,
             checkpoint_bytes: 64 * 1024 * 1024,
             checkpoint_ms: 60_000,
             sync_whole_from: 256,

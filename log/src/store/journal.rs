@@ -1,7 +1,7 @@
 //! The journal. It takes the changes that all logs have queued, writes them with one write, syncs
-//! once, calls the observer, and hands the changes to the lane. The next group collects during the
+//! once, calls the observer, and hands the changes to the lanes. The next group collects during the
 //! sync, so groups grow with the load, and an idle store adds no delay. Large appends are reported
-//! by the lane, once they are in their segments (`placing.rs`).
+//! by a lane, once they are in their segments (`placing.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,8 +46,8 @@ enum Phase {
     /// Writes a group, if there is one. The time is that of the last group.
     Write(Instant),
     Sync(Unsynced),
-    /// Hands a durable group of so many bytes to the lane, once that has capacity for it.
-    HandOver(Group, usize),
+    /// Hands each lane its part of a durable group that ends here, once they have capacity.
+    HandOver(Vec<Group>, WalPosition),
 }
 
 /// A group that is written.
@@ -71,7 +71,7 @@ impl Unit for Journal {
         let next = match phase {
             Phase::Write(last) => self.take(wal, last, now),
             Phase::Sync(group) => self.sync(wal, group),
-            Phase::HandOver(group, bytes) => Ok(self.hand_over(group, bytes)),
+            Phase::HandOver(groups, end) => Ok(self.hand_over(groups, end)),
         };
         next.unwrap_or_else(|error| {
             self.shared.fail(error);
@@ -202,38 +202,53 @@ impl Journal {
         if self.shared.failure().is_none() {
             self.observers.tell_flushed(&flushed(&now));
         }
-        let bytes = ops.iter().map(|(_, item)| encoded_bytes(&item.op)).sum();
-        let group = Group {
-            ops,
-            end,
-            placed,
-            tickets: later,
-        };
-        Ok(self.hand_over(group, bytes))
+        Ok(self.hand_over(self.by_lane(ops, placed, later), end))
     }
 
-    fn hand_over(&mut self, group: Group, bytes: usize) -> Next {
-        // Placed appends are not acknowledged before the lane has them, so few may wait for it.
-        let limit = match group.placed.is_empty() {
-            true => self.shared.config.segment_backlog_bytes,
-            false => self.shared.config.group_bytes_max,
-        };
-        // Set before the check, so that the lane cannot make capacity unnoticed.
+    fn by_lane(
+        &self,
+        ops: Vec<(WalPosition, Queued)>,
+        placed: Placed,
+        tickets: Vec<Ticket>,
+    ) -> Vec<Group> {
+        let lanes = self.shared.lanes.backlogs.len();
+        let mut groups: Vec<Group> = (0..lanes).map(|_| Group::default()).collect();
+        for (position, item) in ops {
+            let group = &mut groups[item.log.id().shard(lanes)];
+            group.bytes += encoded_bytes(&item.op);
+            group.ops.push((position, item));
+        }
+        for (id, from) in placed {
+            groups[id.shard(lanes)].placed.insert(id, from);
+        }
+        for ticket in tickets {
+            groups[ticket.log.id().shard(lanes)].tickets.push(ticket);
+        }
+        groups
+    }
+
+    fn hand_over(&mut self, groups: Vec<Group>, end: WalPosition) -> Next {
+        let Shared { lanes, config, .. } = &*self.shared;
+        // Set before the check, so that no lane can make capacity unnoticed.
         self.shared.awaits_lane.store(true, Ordering::SeqCst);
-        if self.shared.lane.bytes() >= limit.max(1) {
-            self.phase = Phase::HandOver(group, bytes);
+        // Placed appends are not acknowledged before their lane has them, so few may wait for it.
+        let is_behind = groups.iter().zip(&lanes.backlogs).any(|(group, backlog)| {
+            !group.placed.is_empty() && backlog.groups.bytes() >= config.group_bytes_max.max(1)
+        });
+        if is_behind || lanes.bytes() >= config.segment_backlog_bytes.max(1) {
+            lanes.hurry();
+            self.phase = Phase::HandOver(groups, end);
             return Next::OnSignal(None);
         }
         self.shared.awaits_lane.store(false, Ordering::SeqCst);
-        // If the lane is closed, it has failed. The next step finds the failure.
-        drop(self.shared.lane.push(group, bytes));
+        lanes.hand_over(groups, end, config.linger_bytes());
         Next::Now
     }
 
     fn encode(&self, items: &[Queued], placed: &Placed) -> Vec<Vec<Bytes>> {
         let has = |bug| planted::in_disk(&*self.shared.disk, bug);
-        // Loaded before the entries are written: the lane may make more durable meanwhile.
-        let durable = WalPosition(self.shared.applied.load(Ordering::Acquire));
+        // Loaded before the entries are written: the lanes may make more durable meanwhile.
+        let durable = self.shared.lanes.applied();
         let encode_one = |Queued { log, op, .. }: &Queued| match op {
             Op::Truncate(_) if has(Bug::TruncationNotJournaled) => {
                 encode(log.id(), &Op::Truncate(Offset(i64::MAX)))

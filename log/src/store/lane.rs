@@ -1,14 +1,16 @@
-//! The lane: the unit that writes what the journal has made durable to the segments, through the
-//! page cache, and then frees the oldest batches in memory. It syncs placed appends, of which the
-//! journal has only the headers, and reports them.
+//! A lane: a unit that writes what the journal has made durable to the segments of its logs,
+//! through the page cache. It syncs placed appends, of which the journal has only the headers, and
+//! reports them. For other appends nobody waits, so it lingers and writes many at once.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ottla_model::{Offset, TopicIdPartition};
 
+use super::eviction::Eviction;
 use super::journal::flushed;
 use super::maintenance::Bell;
 use super::observers::Observers;
@@ -23,9 +25,8 @@ use crate::unit::{Next, Unit};
 use crate::wal::WalPosition;
 
 type Appends = Vec<(Bytes, Vec<BatchMeta>)>;
-
-/// A deleted log takes about as much memory as this many entries of the eviction queue.
-const ENTRIES_PER_LOG: usize = 128;
+/// Order matters only within a log, so all its appends can be written together.
+type ByLog = BTreeMap<TopicIdPartition, Vec<(WalPosition, Queued)>>;
 
 /// Groups that are in the segments, and whose placed appends are not synced.
 #[derive(Default)]
@@ -34,7 +35,7 @@ struct Written {
     /// The size of the placed appends.
     bytes: u64,
     tickets: Vec<Ticket>,
-    end: WalPosition,
+    groups: usize,
 }
 
 impl Written {
@@ -54,45 +55,74 @@ impl Written {
 }
 
 pub(super) struct Lane {
+    number: usize,
     shared: Arc<Shared>,
     /// Signalled when enough has been written for a checkpoint.
     bell: Arc<Bell>,
     observers: Arc<Observers>,
+    eviction: Arc<Eviction>,
     written: Written,
     /// Whether the next step syncs and reports `written`.
     has_written: bool,
-    /// The logs in the order in which their batches reached segments, each with the offset they
-    /// reached. Memory is freed in this order.
-    oldest: VecDeque<(Arc<PartitionLog>, Offset)>,
-    /// The length of `oldest` from which on its stale entries are removed.
-    prune_at: usize,
+    /// Until when the groups that wait now may linger. Once that has passed, all are written.
+    lingers_until: Option<Instant>,
 }
 
 impl Unit for Lane {
     fn step(&mut self) -> Next {
-        let done = match std::mem::take(&mut self.has_written) {
-            true => self.settle(),
-            false => match self.shared.lane.take(self.shared.config.group_bytes_max) {
-                Taken::Closed => return Next::Never,
-                Taken::Nothing => return Next::OnSignal(None),
-                Taken::Items(groups) => self.apply_all(groups),
-            },
-        };
-        done.map_or(Next::Never, |()| Next::Now)
+        if std::mem::take(&mut self.has_written) {
+            return self.settle().map_or(Next::Never, |()| Next::Now);
+        }
+        if let Some(left) = self.linger() {
+            return Next::OnSignal(Some(left));
+        }
+        let backlog = &self.shared.lanes.backlogs[self.number].groups;
+        let taken = backlog.take(self.shared.config.group_bytes_max);
+        if backlog.is_empty() {
+            self.lingers_until = None;
+        }
+        match taken {
+            Taken::Closed => Next::Never,
+            Taken::Nothing => Next::OnSignal(None),
+            Taken::Items(groups) => self.apply_all(groups).map_or(Next::Never, |()| Next::Now),
+        }
     }
 }
 
 impl Lane {
-    pub fn new(shared: Arc<Shared>, bell: Arc<Bell>, observers: Arc<Observers>) -> Lane {
+    pub fn new(
+        number: usize,
+        shared: Arc<Shared>,
+        bell: Arc<Bell>,
+        observers: Arc<Observers>,
+        eviction: Arc<Eviction>,
+    ) -> Lane {
         Lane {
+            number,
             shared,
             bell,
             observers,
+            eviction,
             written: Written::default(),
             has_written: false,
-            oldest: VecDeque::new(),
-            prune_at: 0,
+            lingers_until: None,
         }
+    }
+
+    /// How much longer the waiting groups may linger.
+    fn linger(&mut self) -> Option<Duration> {
+        let backlog = &self.shared.lanes.backlogs[self.number];
+        let is_urgent = backlog.take_urgency();
+        if backlog.groups.is_empty() || backlog.groups.is_closed() {
+            return None;
+        }
+        let config = &self.shared.config;
+        let now = config.scheduler.now();
+        let until = self.lingers_until.get_or_insert(now + config.linger);
+        if is_urgent {
+            *until = now;
+        }
+        Some(until.saturating_duration_since(now)).filter(|left| !left.is_zero())
     }
 
     /// Groups that wait together are synced together.
@@ -100,20 +130,20 @@ impl Lane {
         if self.shared.awaits_lane.load(Ordering::SeqCst) {
             self.shared.journal.consumer.set();
         }
+        let mut by_log = ByLog::new();
         for group in groups {
             if self.written.must_be_durable_before(&group) {
+                self.apply(&mut by_log)?;
                 self.settle()?;
             }
-            self.apply(group)?;
+            self.collect(group, &mut by_log);
         }
+        self.apply(&mut by_log)?;
         self.has_written = true;
         Ok(())
     }
 
-    fn apply(&mut self, group: Group) -> Result<(), LogError> {
-        // Order matters only within a log, so all appends of a log in the group can be written
-        // together.
-        let mut by_log: BTreeMap<TopicIdPartition, Vec<(WalPosition, Queued)>> = BTreeMap::new();
+    fn collect(&mut self, group: Group, by_log: &mut ByLog) {
         for (position, queued) in group.ops {
             let id = queued.log.id();
             if let (Some(from), Op::Append { bytes, .. }) = (group.placed.get(&id), &queued.op) {
@@ -121,12 +151,13 @@ impl Lane {
             }
             by_log.entry(id).or_default().push((position, queued));
         }
-        for ops in by_log.into_values() {
-            self.apply_to_one(ops)?;
-        }
-        self.written.end = group.end;
+        self.written.groups += 1;
         self.written.tickets.extend(group.tickets);
-        Ok(())
+    }
+
+    fn apply(&mut self, by_log: &mut ByLog) -> Result<(), LogError> {
+        let mut logs = std::mem::take(by_log).into_values();
+        logs.try_for_each(|ops| self.apply_to_one(ops))
     }
 
     /// Makes what was written durable as far as the journal does not have it, and reports it.
@@ -136,14 +167,13 @@ impl Lane {
         self.noted(synced)?;
         let placed = &self.shared.placed_bytes;
         placed.fetch_add(written.bytes, Ordering::Relaxed);
-        self.shared.applied.store(written.end.0, Ordering::Release);
+        self.shared.lanes.finished(self.number, written.groups);
         self.observers.tell_flushed(&flushed(&written.tickets));
         written.tickets.iter().for_each(|it| it.log.lane_has_told());
         if self.shared.is_checkpoint_due() {
             self.bell.ring();
         }
-        self.evict();
-        self.prune();
+        self.eviction.evict(&self.shared);
         Ok(())
     }
 
@@ -182,7 +212,7 @@ impl Lane {
         if !appends.is_empty() {
             let end = self.noted(log.apply_appends(appends, applied, &BTreeSet::new()))?;
             appends.clear();
-            self.oldest.push_back((log.clone(), end));
+            self.eviction.written(log, end);
         }
         Ok(())
     }
@@ -222,7 +252,7 @@ impl Lane {
                 log.apply_truncate(to, position)?;
                 // Batches that the pending truncation kept in memory can now be dropped like
                 // others.
-                self.oldest.push_back((log.clone(), to));
+                self.eviction.written(log, to);
             }
             Op::Restart(at) => log.apply_restart(at, position)?,
             Op::LogStart { to, .. } => log.apply_log_start(to, position)?,
@@ -242,29 +272,6 @@ impl Lane {
 
     fn forget(&mut self, log: &PartitionLog) {
         self.shared.catalog.lock().remove(&log.id());
-        self.prune_at = self.prune_at.saturating_sub(ENTRIES_PER_LOG);
-    }
-
-    /// Removes the entries whose batches left the cache by deletion, retention or compaction. While
-    /// the cache is not full, eviction never reaches them. Takes amortized constant time.
-    fn prune(&mut self) {
-        if self.oldest.len() >= self.prune_at {
-            self.oldest
-                .retain(|(log, to)| log.lock().tail.start().is_some_and(|start| start < *to));
-            self.prune_at = 2 * self.oldest.len();
-        }
-    }
-
-    fn evict(&mut self) {
-        let limit = self.shared.config.cache_bytes;
-        loop {
-            let cached = self.shared.cached_bytes.load(Ordering::Relaxed);
-            let Some((log, to)) = self.oldest.front().filter(|_| cached > limit) else {
-                return;
-            };
-            if !log.evict(*to, cached - limit) {
-                self.oldest.pop_front();
-            }
-        }
+        self.eviction.log_ended();
     }
 }

@@ -1,4 +1,4 @@
-//! Checkpoints: syncs what the lane has written, records it, and releases the journal before it.
+//! Checkpoints: syncs what the lanes have written, records it, and releases the journal before it.
 //! Also removes discarded files.
 
 use std::collections::BTreeMap;
@@ -132,7 +132,7 @@ struct Begun {
 impl Begun {
     /// `None` if nothing has changed since the last checkpoint.
     fn begin(shared: &Shared) -> Option<Begun> {
-        let position = shared.applied.load(Ordering::Acquire);
+        let position = shared.lanes.applied().0;
         if position == shared.trim_to.load(Ordering::Acquire) {
             return None;
         }

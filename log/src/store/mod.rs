@@ -1,11 +1,12 @@
 //! The store: all logs of one data directory, over one journal.
 //!
-//! Three units serve it, besides the one that prepares the journal's files. The *journal* makes
-//! the changes of all logs durable, many with one sync. The *lane* writes them to the segments.
+//! These units serve it, besides the one that prepares the journal's files. The *journal* makes
+//! the changes of all logs durable, many with one sync. The *lanes* write them to the segments.
 //! *Maintenance* makes checkpoints, so that the journal can be recycled. A failed write or sync in
 //! any of them is final.
 
 mod config;
+mod eviction;
 mod journal;
 mod lane;
 mod maintenance;
@@ -35,14 +36,15 @@ use crate::wal::WalPosition;
 pub use config::{
     CompactionSettings, Flushed, LogSettings, PLACE_FROM_BYTES, StoreConfig, StoreStats,
 };
+use eviction::Eviction;
 use journal::{Journal, SharedWal};
 use lane::Lane;
 use maintenance::{Bell, Maintenance};
 use observers::Observers;
 use ottla_model::Offset;
 
-/// Called with the appends that became durable, by one thread at a time. Must not block for long,
-/// because nothing is synced meanwhile.
+/// Called with the appends that became durable, by one thread at a time for each log. Must not
+/// block for long, because nothing is synced meanwhile.
 pub type FlushObserver = Arc<dyn Fn(&[Flushed]) + Send + Sync>;
 /// Called once when storage has failed. No [`FlushObserver`] is called afterwards.
 pub type FatalObserver = Arc<dyn Fn(LogError) + Send + Sync>;
@@ -58,7 +60,7 @@ pub struct LogStore {
 struct Units {
     wal: SharedWal,
     journal: Started,
-    lane: Started,
+    lanes: Vec<Started>,
     maintenance: Started,
 }
 
@@ -101,13 +103,26 @@ impl LogStore {
         let bell = Arc::new(Bell::default());
         let observers = Arc::new(Observers::new(flushed, fatal));
         let journal = Journal::new(shared.clone(), wal.clone(), bell.clone(), observers.clone());
-        let lane = Lane::new(shared.clone(), bell.clone(), observers.clone());
+        let eviction = Arc::new(Eviction::default());
+        let lanes = shared.lanes.backlogs.iter().enumerate();
+        let lanes = lanes.map(|(number, backlog)| {
+            let (observers, eviction) = (observers.clone(), eviction.clone());
+            let lane = Lane::new(number, shared.clone(), bell.clone(), observers, eviction);
+            start(
+                &shared,
+                "log-segments",
+                &backlog.groups.consumer,
+                lane,
+                None,
+            )
+        });
+        let lanes = lanes.collect::<Result<_, _>>()?;
         let maintenance = Maintenance::new(shared.clone(), bell.clone());
-        let (to_journal, to_lane) = (&shared.journal.consumer, &shared.lane.consumer);
+        let to_journal = &shared.journal.consumer;
         let units = Units {
             wal,
             journal: start(&shared, "log-journal", to_journal, journal, Some(observers))?,
-            lane: start(&shared, "log-segments", to_lane, lane, None)?,
+            lanes,
             maintenance: start(&shared, "log-checkpoint", &bell.signal, maintenance, None)?,
         };
         Ok(LogStore {
@@ -245,7 +260,7 @@ impl LogStore {
         least.store(bytes, Ordering::Relaxed);
     }
 
-    /// The compactor of this store's logs. It can run on any thread, one at a time.
+    /// A compactor of this store's logs. Several may run at once, on different logs.
     pub fn compactor(&self) -> Compactor {
         Compactor::new(self.shared.clone())
     }
@@ -271,7 +286,7 @@ impl LogStore {
 
     pub fn stats(&self) -> StoreStats {
         let counters = &self.shared.counters;
-        let applied = self.shared.applied.load(Ordering::Acquire);
+        let applied = self.shared.lanes.applied().0;
         let journal_end = self.shared.journal_end.load(Ordering::Acquire);
         StoreStats {
             syncs: counters.syncs.load(Ordering::Relaxed),
@@ -301,8 +316,8 @@ impl LogStore {
         self.shared.room.close();
         self.shared.journal.close();
         units.journal.join();
-        self.shared.lane.close();
-        units.lane.join();
+        self.shared.lanes.close();
+        units.lanes.into_iter().for_each(Started::join);
         self.bell.stop();
         units.maintenance.join();
         if self.shared.failure().is_some() {
@@ -325,8 +340,8 @@ impl Drop for LogStore {
             self.shared.room.close();
             drop(self.shared.journal.abort());
             units.journal.join();
-            drop(self.shared.lane.abort());
-            units.lane.join();
+            self.shared.lanes.abort();
+            units.lanes.into_iter().for_each(Started::join);
             self.bell.stop();
             units.maintenance.join();
         }

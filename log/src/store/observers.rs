@@ -1,8 +1,7 @@
 //! Tells the store's owner what has become durable, and that storage has failed. The journal and
-//! the lane both do. The owner is called by one of them at a time, and learns of nothing after a
-//! failure.
+//! the lanes do, at the same time for different logs. The owner learns of nothing after a failure.
 
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 
 use super::{FatalObserver, FlushObserver, Flushed};
 use crate::error::LogError;
@@ -11,7 +10,7 @@ pub(super) struct Observers {
     flushed: FlushObserver,
     fatal: FatalObserver,
     /// Whether the owner knows of a failure. Locked during each call.
-    has_failed: Mutex<bool>,
+    has_failed: RwLock<bool>,
 }
 
 impl Observers {
@@ -19,19 +18,19 @@ impl Observers {
         Observers {
             flushed,
             fatal,
-            has_failed: Mutex::new(false),
+            has_failed: RwLock::new(false),
         }
     }
 
     pub fn tell_flushed(&self, flushed: &[Flushed]) {
-        let has_failed = self.has_failed.lock();
+        let has_failed = self.has_failed.read();
         if !*has_failed && !flushed.is_empty() {
             (self.flushed)(flushed);
         }
     }
 
     pub fn tell_failure(&self, error: LogError) {
-        let mut has_failed = self.has_failed.lock();
+        let mut has_failed = self.has_failed.write();
         *has_failed = true;
         (self.fatal)(error);
     }

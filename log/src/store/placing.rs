@@ -10,7 +10,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread;
 
 use ottla_model::{Offset, TopicIdPartition};
 
@@ -19,9 +18,6 @@ use crate::error::{IoContext as _, LogError};
 use crate::partition::{NamedFile, PartitionLog};
 use crate::planted::{self, Bug};
 use crate::shared::{Queued, Shared};
-
-/// The least number of files that are worth a thread.
-const FILES_PER_THREAD: usize = 3;
 
 /// The logs whose appends in this group are placed, each with the first offset of them.
 pub(super) fn choose(shared: &Shared, items: &[Queued]) -> BTreeMap<TopicIdPartition, Offset> {
@@ -56,27 +52,6 @@ pub(super) fn choose(shared: &Shared, items: &[Queued]) -> BTreeMap<TopicIdParti
     chosen.map(|(id, it)| (id, it.from)).collect()
 }
 
-/// Each sync of a file makes the disk flush its cache. Flushes that wait at the same time are one.
-fn sync_all(shared: &Shared, files: &[NamedFile]) -> Result<(), LogError> {
-    let sync = |(path, file): &NamedFile| shared.syncs.run(path, || file.sync_data());
-    let threads = shared.config.scheduler.threads(shared.config.sync_threads);
-    let portion = files.len().div_ceil(threads).max(FILES_PER_THREAD);
-    thread::scope(|scope| {
-        let mut portions = files.chunks(portion);
-        let own = portions.next().unwrap_or_default();
-        let others: Vec<_> = portions
-            .map(|files| scope.spawn(move || files.iter().try_for_each(sync)))
-            .collect();
-        let mut synced = own.iter().try_for_each(sync);
-        for other in others {
-            let thread = "log-segments";
-            let result = other.join();
-            synced = synced.and(result.unwrap_or(Err(LogError::Panicked { thread })));
-        }
-        synced
-    })
-}
-
 /// Makes placed batches durable. The write-back of all files starts before the first wait, so that
 /// the file system commits their metadata together.
 pub(super) fn sync<'a>(
@@ -93,7 +68,9 @@ pub(super) fn sync<'a>(
     for (path, file) in &files {
         file.start_write_back(0, 0).or_log("write", path)?;
     }
-    sync_all(shared, &files)?;
+    for (path, file) in &files {
+        shared.syncs.run(path, || file.sync_data())?;
+    }
     for (log, _) in placed {
         log.sync_new_names()?;
     }

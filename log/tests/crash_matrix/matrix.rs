@@ -273,6 +273,8 @@ fn live(
     config.place_from_bytes = plan.place_from_bytes;
     if plan.pace.is_none() {
         config.journal_preparing = Preparing::InBackground;
+        config.lanes = 3;
+        config.linger = std::time::Duration::from_millis(1);
     }
     let store = Store::open(disk, world, config)
         .map_err(|error| format!("does not open: {}", super::chain(&error)))?;

@@ -28,7 +28,6 @@ pub fn config() -> StoreConfig {
         journal_preparing: Preparing::AfterSync,
         journal_id_if_new: 42,
         place_from_bytes: usize::MAX,
-        sync_threads: 1,
         checkpoint_bytes: u64::MAX,
         checkpoint_ms: 3_600_000,
         saved_lag_bytes: 500,

@@ -55,6 +55,10 @@ pub trait Platform: Sync {
     fn wait_for_write_back(&self, file: &File) -> io::Result<()>;
     /// Only a hint.
     fn disable_read_ahead(&self, file: &File);
+    /// Starts to read a range into the page cache. Only a hint.
+    fn read_ahead(&self, file: &File, offset: u64, bytes: u64);
+    /// Reads as far as the page cache has the bytes. Fails if it has none, or cannot tell.
+    fn read_cached(&self, file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Whether [`Platform::sync_file_system`] waits for all writes, and reports every loss since
     /// the file was opened.
     fn can_sync_file_system(&self, file: &File) -> io::Result<bool>;
@@ -69,6 +73,8 @@ pub trait Platform: Sync {
     /// Lowers the CPU priority of this thread, where threads have their own.
     fn set_thread_niceness(&self, niceness: i32) -> io::Result<()>;
     fn usage(&self) -> Usage;
+    /// The memory of the machine, or the limit of this process's cgroup if that is lower.
+    fn memory_limit_bytes(&self) -> Option<u64>;
     /// The bytes that this process has read from disks and written to them.
     fn disk_bytes(&self) -> (u64, u64);
     /// The CPU time of this process's threads, by their names.

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
-use std::io;
+use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{Advice, FallocateFlags, OFlags};
+use rustix::io::{ReadWriteFlags, preadv2};
 use rustix::process::Signal;
 
 use crate::{Platform, Usage};
@@ -52,6 +54,26 @@ impl Platform for Linux {
 
     fn disable_read_ahead(&self, file: &File) {
         let _ = rustix::fs::fadvise(file, 0, None, Advice::Random);
+    }
+
+    fn read_ahead(&self, file: &File, offset: u64, bytes: u64) {
+        if let Some(bytes) = NonZeroU64::new(bytes) {
+            let _ = rustix::fs::fadvise(file, offset, Some(bytes), Advice::WillNeed);
+        }
+    }
+
+    fn read_cached(&self, file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        let buffers = &mut [IoSliceMut::new(buffer)];
+        Ok(preadv2(file, buffers, offset, ReadWriteFlags::NOWAIT)?)
+    }
+
+    fn memory_limit_bytes(&self) -> Option<u64> {
+        let cgroups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        let files = memory_limit_files(&cgroups).into_iter();
+        // A cgroup without a limit has "max".
+        let limits = files.filter_map(|it| fs::read_to_string(it).ok()?.trim().parse().ok());
+        let machine = 1024 * number("/proc/meminfo", "MemTotal:");
+        limits.chain([machine]).filter(|it| *it > 0).min()
     }
 
     /// Linux does since 5.8; stacked file systems may not.
@@ -192,9 +214,40 @@ fn port_and_inode(line: &str) -> Option<(u16, u64)> {
     Some((u16::from_str_radix(port, 16).ok()?, inode))
 }
 
+/// The files that may limit the memory of a process in these cgroups, of version 1 or 2. The limit
+/// of each ancestor holds, too.
+fn memory_limit_files(cgroups: &str) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for line in cgroups.lines() {
+        let mut fields = line.splitn(3, ':').skip(1);
+        let (root, name) = match fields.next() {
+            Some("") => ("/sys/fs/cgroup", "memory.max"),
+            Some("memory") => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+            _ => continue,
+        };
+        let own = Path::new(fields.next().unwrap_or_default().trim_start_matches('/'));
+        let of_cgroup = |cgroup| Path::new(root).join(cgroup).join(name);
+        files.extend(own.ancestors().map(of_cgroup));
+    }
+    files
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn memory_is_limited_by_the_cgroup_and_its_ancestors() {
+        let files = [
+            "/sys/fs/cgroup/memory/memory.limit_in_bytes",
+            "/sys/fs/cgroup/a/b/memory.max",
+            "/sys/fs/cgroup/a/memory.max",
+            "/sys/fs/cgroup/memory.max",
+        ];
+        let found = memory_limit_files("5:cpu:/x\n4:memory:/\n0::/a/b\n");
+        assert_eq!(found, files.map(PathBuf::from));
+        assert!(Linux.memory_limit_bytes() > Some(1 << 20));
+    }
 
     #[test]
     fn a_kernels_release_is_read_by_its_numbers() {

@@ -65,6 +65,16 @@ impl Platform for Portable {
 
     fn disable_read_ahead(&self, _: &File) {}
 
+    fn read_ahead(&self, _: &File, _: u64, _: u64) {}
+
+    fn read_cached(&self, _: &File, _: &mut [u8], _: u64) -> io::Result<usize> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn memory_limit_bytes(&self) -> Option<u64> {
+        None
+    }
+
     fn can_sync_file_system(&self, _: &File) -> io::Result<bool> {
         Ok(false)
     }

@@ -439,6 +439,14 @@ impl DiskFile for SimFile {
         Ok(read)
     }
 
+    /// The page cache has the files of even length.
+    fn read_cached(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        match self.size()?.is_multiple_of(2) && self.read_at(buffer, offset)? == buffer.len() {
+            true => Ok(()),
+            false => Err(io::ErrorKind::WouldBlock.into()),
+        }
+    }
+
     fn write_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         if self.aligned {
             check_all_aligned(parts, offset)?;

@@ -5,6 +5,7 @@ mod compaction;
 mod damage;
 mod failures;
 mod index_files;
+mod lanes;
 mod placing;
 mod producers;
 mod reads;
@@ -183,7 +184,10 @@ pub(super) fn read_all(log: &PartitionLog) -> Result<Vec<Bytes>, ReadError> {
         let limit = Offset(i64::MAX);
         let pieces = match log.read(next, limit, 1000)? {
             ReadOutcome::Cached(pieces) => pieces,
-            ReadOutcome::OnDisk => log.read_blocking(next, limit, 1000)?,
+            ReadOutcome::OnDisk => match log.read_page_cache(next, limit, 1000) {
+                Some(piece) => vec![piece],
+                None => log.read_blocking(next, limit, 1000)?,
+            },
         };
         if pieces.is_empty() {
             return Ok(batches);

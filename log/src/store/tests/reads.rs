@@ -307,3 +307,28 @@ fn retention_by_time_stops_at_the_bound_and_empties_an_expired_log() {
     assert_eq!(log.log_start(), all);
     assert_eq!(read_all(&log).unwrap(), [more]);
 }
+
+#[test]
+fn the_page_cache_gives_what_the_disk_gives_and_nothing_corrupt() {
+    let disk = SimDisk::new();
+    let uncached = StoreConfig {
+        cache_bytes: 0,
+        ..config()
+    };
+    let store = try_open(&disk, uncached).unwrap();
+    let log = store.get_or_create(id(1), settings()).unwrap();
+    // Two of a size make a file of even length, which the simulated page cache has.
+    let batches = [batch(0, 1, 100), batch(1, 1, 100)];
+    log.append(1, batches.concat().into()).unwrap();
+    wait_until_on_disk(&log);
+    store.shutdown().unwrap();
+    let read = |from| log.read_page_cache(Offset(from), Offset(2), 1);
+    assert_eq!([0, 1].map(read), batches.map(Some));
+    assert_eq!(read(2), None);
+    let path = crate::segment::log_path(log.dir(), Offset(0));
+    let file = disk.open(&path, crate::disk::OpenMode::Existing).unwrap();
+    file.write_at(&[std::io::IoSlice::new(b"x")], 100).unwrap();
+    assert_eq!(read(0), None);
+    let error = log.read_blocking(Offset(0), Offset(2), 1).unwrap_err();
+    assert!(error.is_damage(), "{error}");
+}
