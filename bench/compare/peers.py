@@ -1,7 +1,6 @@
 """Downloads the other systems from public registries with the usual clients, and builds their load
 generators."""
 
-import os
 import subprocess
 import sys
 import venv
@@ -9,8 +8,8 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 KAFKA = "4.3.0"
-NATS = "2.12.1"
-MATPLOTLIB = "3.10.7"
+# The server that Ottla is compared with.
+KAFKA_SERVER = "4.4.0"
 CONFLUENT_KAFKA = "2.16.2"
 
 POM = """<project xmlns="http://maven.apache.org/POM/4.0.0">
@@ -59,17 +58,16 @@ def kafka(folder):
     return f"{classes}:{libs}/*"
 
 
-def nats(folder):
-    """The server and the load generator over its client."""
-    folder.mkdir(parents=True, exist_ok=True)
-    server, load = folder / "bin" / "nats-server", folder / "natsload"
-    stamp = folder / f"fetched-{NATS}"
-    if not stamp.exists():
-        run("go", "install", f"github.com/nats-io/nats-server/v2@v{NATS}",
-            env={**os.environ, "GOBIN": str(folder / "bin")})
-        stamp.touch()
-    run("go", "build", "-o", load, ".", cwd=HERE / "natsload")
-    return server, load
+def server_jars(target: Path) -> Path:
+    """The jars of the server that Ottla is compared with, and of its tools."""
+    jars = [(group, name, KAFKA_SERVER if group == "org.apache.kafka" else it) for group, name, it in JARS]
+    return maven(target / f"kafka-{KAFKA_SERVER}", KAFKA_SERVER, jars)
+
+
+def franzload(target: Path) -> Path:
+    """The load generator over franz-go."""
+    run("go", "build", "-o", target / "franzload", ".", cwd=HERE / "franzload")
+    return target / "franzload"
 
 
 def python(folder, package, version):

@@ -1,13 +1,10 @@
 """The systems of the comparison. Each has three nodes on this machine, one process each, on its own
-loopback ports. All have the same methods, and the result of every load has the same fields."""
+loopback ports."""
 
 import json
 import os
-import random
-import re
 import shutil
 import signal
-import string
 import subprocess
 import time
 
@@ -54,9 +51,6 @@ class System:
 
     name = None
     label = None
-    preexec = None
-    # The warm-up of a load, for files and caches.
-    warm_seconds = 10
 
     def __init__(self, folder, base_port, nodes=NODES):
         self.folder = folder / self.name
@@ -90,7 +84,7 @@ class System:
         with open(node.log, "a") as log:
             node.process = subprocess.Popen(
                 self.command(node), stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                cwd=node.folder, preexec_fn=type(self).preexec, env=self.environment())
+                cwd=node.folder, env=self.environment())
         return began
 
     def environment(self):
@@ -103,18 +97,6 @@ class System:
         with open(node.log, "rb") as log:
             log.seek(began)
             return self.serving in log.read()
-
-    def seconds_to_serving(self, node):
-        """Starts a node that is down. Returns the time until it serves."""
-        before = time.monotonic()
-        began = self.spawn(node)
-        wait_until(f"node {node.number} serves", lambda: self.serves_since(node, began), step=0.002)
-        return time.monotonic() - before
-
-    def kill(self, node):
-        """kill -9."""
-        os.kill(node.pid, signal.SIGKILL)
-        node.process.wait()
 
     def stop(self):
         running = [node for node in self.nodes if node.is_running()]
@@ -145,23 +127,6 @@ class System:
                                f"{' / '.join(said)[-600:]}")
         return done.stdout
 
-    def load_for_restart(self, topic, seconds):
-        """A moderate load that continues while a node is down."""
-        return self.latency(topic, 1024, 5_000, seconds, 0)
-
-    def measured(self, result_of):
-        """The result of a load with the CPU seconds that the servers spent on it. They are counted
-        until one second after its end, so that deferred work is included."""
-        processes = [node.pid for node in self.nodes]
-        before = self.cpu_seconds()
-        result = result_of()
-        time.sleep(1)
-        # The CPU time of a node that was killed in the meantime is unknown.
-        if processes == [node.pid for node in self.nodes]:
-            result["server_cpu_seconds"] = self.cpu_seconds() - before
-            result["resident_mib"] = self.resident_mib()
-        return result
-
 
 class Ottla(System):
     name = "ottla"
@@ -172,6 +137,7 @@ class Ottla(System):
 
     def __init__(self, folder, base_port, tools, nodes=NODES):
         self.program = tools["ottla"]
+        self.cores = f"cores = {tools['cores']}\n" if tools.get("cores") else ""
         super().__init__(folder, base_port, nodes)
         self.bootstrap = ",".join(f"127.0.0.1:{client}" for client, _ in self.ports)
 
@@ -180,7 +146,7 @@ class Ottla(System):
         voters = "".join(f'[[controllers]]\nid = {n + 1}\naddress = "127.0.0.1:{port}"\n'
                          for n, (_, port) in enumerate(self.ports))
         (node.folder / "ottla.toml").write_text(
-            f'[node]\nid = {node.number}\ndata_dir = "{node.folder}/data"\n'
+            f'[node]\nid = {node.number}\ndata_dir = "{node.folder}/data"\n{self.cores}'
             f'[listen]\nclient = "127.0.0.1:{client}"\ninternal = "127.0.0.1:{internal}"\n{voters}')
 
     def command(self, node):
@@ -217,55 +183,9 @@ class Ottla(System):
                         "-o", "json", "--timeout", f"{PATIENCE}s", *options)
         return json.loads(out)
 
-    @staticmethod
-    def limits(duration, warmup, records, rate):
-        options = []
-        if duration is not None:
-            options += ["--duration", f"{int(duration * 1e3)}ms"]
-        if records is not None:
-            options += ["--records", str(records)]
-        if rate is not None:
-            options += ["--rate", str(int(rate))]
-        return options + ["--warmup", f"{int(warmup * 1e3)}ms"]
-
-    def set_config(self, topic, **configs):
-        self.call(self.program, "topic", "alter", topic, "--bootstrap", self.bootstrap,
-                  *[f"--config={key}={value}" for key, value in configs.items()])
-
-    def compacted_partitions(self):
-        """The number of replicas compacted so far, on all nodes."""
-        return sum(node.log.read_bytes().count(b" compacted ") for node in self.nodes)
-
-    def produce(self, topic, record_bytes, duration=None, records=None, warmup=0, rate=None,
-                batch_bytes=SMALL_BATCH, keys=None):
-        options = self.limits(duration, warmup, records, rate)
-        if keys is not None:
-            options += ["--keys", str(keys)]
-        return self.measured(lambda: self.bench(
-            "produce", topic, "--record-size", record_bytes, "--batch-bytes", batch_bytes,
-            "--linger", f"{LINGER_MS}ms", *options))
-
-    def latency(self, topic, record_bytes, rate, duration, warmup, batch_bytes=SMALL_BATCH):
-        options = self.limits(duration, warmup, None, rate)
-        return self.measured(lambda: self.bench(
-            "latency", topic, "--record-size", record_bytes, "--batch-bytes", batch_bytes,
-            "--linger", f"{LINGER_MS}ms", *options))
-
-    def consume(self, topic, consumers=1):
-        return self.measured(lambda: self.bench("consume", topic, "--consumers", consumers))
-
-
-class OttlaUnsynced(Ottla):
-    """The same program with syncs that succeed without effect."""
-
-    name = "ottla-unsynced"
-    label = "Ottla, syncs left out"
-    preexec = staticmethod(machine.without_sync)
-
 
 class KafkaClients:
-    """The load through Kafka's own client and performance tests, for systems that speak its
-    protocol."""
+    """The load through Kafka's own client."""
 
     # Further settings of the clients.
     client_settings = {}
@@ -286,65 +206,11 @@ class KafkaClients:
                         success=(0, SOME_FAILED))
         return json.loads(out.splitlines()[-1])
 
-    def produce(self, topic, record_bytes, duration=None, records=None, warmup=0, rate=None,
-                batch_bytes=SMALL_BATCH):
-        return self.measured(lambda: self.load(
-            "produce", topic, record_bytes=record_bytes, duration=duration, records=records,
-            warmup=warmup, rate=rate, batch_bytes=batch_bytes))
-
-    def latency(self, topic, record_bytes, rate, duration, warmup, batch_bytes=SMALL_BATCH):
-        return self.measured(lambda: self.load(
-            "latency", topic, record_bytes=record_bytes, rate=rate, duration=duration,
-            warmup=warmup, batch_bytes=batch_bytes))
-
-    def consume(self, topic, consumers=1):
-        return self.measured(lambda: self.load("consume", topic, consumers=consumers))
-
-    def payloads(self, record_bytes):
-        """A file with a record a line. The producer test would spend a third of its CPU time on
-        making records of its own."""
-        path = self.folder / f"payloads-{record_bytes}"
-        if not path.exists():
-            choices = random.Random(7).choices
-            path.write_text("\n".join("".join(choices(string.ascii_uppercase, k=record_bytes))
-                                      for _ in range(1_000)))
-        return path
-
-    def own_produce(self, topic, record_bytes, records, rate=None, batch_bytes=SMALL_BATCH):
-        """kafka-producer-perf-test, with its result in the common fields. The rate is the one after
-        the first fifth, in which the client's JVM compiles its code."""
-        def run():
-            out = self.call(*self.java(
-                "org.apache.kafka.tools.ProducerPerformance", "--bootstrap-server",
-                self.bootstrap, "--topic", topic, "--num-records", records, "--warmup-records",
-                records // 5, "--payload-file", self.payloads(record_bytes), "--throughput",
-                rate or -1, "--command-property", "acks=all",
-                f"linger.ms={LINGER_MS}", f"batch.size={batch_bytes}"))
-            achieved = float(re.findall(r"([\d.]+) records/sec", out)[-1])
-            return {"sent": records, "acknowledged": {
-                "records": records, "records_per_second": achieved,
-                "mb_per_second": achieved * record_bytes / 1e6, "latency": None}}
-        return self.measured(run)
-
-    def own_consume(self, topic, records):
-        """kafka-consumer-perf-test. The rate is the one during fetching."""
-        def run():
-            out = self.call(*self.java(
-                "org.apache.kafka.tools.ConsumerPerformance", "--bootstrap-server", self.bootstrap,
-                "--topic", topic, "--num-records", records, "--timeout", 60_000))
-            fields = out.strip().splitlines()[-1].split(",")
-            mebibytes, fetching = float(fields[2]), float(fields[8])
-            return {"consumed": {"records": int(fields[4]), "bytes": mebibytes * 2**20,
-                                 "mb_per_second": fetching * 2**20 / 1e6}}
-        return self.measured(run)
-
 
 class Kafka(KafkaClients, System):
     name = "kafka"
     label = "Kafka"
     serving = b"Kafka Server started"
-    # A JVM is much slower until it has compiled the code that it runs often.
-    warm_seconds = 30
     # The JVM options of Kafka's start script.
     jvm = ["-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
            "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent",
@@ -367,6 +233,7 @@ class Kafka(KafkaClients, System):
             "listeners": f"PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{controller}",
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
             "log.dirs": node.folder / "data", "min.insync.replicas": min(2, len(self.ports)),
+            "log.segment.delete.delay.ms": 0,
         }
         path = node.folder / "server.properties"
         path.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
@@ -398,16 +265,6 @@ class Kafka(KafkaClients, System):
                              self.bootstrap, "--delete", "--topic", topic))
 
 
-class KafkaSynced(Kafka):
-    """Kafka with a topic setting that syncs each batch before its acknowledgement."""
-
-    name = "kafka-synced"
-    label = "Kafka, flush.messages=1"
-
-    def create_topic(self, topic, partitions, **configs):
-        super().create_topic(topic, partitions, **{"flush.messages": 1, **configs})
-
-
 class OttlaKafka(KafkaClients, Ottla):
     """Ottla with the load of Kafka's clients."""
 
@@ -417,61 +274,3 @@ class OttlaKafka(KafkaClients, Ottla):
     def __init__(self, folder, base_port, tools, nodes=NODES):
         self.class_path = tools["kafka"]
         super().__init__(folder, base_port, tools, nodes)
-
-
-class Nats(System):
-    name = "nats"
-    label = "NATS JetStream"
-    serving = b"Server is ready"
-    streams = 12
-
-    def __init__(self, folder, base_port, tools, nodes=NODES):
-        self.server, self.program = tools["nats"]
-        super().__init__(folder, base_port, nodes)
-        self.bootstrap = ",".join(f"nats://127.0.0.1:{client}" for client, _ in self.ports)
-
-    def configure(self, node):
-        client, cluster = self.ports[node.number - 1]
-        routes = ", ".join(f'"nats://127.0.0.1:{port}"' for _, port in self.ports)
-        (node.folder / "nats.conf").write_text(
-            f'server_name: n{node.number}\nlisten: "127.0.0.1:{client}"\n'
-            f'jetstream {{ store_dir: "{node.folder}/data" }}\n'
-            f'cluster {{ name: compare, listen: "127.0.0.1:{cluster}", routes: [{routes}] }}\n')
-
-    def command(self, node):
-        return [str(self.server), "-c", str(node.folder / "nats.conf")]
-
-    def is_ready(self):
-        return all(self.serves_since(node, 0) for node in self.nodes)
-
-    def create_topic(self, topic, partitions, **_configs):
-        self.streams = partitions
-        self.load("create", topic)
-
-    def delete_topic(self, topic):
-        """Does nothing: the records of a turn fit on the disk."""
-
-    def load(self, bench, topic, **options):
-        flags = [f"-{key.replace('_', '-')}={value}" for key, value in options.items()
-                 if value is not None]
-        out = self.call(self.program, f"-servers={self.bootstrap}", f"-bench={bench}",
-                        f"-topic={topic}", f"-streams={self.streams}", *flags)
-        return json.loads(out.splitlines()[-1])
-
-    def produce(self, topic, record_bytes, duration=None, records=None, warmup=0, rate=None,
-                batch_bytes=None):
-        return self.measured(lambda: self.load(
-            "produce", topic, record_bytes=record_bytes, duration=duration, records=records,
-            warmup=warmup, rate=rate))
-
-    def latency(self, topic, record_bytes, rate, duration, warmup, batch_bytes=None):
-        return self.measured(lambda: self.load(
-            "latency", topic, record_bytes=record_bytes, rate=rate, duration=duration,
-            warmup=warmup))
-
-    def consume(self, topic, consumers=1):
-        return self.measured(lambda: self.load("consume", topic))
-
-
-ALL = {system.name: system for system in (
-    Ottla, OttlaUnsynced, OttlaKafka, Kafka, KafkaSynced, Nats)}

@@ -14,8 +14,7 @@ import peers
 from harness import TARGET, fail, free_ports, wait_for
 from oracle.codec import Protocol
 
-KAFKA = "4.4.0"
-JARS = [(group, name, KAFKA if group == "org.apache.kafka" else it) for group, name, it in peers.JARS]
+KAFKA = peers.KAFKA_SERVER
 TIMEOUT = 120
 USER, PASSWORD = "alice", "secret-of-alice"
 CLOSED = {"ErrorCode": "connection closed"}
@@ -161,7 +160,7 @@ def credential(name):
 
 
 def jars():
-    return peers.maven(TARGET / f"kafka-{KAFKA}", KAFKA, JARS)
+    return peers.server_jars(TARGET)
 
 
 @contextlib.contextmanager

@@ -1,0 +1,161 @@
+"""The rows of the comparison: each is one load, which runs unchanged on both systems."""
+
+import contextlib
+import itertools
+import json
+import os
+import re
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import machine
+from systems import System
+
+KIB = 1024
+TOPICS = (f"t{number}" for number in itertools.count())
+# What a load prints: records and seconds, and for latency p50_ms and p99_ms.
+Measured = dict[str, float]
+
+
+@dataclass(frozen=True)
+class Bench:
+    """A running cluster, and the programs that load it."""
+
+    system: Any
+    franzload: Path
+    class_path: str
+    certs: Path | None
+
+    def franz(self, load: str, topic: str, **options: object) -> Measured:
+        flags = [f"-{key.replace('_', '-')}={value}" for key, value in options.items()]
+        if self.certs:
+            flags.append(f"-certs={self.certs}")
+        out = self.system.call(self.franzload, f"-bootstrap={self.system.bootstrap}", f"-load={load}",
+                               f"-topic={topic}", *flags)
+        return dict(json.loads(out))
+
+    def java(self, tool: str, topic: str, *arguments: object) -> str:
+        return str(self.system.call("java", "-Duser.language=en", "-cp", self.class_path,
+                                    f"org.apache.kafka.tools.{tool}", "--bootstrap-server",
+                                    self.system.bootstrap, "--topic", topic, *arguments))
+
+    @contextlib.contextmanager
+    def topic(self, partitions: int) -> Iterator[str]:
+        topic = next(TOPICS)
+        self.franz("create", topic, partitions=partitions, replicas=len(self.system.nodes))
+        yield topic
+        self.franz("delete", topic)
+
+
+Load = Callable[[Bench, str, float], Measured]
+
+
+@dataclass(frozen=True)
+class Row:
+    label: str
+    load: Load
+    # "MB/s", "records/s" or "ms".
+    unit: str = "MB/s"
+    record_bytes: int = KIB
+    partitions: int = 12
+    # Whether the load reads, so that the topic is filled first.
+    reads: bool = False
+    tls: bool = False
+
+
+def franz(load: str, **options: object) -> Load:
+    return lambda bench, topic, seconds: bench.franz(load, topic, seconds=seconds, **options)
+
+
+def java_produce(bench: Bench, topic: str, seconds: float) -> Measured:
+    """kafka-producer-perf-test. It takes a number of records, not a time."""
+    records = int(seconds * 40_000)
+    out = bench.java("ProducerPerformance", topic, "--num-records", records, "--record-size", KIB,
+                     "--throughput", -1)
+    return {"records": records, "seconds": records / float(re.findall(r"([\d.]+) records/sec", out)[-1])}
+
+
+def java_consume(bench: Bench, topic: str, seconds: float) -> Measured:
+    """kafka-consumer-perf-test, without the time in which it joins its group."""
+    records = int(bench.franz("count", topic)["records"])
+    out = bench.java("ConsumerPerformance", topic, "--num-records", records, "--timeout", 60_000)
+    fields = out.strip().splitlines()[-1].split(",")
+    return {"records": int(fields[4]), "seconds": float(fields[7]) / 1e3}
+
+
+def grpc(bench: Bench, topic: str, seconds: float) -> Measured:
+    done = bench.system.bench("produce", topic, "--record-size", KIB, "--batch-bytes", 128 * KIB,
+                              "--linger", "5ms", "--warmup", "0ms", "--duration", f"{int(seconds * 1e3)}ms")
+    records = done["acknowledged"]["records"]
+    return {"records": records, "seconds": records / done["acknowledged"]["records_per_second"]}
+
+
+ROWS = {
+    "large": Row("batches of 128 KiB", franz("produce")),
+    "medium": Row("batches of 16 KiB, keys", franz("produce", batch_bytes=16 * KIB, keys=True)),
+    "small": Row("records of 100 B, keys", franz("produce", record_bytes=100, keys=True), record_bytes=100),
+    "zstd": Row("zstd", franz("produce", zstd=True)),
+    "single": Row("one record of 200 B at a time", franz("single", record_bytes=200), "records/s", 200),
+    "singles": Row("64 such producers", franz("single", record_bytes=200, clients=64), "records/s", 200),
+    "latency": Row("producer to consumer at 5 MB/s, p99", franz("latency"), "ms"),
+    "read": Row("four consumers, warm", franz("consume", clients=4), reads=True),
+    "java": Row("`kafka-producer-perf-test`", java_produce),
+    "java-read": Row("`kafka-consumer-perf-test`", java_consume, reads=True),
+    "grpc": Row("batches of 128 KiB, gRPC", grpc),
+    # Last, because deleting its files slows the file system down for a minute.
+    "partitions": Row("1,000 partitions, keys", franz("produce", keys=True), partitions=1_000),
+    "tls": Row("batches of 128 KiB, TLS", franz("produce"), tls=True),
+}
+ONLY_OTTLA = {"grpc"}
+# How long the topic of a reader is filled, in seconds.
+FILL_SECONDS = 4
+
+
+@dataclass
+class Turn:
+    """One load on one system."""
+
+    # In the row's unit.
+    value: float
+    cpu_us_per_record: float
+    # How long the disk needed afterwards for what the system had left in the page cache.
+    unwritten_seconds: float
+    resident_mib: float
+    # The share of the servers' CPU time, by the name of a thread.
+    threads: dict[str, float] = field(default_factory=dict)
+
+
+def turn(row: Row, bench: Bench, topic: str, seconds: float) -> Turn:
+    system: System = bench.system
+    os.sync()
+    before, threads = system.cpu_seconds(), machine.thread_seconds(system.nodes[0].pid)
+    measured = row.load(bench, topic, seconds)
+    cpu, began = system.cpu_seconds() - before, time.monotonic()
+    after = machine.thread_seconds(system.nodes[0].pid)
+    os.sync()
+    used = {name: it - threads.get(name, 0) for name, it in after.items()}
+    total = sum(used.values()) or 1
+    rate = measured["records"] / measured["seconds"]
+    value = {"MB/s": rate * row.record_bytes / 1e6, "records/s": rate, "ms": measured.get("p99_ms", 0)}
+    return Turn(value[row.unit], cpu * 1e6 / measured["records"], time.monotonic() - began,
+                system.resident_mib(), {name: it / total for name, it in used.items()})
+
+
+@contextlib.contextmanager
+def turns(row: Row, bench: Bench) -> Iterator[Callable[[float], Turn]]:
+    """Runs turns of a row. Writers of large amounts get a new topic each time, which frees the space."""
+    if row.reads or row.partitions > 12 or row.unit == "records/s":
+        with bench.topic(row.partitions) as topic:
+            if row.reads:
+                bench.franz("produce", topic, seconds=FILL_SECONDS)
+            yield lambda seconds: turn(row, bench, topic, seconds)
+        return
+
+    def on_new_topic(seconds: float) -> Turn:
+        with bench.topic(row.partitions) as topic:
+            return turn(row, bench, topic, seconds)
+
+    yield on_new_topic
