@@ -19,12 +19,11 @@ use ottla_model::{
 };
 use ottla_shell::Dialer;
 use ottla_shell::metrics::Metrics;
-use tokio::runtime::Handle;
 use tonic::service::Routes;
 
-use crate::base::config::BrokerConfig;
-use crate::base::config::ScrubPace;
+use crate::base::config::{BrokerConfig, Runtimes, ScrubPace};
 use crate::base::identity::BrokerIdentity;
+use crate::base::sizing::Machine;
 use crate::base::{Caller, Listener, LoginPolicy};
 use crate::cluster::image::ImageChange;
 use crate::node::BrokerNode;
@@ -44,6 +43,10 @@ pub(crate) fn config(dir: &Path, identity: BrokerIdentity, controller: SocketAdd
         client_endpoint: here.clone(),
         internal_endpoint: here,
         rack: None,
+        machine: Machine {
+            cores: 2,
+            memory_bytes: 1 << 30,
+        },
         version: "0".to_owned(),
         roles: Vec::new(),
         controllers: vec![(NodeId(9), Endpoint::new("127.0.0.1", controller.port()))],
@@ -113,7 +116,7 @@ impl LoneBroker {
         let identity =
             BrokerIdentity::open(&RealDisk, dir.path(), NodeId(1), 7).expect("an identity");
         let config = config(dir.path(), identity, address);
-        let node = BrokerNode::start(config, &Handle::current(), metrics, Arc::new(|_| {}));
+        let node = BrokerNode::start(config, Runtimes::current(), metrics, Arc::new(|_| {}));
         let mut recovered = node.recovered();
         recovered.wait_for(|is| *is).await.expect("it recovers");
         let broker = node.broker().expect("a broker");

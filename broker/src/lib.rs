@@ -16,8 +16,9 @@ mod partitions;
 mod service;
 mod upkeep;
 
-pub use base::config::{BrokerConfig, ClientListener, LogFilter, ScrubPace};
+pub use base::config::{BrokerConfig, ClientListener, LogFilter, Runtimes, ScrubPace};
 pub use base::identity;
+pub use base::sizing::Machine;
 pub use base::{Fatal, LoginPolicy};
 pub use base::{TraceContext, traces};
 pub use doors::grpc::ProbeIdentity;

@@ -118,7 +118,8 @@ pub const H2_STREAM_WINDOW: u32 = 4 * 1024 * 1024;
 pub const H2_CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
 /// HTTP/2 frame size, in bytes.
 pub const H2_FRAME_SIZE: u32 = 256 * 1024;
-/// HTTP/2 frame size between brokers, in bytes. Batches up to the usual size fit into one frame.
+/// HTTP/2 frame size between brokers, in bytes. Batches up to the usual size fit into one frame. By
+/// this setting, a node tells the connections that carry records from those of the controllers.
 pub const H2_INTERNAL_FRAME_SIZE: u32 = 1024 * 1024 + 64 * 1024;
 
 const _: () = assert!(

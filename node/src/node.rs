@@ -7,6 +7,7 @@ mod listeners;
 mod refusal;
 mod security;
 mod site;
+mod threads;
 mod tokens;
 mod traces;
 
@@ -17,15 +18,15 @@ use std::time::Duration;
 
 use ottla_broker::identity::BrokerIdentity;
 use ottla_broker::traces::Traces;
-use ottla_broker::{BrokerConfig, BrokerNode, ClientListener, ScrubPace};
+use ottla_broker::{BrokerConfig, BrokerNode, ClientListener, Runtimes, ScrubPace};
 use ottla_controller::{ControllerNode, ControllerNodeConfig, Voter};
 use ottla_http::Site;
 use ottla_metadata::Endpoint;
 use ottla_model::admin::CreateTopic;
 use ottla_model::error::ApiError;
 use ottla_model::{IncarnationId, limits};
-use ottla_shell::env::{self, Acceptor, Detached, Env, Runtime};
-use ottla_shell::listener::{self, PortLimits, PortPurpose};
+use ottla_shell::env::{self, Acceptor, Detached, Env};
+use ottla_shell::listener::{self, PortLimits, PortPurpose, Workers};
 use ottla_shell::metrics::Metrics;
 use ottla_shell::told;
 use tokio::sync::watch;
@@ -39,6 +40,7 @@ use files::OpenFiles;
 pub use listeners::described as described_listeners;
 use refusal::{Refusal, patiently};
 use security::Security;
+use threads::Threads;
 use traces::{TraceSender, collector_tls};
 
 /// Why a node could not start, in one line: the file, key or address that caused it, and the
@@ -70,7 +72,7 @@ pub struct Node {
     broker: Option<Arc<BrokerNode>>,
     stop: watch::Sender<bool>,
     failed: watch::Sender<Option<String>>,
-    threads: Vec<Runtime>,
+    threads: Threads,
     traces: Option<TraceSender>,
     files: OpenFiles,
     metrics: Metrics,
@@ -124,17 +126,15 @@ impl Node {
         let internal = security.of_nodes(internal);
         let failed = watch::channel(None).0;
         let stop = watch::channel(false).0;
-        let internal_thread = start_thread("internal").map_err(NodeError)?;
-        let following = Arc::clone(&security).follow_files();
-        internal_thread.handle().spawn(following);
-        let refreshing = Arc::clone(&security).follow_issuer();
-        internal_thread.handle().spawn(refreshing);
+        let threads = Threads::start(&config)?;
+        threads.http.spawn(Arc::clone(&security).follow_files());
+        threads.http.spawn(Arc::clone(&security).follow_issuer());
         let mut node = Node {
             controller: None,
             broker: None,
             stop,
             failed,
-            threads: vec![internal_thread],
+            threads,
             traces: None,
             files,
             metrics: Metrics::new(),
@@ -142,10 +142,11 @@ impl Node {
             env,
             lock,
         };
-        if config.roles.broker {
+        if let Some(runtimes) = node.threads.broker.clone() {
             let (traces, sender) = TraceSender::start(&config).map_err(NodeError)?.unzip();
             node.traces = sender;
-            node.broker = Some(Arc::new(node.start_broker(&config, &security, traces)?));
+            let broker = node.start_broker(&config, &security, traces, runtimes)?;
+            node.broker = Some(Arc::new(broker));
         }
         if config.roles.controller {
             let controller = node.start_controller(&config, &security).await?;
@@ -158,13 +159,13 @@ impl Node {
             let (broker, id) = (Arc::clone(broker), config.id.0);
             let tell = move |is_full| broker.drill_full_disk(is_full);
             let following = follow(cluster.clone(), id, Box::new(tell));
-            node.threads[0].handle().spawn(following);
+            node.threads.http.spawn(following);
         }
         let state: Arc<dyn ottla_http::Node> = Arc::new(site::NodeState::new(&node, &security));
         let site = Arc::new(site::of_node(Arc::clone(&state), &config));
         let internal = node.with_http(internal, site);
         node.serve_internal(internal);
-        node.serve_clients(clients, &state, &config)?;
+        node.serve_clients(clients, &state, &config);
         security.warn();
         Ok(node)
     }
@@ -188,6 +189,7 @@ impl Node {
         config: &NodeConfig,
         security: &Security,
         traces: Option<Traces>,
+        runtimes: Runtimes,
     ) -> Result<BrokerNode, NodeError> {
         let dir = config.data_dir.join("broker");
         let identity = BrokerIdentity::open(&*self.env.disk, &dir, config.id, env::random())
@@ -206,6 +208,7 @@ impl Node {
             client_endpoint: endpoint(&config.advertise.client),
             internal_endpoint: endpoint(&config.advertise.internal),
             rack: config.rack.clone(),
+            machine: config.machine,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             roles: config
                 .roles
@@ -244,9 +247,8 @@ impl Node {
             described_listeners: listeners::described(config),
             log_filter: self.hooks.log_filter.clone(),
         };
-        let runtime = self.threads[0].handle();
         let fatal = Arc::new(self.fatal());
-        Ok(BrokerNode::start(broker, runtime, &self.metrics, fatal))
+        Ok(BrokerNode::start(broker, runtimes, &self.metrics, fatal))
     }
 
     async fn start_controller(
@@ -307,7 +309,7 @@ impl Node {
 
     /// Adds HTTP to what a port serves.
     fn with_http(&self, port: Port, site: Arc<Site>) -> Port {
-        let runtime = self.threads[0].handle().clone();
+        let runtime = self.threads.http.clone();
         let purpose = PortPurpose {
             http: Some(ottla_http::door(site, runtime)),
             ..port.purpose
@@ -315,7 +317,7 @@ impl Node {
         Port { purpose, ..port }
     }
 
-    fn serve_internal(&mut self, port: Port) {
+    fn serve_internal(&self, mut port: Port) {
         let mut routes = RoutesBuilder::default();
         if let Some(controller) = &self.controller {
             controller.add_services(&mut routes);
@@ -323,42 +325,35 @@ impl Node {
         if let Some(broker) = &self.broker {
             broker.add_internal_services(&mut routes);
         }
-        let runtime = self.threads[0].handle().clone();
         // For the other nodes of the cluster.
         let limits = PortLimits {
             connections: self.files.internal,
             streams_per_connection: limits::STREAMS_PER_CONNECTION_MAX,
         };
-        let server = listener::serve_grpc(&runtime, routes.routes(), limits, self.stop.subscribe());
-        runtime.spawn(listener::accept(
-            port.listener,
-            vec![server],
-            vec![runtime.clone()],
-            port.purpose,
-            limits,
-            self.stop.subscribe(),
-        ));
+        let (routes, stop) = (routes.routes(), self.stop.subscribe());
+        let workers = |runtimes: &[_]| Workers::start(runtimes, &routes, limits, &stop);
+        if let Some(broker) = &self.threads.broker {
+            port.purpose.replication = workers(&broker.replication);
+        }
+        let internal = &self.threads.internal;
+        let workers = workers(std::slice::from_ref(internal));
+        let accepting = listener::accept(port.listener, workers, port.purpose, limits, stop);
+        internal.spawn(accepting);
     }
 
     fn serve_clients(
-        &mut self,
+        &self,
         ports: Vec<Port>,
         state: &Arc<dyn ottla_http::Node>,
         config: &NodeConfig,
-    ) -> Result<(), NodeError> {
+    ) {
         let limits = PortLimits {
             connections: self.files.clients,
             streams_per_connection: config.limits.streams_per_connection,
         };
         let Some(broker) = self.broker.clone() else {
-            return Ok(());
+            return;
         };
-        let mut runtimes = Vec::new();
-        for index in 0..config.broker.threads.max(1) {
-            let thread = start_thread(&format!("client-{index}")).map_err(NodeError)?;
-            runtimes.push(thread.handle().clone());
-            self.threads.push(thread);
-        }
         let (routes, kafka) = (broker.client_routes(), broker.kafka());
         for (port, listener) in ports.into_iter().zip(&config.listeners) {
             let site = Arc::new(site::of_clients(
@@ -369,20 +364,12 @@ impl Node {
             ));
             let mut port = self.with_http(port, Arc::clone(&site));
             port.purpose.kafka = Some(kafka.clone());
-            let http_runtime = self.threads[0].handle().clone();
-            let routes = ottla_http::with_http2(routes.clone(), site, http_runtime);
-            let serve =
-                |it| listener::serve_grpc(it, routes.clone(), limits, self.stop.subscribe());
-            runtimes[0].spawn(listener::accept(
-                port.listener,
-                runtimes.iter().map(serve).collect(),
-                runtimes.clone(),
-                port.purpose,
-                limits,
-                self.stop.subscribe(),
-            ));
+            let routes = ottla_http::with_http2(routes.clone(), site, self.threads.http.clone());
+            let stop = self.stop.subscribe();
+            let workers = Workers::start(&self.threads.clients, &routes, limits, &stop);
+            let accepting = listener::accept(port.listener, workers, port.purpose, limits, stop);
+            self.threads.clients[0].spawn(accepting);
         }
-        Ok(())
     }
 
     /// What `/metrics` shows.
@@ -445,9 +432,7 @@ impl Node {
         if let Some(controller) = self.controller {
             controller.stop().await;
         }
-        for thread in self.threads {
-            thread.stop().await;
-        }
+        self.threads.stop().await;
         if let Some(traces) = self.traces {
             traces.stop().await;
         }
@@ -477,10 +462,6 @@ pub fn check_files(config: &NodeConfig, warn: impl FnOnce(String)) -> Result<(),
         warn(error);
     }
     collector_tls(config).map(drop).map_err(NodeError)
-}
-
-fn start_thread(name: &str) -> Result<Runtime, String> {
-    env::start_runtime(name).map_err(|error| format!("cannot start the thread '{name}': {error}"))
 }
 
 fn millis(duration: Duration) -> i64 {

@@ -1,6 +1,8 @@
 //! Identifies the protocol of a connection by its first bytes. A gRPC connection is accepted only
 //! after its complete opening, so that incomplete ones do not occupy a server.
 
+use ottla_model::limits::H2_INTERNAL_FRAME_SIZE;
+
 /// The protocol of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Door {
@@ -61,9 +63,36 @@ fn http2(said: &[u8]) -> Option<Door> {
     (frame.len() >= FRAME_HEADER_BYTES + length).then_some(Door::Grpc)
 }
 
+/// Whether an HTTP/2 opening asks for the large frames that only connections for records need.
+pub fn carries_records(said: &[u8]) -> bool {
+    const MAX_FRAME_SIZE: [u8; 2] = [0, 5];
+    if http2(said) != Some(Door::Grpc) {
+        return false;
+    }
+    let frame = &said[PREFACE.len()..];
+    let length = usize::from(u16::from_be_bytes([frame[1], frame[2]]));
+    let wanted = [&MAX_FRAME_SIZE[..], &H2_INTERNAL_FRAME_SIZE.to_be_bytes()].concat();
+    let mut settings = frame[FRAME_HEADER_BYTES..][..length].chunks(wanted.len());
+    settings.any(|it| it == wanted)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_setting_of_large_frames_marks_a_connection_for_records() {
+        let large = [&[0, 5][..], &H2_INTERNAL_FRAME_SIZE.to_be_bytes()].concat();
+        let opening = |length, settings: &[u8]| {
+            let push = [0, 2, 0, 0, 0, 0];
+            [PREFACE, &[0, 0, length, 4, 0, 0, 0, 0, 0], &push, settings].concat()
+        };
+        assert!(carries_records(&opening(12, &large)));
+        assert!(!carries_records(&opening(12, &[0, 5, 0, 0, 0x40, 0])));
+        assert!(!carries_records(&opening(6, &large)), "behind the settings");
+        assert!(!carries_records(&opening(18, &large)), "incomplete");
+        assert!(!carries_records(b""));
+    }
 
     #[test]
     fn the_first_bytes_tell_the_door() {

@@ -17,6 +17,8 @@ use crate::transport::Transport;
 #[derive(Debug)]
 pub struct HeldStream<H> {
     stream: Transport,
+    /// What was read from the stream before, and is read first.
+    said: Vec<u8>,
     connection: Connection,
     /// Only for HTTP/2.
     authorities: Option<AuthorityFilter>,
@@ -30,9 +32,10 @@ impl HeldStream<Place> {
         HeldStream::of_listener(stream, place, listener)
     }
 
-    /// Such a connection of HTTP/2.
-    pub fn http2(stream: Transport, place: Place) -> HeldStream<Place> {
+    /// Such a connection of HTTP/2, from which `said` has been read.
+    pub fn http2(stream: Transport, place: Place, said: Vec<u8>) -> HeldStream<Place> {
         HeldStream {
+            said,
             authorities: Some(AuthorityFilter::new()),
             ..HeldStream::accepted(stream, place)
         }
@@ -50,6 +53,7 @@ impl<H> HeldStream<H> {
         let identity = stream.identity();
         HeldStream {
             stream,
+            said: Vec::new(),
             connection: Connection::from_peer(peer, identity, listener),
             authorities: None,
             _held: held,
@@ -95,9 +99,19 @@ impl<H: Unpin> AsyncRead for HeldStream<H> {
         self.check(context)?;
         let before = buffer.filled().len();
         let HeldStream {
-            stream, connection, ..
+            stream,
+            connection,
+            said,
+            ..
         } = &mut *self;
-        let read = || Pin::new(stream).poll_read(context, buffer);
+        let read = || {
+            if said.is_empty() {
+                return Pin::new(stream).poll_read(context, buffer);
+            }
+            let count = said.len().min(buffer.remaining());
+            buffer.put_slice(said.drain(..count).as_slice());
+            Poll::Ready(Ok(()))
+        };
         let read = connection.usage().timed(read);
         if let received @ 1.. = buffer.filled().len() - before {
             self.connection.usage().received(received);

@@ -5,6 +5,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use ottla_model::limits::{H2_CONNECTION_WINDOW, H2_FRAME_SIZE, H2_STREAM_WINDOW};
@@ -16,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tonic::transport::Server;
 
-use crate::door::{Door, OPENING_BYTES_MAX, door};
+use crate::door::{Door, OPENING_BYTES_MAX, carries_records, door};
 use crate::env::{Acceptor, Detached, Socket};
 use crate::held_stream::HeldStream;
 use crate::places::{Exceeded, ListenerName, Place, Places};
@@ -58,6 +59,8 @@ pub struct PortPurpose {
     pub needs_tls: bool,
     /// Whether gRPC is only for those whose certificate names a node.
     pub needs_node: bool,
+    /// Serve the gRPC connections that carry records between brokers, if there are any.
+    pub replication: Workers,
 }
 
 /// The limits of a port.
@@ -84,8 +87,46 @@ pub struct ServeKafka {
 /// Serves a connection of HTTP/1, on any runtime.
 pub type ServeHttp = Arc<dyn Fn(Unserved, Place) + Send + Sync>;
 
+/// A runtime that serves connections, and its gRPC server.
+#[derive(Clone)]
+struct Worker {
+    runtime: Handle,
+    grpc: mpsc::Sender<io::Result<Accepted>>,
+}
+
+/// Workers that take connections in turn.
+#[derive(Clone, Default)]
+pub struct Workers {
+    all: Arc<[Worker]>,
+    turn: Arc<AtomicUsize>,
+}
+
+impl Workers {
+    /// Starts a gRPC server on each runtime.
+    pub fn start(
+        runtimes: &[Handle],
+        routes: &Routes,
+        limits: PortLimits,
+        stop: &watch::Receiver<bool>,
+    ) -> Workers {
+        let worker = |runtime: &Handle| Worker {
+            runtime: runtime.clone(),
+            grpc: serve_grpc(runtime, routes.clone(), limits, stop.clone()),
+        };
+        Workers {
+            all: runtimes.iter().map(worker).collect(),
+            turn: Arc::default(),
+        }
+    }
+
+    fn next(&self) -> Option<Worker> {
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        self.all.get(turn.checked_rem(self.all.len())?).cloned()
+    }
+}
+
 /// Serves gRPC on the connections that come through the returned sender, on `runtime`.
-pub fn serve_grpc(
+fn serve_grpc(
     runtime: &Handle,
     routes: Routes,
     limits: PortLimits,
@@ -114,11 +155,10 @@ pub fn serve_grpc(
     sender
 }
 
-/// Accepts connections until `stop`, and distributes the gRPC connections to the servers in turn.
+/// Accepts connections until `stop`, and distributes them to the workers.
 pub async fn accept(
     listener: Detached<dyn Acceptor>,
-    servers: Vec<mpsc::Sender<io::Result<Accepted>>>,
-    runtimes: Vec<Handle>,
+    workers: Workers,
     purpose: PortPurpose,
     limits: PortLimits,
     mut stop: watch::Receiver<bool>,
@@ -130,7 +170,7 @@ pub async fn accept(
             return;
         }
     };
-    let mut turn = 0;
+    let purpose = Arc::new(purpose);
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -148,21 +188,19 @@ pub async fn accept(
         let Some(place) = admit(&purpose, peer, limits.connections) else {
             continue;
         };
-        turn = (turn + 1) % servers.len().max(1);
-        let (Some(server), Some(runtime)) = (servers.get(turn), runtimes.get(turn)) else {
+        let Some(Worker { runtime, grpc }) = workers.next() else {
             return;
         };
         let kafka = purpose.kafka.as_ref();
         let pause = kafka.map_or(Duration::ZERO, |kafka| (kafka.pause)(peer.ip()));
-        let server = server.clone();
-        let purpose = purpose.clone();
+        let purpose = Arc::clone(&purpose);
         runtime.spawn(async move {
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
             // Registered again with the runtime that will serve it.
             if let Ok(stream) = stream.attach() {
-                greet(stream, place, peer, server, &purpose).await;
+                greet(stream, place, peer, grpc, &purpose).await;
             }
         });
     }
@@ -200,7 +238,8 @@ async fn greet(
         return;
     };
     if let (Door::Tls, Some(tls)) = (door, &purpose.tls) {
-        if let Err(error) = greet_encrypted(stream, tls, place, server, purpose).await {
+        // Boxed, so that a connection that has yet to say something takes little memory.
+        if let Err(error) = Box::pin(greet_encrypted(stream, tls, place, server, purpose)).await {
             tracing::info!(%peer, port = purpose.name, %error, "cannot encrypt a connection");
         }
         return;
@@ -208,9 +247,7 @@ async fn greet(
     let is_open = !purpose.needs_tls;
     match (door, &purpose.kafka, &purpose.http) {
         (Door::Grpc, _, _) if is_open => {
-            let stream = Transport::Plain(stream);
-            // The server may be stopping.
-            let _ = server.send(Ok(HeldStream::http2(stream, place))).await;
+            Box::pin(to_grpc(Transport::Plain(stream), place, server, purpose)).await;
         }
         (Door::Kafka, Some(kafka), _) if is_open => {
             (kafka.serve)(HeldStream::accepted(Transport::Plain(stream), place));
@@ -222,9 +259,44 @@ async fn greet(
         }
         (other, _, _) => {
             tracing::info!(%peer, port = purpose.name, ?other, "refused a connection");
-            let _ = tokio::time::timeout(REFUSAL_TIMEOUT, refuse(stream, other, purpose)).await;
+            let refusal = Box::pin(refuse(stream, other, purpose));
+            let _ = tokio::time::timeout(REFUSAL_TIMEOUT, refusal).await;
         }
     }
+}
+
+/// Hands a connection to this worker's gRPC server, or to one for replication.
+async fn to_grpc(
+    mut stream: Transport,
+    place: Place,
+    server: mpsc::Sender<io::Result<Accepted>>,
+    purpose: &PortPurpose,
+) {
+    let mut said = Vec::new();
+    if !purpose.replication.all.is_empty() {
+        // Under TLS the opening cannot be peeked at. A failure recurs in the server.
+        let _ = tokio::time::timeout(OPENING_TIMEOUT, read_opening(&mut stream, &mut said)).await;
+    }
+    let worker = carries_records(&said).then(|| purpose.replication.next());
+    let Some(worker) = worker.flatten() else {
+        // The server may be stopping.
+        let _ = server
+            .send(Ok(HeldStream::http2(stream, place, said)))
+            .await;
+        return;
+    };
+    worker.runtime.spawn(async move {
+        if stream.reattach().is_ok() {
+            let stream = HeldStream::http2(stream, place, said);
+            let _ = worker.grpc.send(Ok(stream)).await;
+        }
+    });
+}
+
+async fn read_opening(stream: &mut Transport, said: &mut Vec<u8>) -> io::Result<()> {
+    said.reserve(OPENING_BYTES_MAX);
+    while door(said).is_none() && stream.read_buf(said).await? > 0 {}
+    Ok(())
 }
 
 /// Encrypts a connection. Most clients name their protocol: HTTP/1.1, HTTP/2, or both.
@@ -259,10 +331,7 @@ async fn greet_encrypted(
     }
     match (&purpose.kafka, stream.is_http2()) {
         (Some(kafka), false) => (kafka.serve)(HeldStream::accepted(stream, place)),
-        _ => {
-            // The server may be stopping.
-            let _ = server.send(Ok(HeldStream::http2(stream, place))).await;
-        }
+        _ => to_grpc(stream, place, server, purpose).await,
     }
     Ok(())
 }

@@ -75,6 +75,14 @@ impl Transport {
         }
     }
 
+    /// Moves the connection to the current runtime.
+    pub(crate) fn reattach(&mut self) -> io::Result<()> {
+        match self {
+            Transport::Plain(stream) => stream.reattach(),
+            Transport::Encrypted(stream, _) => stream.get_mut().0.reattach(),
+        }
+    }
+
     /// Whether the client asked for HTTP/2 when it encrypted the connection.
     pub fn is_http2(&self) -> bool {
         match self {

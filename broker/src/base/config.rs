@@ -10,8 +10,10 @@ use ottla_log::Disk;
 use ottla_metadata::Endpoint;
 use ottla_model::{IncarnationId, NodeId};
 use ottla_shell::{Connection, Dialer};
+use tokio::runtime::Handle;
 
 use crate::base::identity::BrokerIdentity;
+use crate::base::sizing::Machine;
 use crate::base::traces::Traces;
 use crate::base::{Caller, LoginPolicy};
 
@@ -31,6 +33,8 @@ pub struct BrokerConfig {
     /// Its address for other nodes.
     pub internal_endpoint: Endpoint,
     pub rack: Option<String>,
+    /// Sizes its threads and caches.
+    pub machine: Machine,
     pub version: String,
     /// The roles of the process, for display.
     pub roles: Vec<String>,
@@ -72,6 +76,29 @@ pub struct BrokerConfig {
     /// Kafka's settings that describe the listeners, for DescribeConfigs.
     pub described_listeners: Vec<(&'static str, String)>,
     pub log_filter: Option<Arc<dyn LogFilter>>,
+}
+
+/// Where a broker's own tasks run.
+#[derive(Debug, Clone)]
+pub struct Runtimes {
+    /// Heartbeats, changes of the ISR, and the connections to the controllers.
+    pub control: Handle,
+    /// Metadata, coordinators and timers.
+    pub background: Handle,
+    /// The streams to leaders; at least one.
+    pub replication: Vec<Handle>,
+}
+
+impl Runtimes {
+    /// Everything on the current runtime.
+    #[cfg(test)]
+    pub(crate) fn current() -> Runtimes {
+        Runtimes {
+            control: Handle::current(),
+            background: Handle::current(),
+            replication: vec![Handle::current()],
+        }
+    }
 }
 
 /// A listener for clients.

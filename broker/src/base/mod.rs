@@ -13,6 +13,7 @@ pub mod meters;
 pub mod net;
 mod offset_at;
 pub mod pattern;
+pub mod sizing;
 pub mod stop;
 pub mod throughput;
 mod trace_context;

@@ -6,7 +6,9 @@ use std::time::Duration;
 use hyper_util::rt::TokioIo;
 use ottla_metadata::Endpoint;
 use ottla_model::NodeId;
-use ottla_model::limits::{H2_CONNECTION_WINDOW, H2_INTERNAL_FRAME_SIZE, H2_STREAM_WINDOW};
+use ottla_model::limits::{
+    H2_CONNECTION_WINDOW, H2_FRAME_SIZE, H2_INTERNAL_FRAME_SIZE, H2_STREAM_WINDOW,
+};
 use ottla_shell::Dialer;
 use tonic::transport::{Channel, Uri};
 
@@ -15,8 +17,17 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A connection to another node. It is opened when first used, and again after it broke.
-pub fn internal_channel(node: NodeId, endpoint: &Endpoint, dialer: &Dialer) -> Channel {
+/// A connection to a controller. It is opened when first used, and again after it broke.
+pub fn control_channel(node: NodeId, endpoint: &Endpoint, dialer: &Dialer) -> Channel {
+    channel(node, endpoint, dialer, H2_FRAME_SIZE)
+}
+
+/// The same to a broker, which serves it on a thread for replication.
+pub fn data_channel(node: NodeId, endpoint: &Endpoint, dialer: &Dialer) -> Channel {
+    channel(node, endpoint, dialer, H2_INTERNAL_FRAME_SIZE)
+}
+
+fn channel(node: NodeId, endpoint: &Endpoint, dialer: &Dialer, frame_bytes: u32) -> Channel {
     let (place, dialer) = (endpoint.clone(), dialer.clone());
     let connector = tower::service_fn(move |_: Uri| {
         let (place, dialer) = (place.clone(), dialer.clone());
@@ -37,6 +48,6 @@ pub fn internal_channel(node: NodeId, endpoint: &Endpoint, dialer: &Dialer) -> C
         .keep_alive_while_idle(true)
         .initial_stream_window_size(H2_STREAM_WINDOW)
         .initial_connection_window_size(H2_CONNECTION_WINDOW)
-        .max_frame_size(H2_INTERNAL_FRAME_SIZE)
+        .max_frame_size(frame_bytes)
         .connect_with_connector_lazy(connector)
 }

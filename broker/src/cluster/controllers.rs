@@ -14,11 +14,12 @@ use ottla_proto::v1;
 use ottla_proto::v1::controller_service_client::ControllerServiceClient;
 use ottla_shell::Dialer;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-use crate::base::net::internal_channel;
+use crate::base::net::control_channel;
 use crate::cluster::image::ImageStore;
 
 /// The pause between two rounds over all controllers.
@@ -38,6 +39,8 @@ pub struct Controllers {
     channels: Mutex<BTreeMap<NodeId, (Endpoint, Channel)>>,
     image: Arc<ImageStore>,
     dialer: Dialer,
+    /// Serves the connections, whoever uses one first: they carry the heartbeats.
+    runtime: Handle,
 }
 
 impl Controllers {
@@ -45,12 +48,14 @@ impl Controllers {
         configured: Vec<(NodeId, Endpoint)>,
         image: Arc<ImageStore>,
         dialer: Dialer,
+        runtime: Handle,
     ) -> Controllers {
         Controllers {
             configured: configured.into_iter().collect(),
             channels: Mutex::new(BTreeMap::new()),
             image,
             dialer,
+            runtime,
         }
     }
 
@@ -75,7 +80,8 @@ impl Controllers {
         let mut channels = self.channels.lock();
         channels.retain(|id, (at, _)| known.get(id) == Some(at));
         let connect = || {
-            let channel = internal_channel(id, endpoint, &self.dialer);
+            let _entered = self.runtime.enter();
+            let channel = control_channel(id, endpoint, &self.dialer);
             (endpoint.clone(), channel)
         };
         let (_, channel) = channels.entry(id).or_insert_with(connect).clone();

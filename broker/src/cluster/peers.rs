@@ -24,7 +24,7 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use crate::base::net::internal_channel;
+use crate::base::net::data_channel;
 use crate::base::{Caller, Isolation, OffsetAt, TRACE_PARENT, TraceContext};
 pub use transactions::{Ended, partition_id, partitions};
 
@@ -56,7 +56,7 @@ impl Peers {
     pub fn get(&self, broker: &BrokerRegistration, caller: &Caller) -> Peer {
         let endpoint = &broker.internal_endpoint;
         let open = || {
-            let channel = internal_channel(broker.broker, endpoint, &self.dialer);
+            let channel = data_channel(broker.broker, endpoint, &self.dialer);
             (endpoint.clone(), channel)
         };
         let mut channels = self.channels.lock();

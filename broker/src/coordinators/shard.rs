@@ -29,7 +29,7 @@ use super::machine::{Decided, Machine, Moment, Write, decide};
 use crate::base::blocking::{read_blocking, read_failed};
 use crate::cluster::image::ImageStore;
 use crate::partitions::pending::{AllAppended, Appended, PendingAppends};
-use crate::partitions::replica::{ProduceInput, Replica};
+use crate::partitions::replica::{ProduceInput, Replica, Waiter};
 
 /// How many bytes of the log are read at once.
 const READ_BYTES: usize = 1 << 20;
@@ -75,7 +75,7 @@ pub struct Shard<M: Machine> {
     /// Taken by [`Shard::run`].
     written: Mutex<Option<mpsc::Receiver<Step<M::Reply>>>>,
     /// Wakes the task when a deadline may have changed.
-    changed: Arc<Notify>,
+    changed: Arc<Waiter>,
     writes: Arc<Semaphore>,
     /// Counts the changes that somebody may wait for.
     news: watch::Sender<u64>,
@@ -108,7 +108,7 @@ impl<M: Machine> Shard<M> {
             replica,
             steps,
             written: Mutex::new(Some(written)),
-            changed: Arc::new(Notify::new()),
+            changed: Arc::default(),
             writes: Arc::new(Semaphore::new(WRITES_MAX)),
             news: watch::channel(0).0,
             any_news,
@@ -386,7 +386,7 @@ impl<M: Machine> Shard<M> {
 
     async fn attend(&self) {
         loop {
-            self.replica.wait_for_change(&self.changed);
+            self.replica.wait_for_change(&self.changed, 0);
             let serving = self.inner.lock().serving;
             match serving {
                 Some(_) if serving == self.led_epoch() => self.serve().await,

@@ -29,13 +29,12 @@ use ottla_shell::listener::ServeKafka;
 use ottla_shell::metrics::Metrics;
 use ottla_shell::{Connection, error_chain};
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tonic::service::{Routes, RoutesBuilder};
 
-use crate::base::config::BrokerConfig;
+use crate::base::config::{BrokerConfig, Runtimes};
 use crate::base::stop::Stop;
 use crate::base::{Caller, Fatal, Listener};
 use crate::doors::grpc::{
@@ -91,10 +90,10 @@ pub struct BrokerNode {
 
 impl BrokerNode {
     /// Starts a broker: recovers its logs on a separate thread, and then serves. Until then, its
-    /// services answer that the broker is starting. Background work runs on `runtime`.
+    /// services answer that the broker is starting.
     pub fn start(
         config: BrokerConfig,
-        runtime: &Handle,
+        runtimes: Runtimes,
         metrics: &Metrics,
         fatal: Fatal,
     ) -> BrokerNode {
@@ -116,7 +115,7 @@ impl BrokerNode {
             cell: cell.clone(),
             store: Arc::clone(&store),
             tasks: Arc::clone(&tasks),
-            runtime: runtime.clone(),
+            runtimes,
             health: health.clone(),
             fatal: Arc::clone(&fatal),
             metrics: metrics.clone(),

@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use ottla_log::{Disk, LogStore, StoreConfig};
 use ottla_model::BrokerEpoch;
 use ottla_shell::metrics::Metrics;
 use ottla_shell::{Clock, env, told};
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use super::gauges;
-use crate::base::config::BrokerConfig;
+use crate::base::config::{BrokerConfig, Runtimes};
 use crate::base::memory::UnreadRoom;
 use crate::base::meters::Meters;
 use crate::base::stop::Stop;
@@ -51,6 +51,9 @@ use crate::upkeep::damage::DamageReports;
 use crate::upkeep::periodic::{self, CaughtUp};
 use crate::upkeep::{producer_state, scrubber};
 
+/// How long appends that the journal has wait for their segments.
+const SEGMENT_LINGER: Duration = Duration::from_millis(100);
+
 /// The broker epoch of the last run, if it was shut down cleanly. The file is removed, because this
 /// run may not be.
 fn take_clean_epoch(disk: &dyn Disk, dir: &Path) -> Option<BrokerEpoch> {
@@ -68,7 +71,7 @@ pub struct Starter {
     pub cell: BrokerCell,
     pub store: Arc<OnceLock<Arc<LogStore>>>,
     pub tasks: Arc<Mutex<Vec<JoinHandle<()>>>>,
-    pub runtime: Handle,
+    pub runtimes: Runtimes,
     pub health: Health,
     pub fatal: Fatal,
     pub metrics: Metrics,
@@ -92,7 +95,8 @@ impl Starter {
         let controllers = self.controllers(&image);
         let clean_epoch = take_clean_epoch(&*config.disk, dir);
         let registration = Arc::new(Registration::new(config.clone(), clean_epoch));
-        let leader_links = Arc::new(LeaderLinks::new(self.runtime.clone()));
+        let streams = config.machine.replication_streams();
+        let leader_links = Arc::new(LeaderLinks::new(self.runtimes.replication.clone(), streams));
         let space = Arc::new(DiskSpace::new(config.disk_reserve_bytes));
         space.measure(&store);
         let clock = Clock::start();
@@ -128,7 +132,7 @@ impl Starter {
             unread: Arc::default(),
             incoming: Arc::new(UnreadRoom::of_requests()),
             answers: Arc::new(UnreadRoom::of_answers()),
-            disk_reads: DiskReads::default(),
+            disk_reads: DiskReads::new(config.machine.disk_reads()),
             peers: Peers::new(config.dialer.clone()),
             measures,
             meters: Meters::default(),
@@ -168,7 +172,8 @@ impl Starter {
     fn controllers(&self, image: &Arc<ImageStore>) -> Arc<Controllers> {
         let config = &self.config;
         let (all, dialer) = (config.controllers.clone(), config.dialer.clone());
-        Arc::new(Controllers::new(all, Arc::clone(image), dialer))
+        let runtime = self.runtimes.control.clone();
+        Arc::new(Controllers::new(all, Arc::clone(image), dialer, runtime))
     }
 
     /// The handles of the broker's metrics, which the store uses from now on.
@@ -204,37 +209,46 @@ impl Starter {
         let retention = periodic::retention(manager(), space, every, caught_up.clone());
         let strays = periodic::set_strays_aside(manager(), image(), caught_up.clone());
         self.tasks.lock().extend([
-            self.runtime.spawn(catch_up),
-            self.runtime.spawn(retention),
-            self.runtime.spawn(strays),
+            self.runtimes.background.spawn(catch_up),
+            self.runtimes.background.spawn(retention),
+            self.runtimes.background.spawn(strays),
         ]);
-        self.start_compaction(broker, caught_up)
+        self.start_compaction(broker, &caught_up)
     }
 
-    /// Starts the unit of compaction, which ends when the store closes.
-    fn start_compaction(&self, broker: &Broker, caught_up: CaughtUp) -> Result<(), String> {
+    /// Starts the units of compaction, which end when the store closes.
+    fn start_compaction(&self, broker: &Broker, caught_up: &CaughtUp) -> Result<(), String> {
         let Some(store) = self.store.get() else {
             return Ok(());
         };
-        let mut compaction = Compaction {
-            manager: Arc::clone(&broker.manager),
-            compactor: store.compactor(),
-            clock: broker.clock,
-            schedule: Schedule::new(self.config.compaction_check_interval),
-            caught_up,
-            paused: BTreeMap::new(),
-            told: Unreadable::default(),
-        };
-        self.background
-            .start("log-compaction", move |_| compaction.step())
+        let shards = self.config.machine.compaction_threads();
+        (0..shards).try_for_each(|shard| {
+            let mut compaction = Compaction {
+                manager: Arc::clone(&broker.manager),
+                compactor: store.compactor(),
+                shard: (shard, shards),
+                clock: broker.clock,
+                schedule: Schedule::new(self.config.compaction_check_interval),
+                caught_up: caught_up.clone(),
+                paused: BTreeMap::new(),
+                told: Unreadable::default(),
+            };
+            self.background
+                .start("log-compaction", move |_| compaction.step())
+        })
     }
 
     fn open_store(
         &self,
         manager: &Arc<OnceLock<Arc<ReplicaManager>>>,
     ) -> Result<Arc<LogStore>, String> {
+        let machine = self.config.machine;
         let store_config = StoreConfig {
             scheduler: env::scheduler(),
+            lanes: machine.segment_writers(),
+            linger: SEGMENT_LINGER,
+            recovery_threads: machine.recovery_threads(),
+            index_cache_bytes: machine.index_cache_bytes() as usize,
             journal_id_if_new: env::random(),
             journal_file_bytes: self.config.journal_file_bytes,
             journal_spare_files: StoreConfig::spare_files_for(
@@ -285,6 +299,7 @@ impl Starter {
     }
 
     fn spawn(&self, broker: &Arc<Broker>, context: &Arc<ReplicaContext>, store: Arc<LogStore>) {
+        let (control, background) = (&self.runtimes.control, &self.runtimes.background);
         let mut tasks = self.tasks.lock();
         let mut spawn = |task: JoinHandle<()>| tasks.push(task);
         let refused = what_to_do(Arc::clone(&self.fatal));
@@ -297,13 +312,13 @@ impl Starter {
             controllers: Arc::clone(&broker.controllers),
             refused: Arc::clone(&refused),
         };
-        spawn(self.runtime.spawn(Arc::new(watcher).run()));
-        spawn(self.runtime.spawn(Arc::clone(&broker.registration).run(
+        spawn(background.spawn(Arc::new(watcher).run()));
+        spawn(control.spawn(Arc::clone(&broker.registration).run(
             Arc::clone(&broker.controllers),
             Arc::clone(&broker.image),
             refused,
         )));
-        spawn(self.runtime.spawn(Arc::clone(&context.isr).run(
+        spawn(control.spawn(Arc::clone(&context.isr).run(
             Arc::clone(&broker.manager),
             Arc::clone(&broker.image),
             Arc::clone(&broker.controllers),
@@ -311,10 +326,7 @@ impl Starter {
             Arc::clone(&broker.measures),
         )));
         let space = Arc::clone(&broker.space);
-        spawn(
-            self.runtime
-                .spawn(space.run(Arc::clone(&store), Arc::clone(&self.fatal))),
-        );
+        spawn(background.spawn(space.run(Arc::clone(&store), Arc::clone(&self.fatal))));
         let damage = DamageReports {
             store,
             manager: Arc::clone(&broker.manager),
@@ -323,22 +335,22 @@ impl Starter {
             image: Arc::clone(&broker.image),
             found: Arc::clone(&context.damage),
         };
-        spawn(self.runtime.spawn(Arc::new(damage).run()));
-        spawn(self.runtime.spawn(keep_producer_ids(Arc::clone(broker))));
-        spawn(self.runtime.spawn(LogEnds::run(Arc::clone(broker))));
+        spawn(background.spawn(Arc::new(damage).run()));
+        spawn(background.spawn(keep_producer_ids(Arc::clone(broker))));
+        spawn(background.spawn(LogEnds::run(Arc::clone(broker))));
         let (measures, image) = (Arc::clone(&broker.measures), Arc::clone(&broker.image));
         let throughput = periodic::note_throughput(measures, broker.clock, image);
-        spawn(self.runtime.spawn(throughput));
-        spawn(self.runtime.spawn(Logins::run(Arc::clone(broker))));
+        spawn(background.spawn(throughput));
+        spawn(background.spawn(Logins::run(Arc::clone(broker))));
         let manager = Arc::clone(&broker.manager);
-        spawn(self.runtime.spawn(periodic::tick(manager)));
+        spawn(background.spawn(periodic::tick(manager)));
         let coordinators = Arc::clone(&broker.coordinators);
-        spawn(self.runtime.spawn(coordinators.run()));
+        spawn(background.spawn(coordinators.run()));
         let coordinators = Arc::clone(&broker.transactions);
-        spawn(self.runtime.spawn(coordinators.run()));
-        spawn(self.runtime.spawn(markers::run(Arc::clone(broker))));
+        spawn(background.spawn(coordinators.run()));
+        spawn(background.spawn(markers::run(Arc::clone(broker))));
         let registration = Arc::clone(&broker.registration);
-        spawn(self.runtime.spawn(self.health.clone().follow(registration)));
+        spawn(background.spawn(self.health.clone().follow(registration)));
     }
 }
 

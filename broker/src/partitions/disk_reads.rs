@@ -18,10 +18,6 @@ use crate::base::blocking::{read_blocking, read_failed};
 use crate::base::traffic::records_in;
 use crate::partitions::replica::{Replica, end_of};
 
-/// Reads from the disk at once: enough to keep one busy, and few enough that the threads that may
-/// block are there for others.
-const READS_MAX: usize = 4;
-
 /// The most segments without records that one fetch reads of a partition.
 const EMPTY_READS_MAX: usize = 64;
 
@@ -33,17 +29,16 @@ pub struct DiskReads {
     next_at: Mutex<Option<Instant>>,
 }
 
-impl Default for DiskReads {
-    fn default() -> DiskReads {
+impl DiskReads {
+    /// With at most so many reads at once.
+    pub fn new(slots: usize) -> DiskReads {
         DiskReads {
-            slots: Semaphore::new(READS_MAX),
+            slots: Semaphore::new(slots),
             next_at: Mutex::new(None),
         }
     }
-}
 
-impl DiskReads {
-    /// Whole batches from a replica's log: from memory at once, or else from disk.
+    /// Whole batches from a replica's log: from memory or the page cache at once, else from disk.
     pub async fn read(
         &self,
         replica: &Arc<Replica>,
@@ -55,6 +50,9 @@ impl DiskReads {
         match in_memory.map_err(|error| read_failed(&error))? {
             ReadOutcome::Cached(batches) => return Ok(batches),
             ReadOutcome::OnDisk => {}
+        }
+        if let Some(batches) = replica.log.read_page_cache(from, limit, max_bytes) {
+            return Ok(vec![batches]);
         }
         let reader = Arc::clone(replica);
         let read = move || reader.checked(reader.log.read_blocking(from, limit, max_bytes));
@@ -203,9 +201,8 @@ mod tests {
         let lone = LoneBroker::start().await;
         lone.write(1).await;
         let replica = lone.replica();
-        let reads = DiskReads::default();
-        let all = u32::try_from(READS_MAX).expect("few");
-        let taken = reads.slots.acquire_many(all).await.expect("all slots");
+        let reads = DiskReads::new(2);
+        let taken = reads.slots.acquire_many(2).await.expect("all slots");
         let find = reads.find(&replica, TimestampMs(0), Offset(1));
         tokio::pin!(find);
         assert!(find.as_mut().now_or_never().is_none());

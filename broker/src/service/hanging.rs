@@ -12,7 +12,6 @@ use ottla_broker_core::transactions::Producer;
 use ottla_model::batch::{Ending, Marker};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, ProducerEpoch, ProducerId};
-use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::audit::audit;
@@ -21,7 +20,7 @@ use super::{Broker, markers};
 use crate::base::Caller;
 use crate::cluster::peers::Ended;
 use crate::coordinators::{Coordinator, Machine as _};
-use crate::partitions::replica::Replica;
+use crate::partitions::replica::{Replica, Waiter};
 
 /// How long an abort waits for the coordinator's marker.
 const MARKER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -87,10 +86,10 @@ pub async fn abort(
 
 /// Waits until the transaction that was `open` has a marker that is committed.
 async fn until_ended(replica: &Replica, producer: ProducerId, open: Option<(ProducerEpoch, i64)>) {
-    let changed = Arc::new(Notify::new());
+    let changed = Arc::new(Waiter::default());
     let mut marked_below = None;
     loop {
-        replica.wait_for_change(&changed);
+        replica.wait_for_change(&changed, 0);
         let is_done = replica.with_core(|core| {
             let now = core.transaction_to_abort(producer, ProducerEpoch(i16::MAX));
             if now.is_ok_and(|now| now != open) {

@@ -1,6 +1,8 @@
 //! What the traces of produce and fetch requests show. The names of attributes are those of
 //! OpenTelemetry's conventions for messaging, as far as it has them.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -232,30 +234,29 @@ impl ProduceTrace {
 #[derive(Debug)]
 pub struct FetchTimes {
     came: Instant,
-    /// When reading began, and when each partition was read.
-    reads: Option<Vec<Instant>>,
+    /// When reading began, and when each partition was read, by its place in the request.
+    reads: Option<(Instant, BTreeMap<usize, Range<Instant>>)>,
 }
 
 impl FetchTimes {
     pub fn new(came: Instant, is_on: bool) -> FetchTimes {
         FetchTimes {
             came,
-            reads: is_on.then(Vec::new),
+            reads: is_on.then(|| (came, BTreeMap::new())),
         }
     }
 
     /// Reading begins, perhaps again.
     pub fn reads(&mut self) {
         if let Some(reads) = &mut self.reads {
-            reads.clear();
-            reads.push(Instant::now());
+            *reads = (Instant::now(), BTreeMap::new());
         }
     }
 
-    /// The next partition was read.
-    pub fn read(&mut self) {
-        if let Some(reads) = &mut self.reads {
-            reads.push(Instant::now());
+    /// A partition was read.
+    pub fn read(&mut self, index: usize, during: Range<Instant>) {
+        if let Some((_, reads)) = &mut self.reads {
+            reads.insert(index, during);
         }
     }
 }
@@ -275,8 +276,7 @@ pub fn fetched(
         return None;
     }
     let contexts = contexts(results.iter().flat_map(|part| &part.batches));
-    let reads = times.reads.as_deref().unwrap_or_default();
-    let reads_from = *reads.first()?;
+    let &(reads_from, ref reads) = times.reads.as_ref()?;
     // In the trace of its records, a request begins when it finds them.
     let is_of_records = request.trace.is_none() && !contexts.is_empty();
     let began = if is_of_records {
@@ -290,7 +290,7 @@ pub fn fetched(
         trace.part("wait", began, reads_from);
     }
     let mut parts = Vec::new();
-    for ((part, result), read) in request.parts.iter().zip(results).zip(reads.windows(2)) {
+    for (index, (part, result)) in request.parts.iter().zip(results).enumerate() {
         if !has_news(result) {
             continue;
         }
@@ -303,7 +303,8 @@ pub fn fetched(
             offset: Some(part.offset),
             error: result.error.as_ref().map(|refused| &refused.error),
         };
-        if let Some(span) = trace.part("read", read[0], read[1]) {
+        let read = reads.get(&index).cloned().unwrap_or(reads_from..reads_from);
+        if let Some(span) = trace.part("read", read.start, read.end) {
             part.describe(span);
         }
         parts.push(part);

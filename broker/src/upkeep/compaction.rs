@@ -1,4 +1,4 @@
-//! The compaction unit. It regularly looks for the log that needs compaction most, on leaders and
+//! A compaction unit. It regularly looks for the log that needs compaction most, on leaders and
 //! followers alike, and runs the storage's compactor on it, one log at a time.
 
 use std::collections::BTreeMap;
@@ -24,6 +24,8 @@ const CHECKPOINT_WAIT: Duration = Duration::from_secs(1);
 pub struct Compaction {
     pub manager: Arc<ReplicaManager>,
     pub compactor: Compactor,
+    /// Which logs this unit compacts: its number, and how many units there are.
+    pub shard: (usize, usize),
     pub clock: Clock,
     pub schedule: Schedule,
     pub caught_up: CaughtUp,
@@ -108,7 +110,9 @@ impl Compaction {
     fn dirtiest(&self) -> Option<Arc<Replica>> {
         let now = self.clock.wall();
         let mut most: Option<(CompactionNeed, Arc<Replica>)> = None;
-        for replica in self.manager.all() {
+        let (shard, shards) = self.shard;
+        let all = self.manager.all().into_iter();
+        for replica in all.filter(|it| it.id.shard(shards) == shard) {
             if self.paused.contains_key(&replica.id) || replica.log.settings().compaction.is_none()
             {
                 continue;

@@ -312,7 +312,7 @@ mod tests {
         for (key, bytes) in [
             ("journal_file_bytes", log.journal_file_bytes),
             ("checkpoint_bytes", log.checkpoint_bytes),
-            ("tail_cache_bytes", log.tail_cache_bytes),
+            ("tail_cache_bytes", log.tail_cache_bytes.unwrap()),
         ] {
             let said = format!("log.{key} {} MiB", bytes >> 20);
             assert!(

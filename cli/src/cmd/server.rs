@@ -201,11 +201,8 @@ fn settings(config: &NodeConfig) -> Vec<(&'static str, Value)> {
 
 fn all_settings(config: &NodeConfig) -> Vec<(&'static str, Value)> {
     let election = &config.controller.election_timeout;
-    let voters: Vec<String> = config
-        .controllers
-        .iter()
-        .map(|voter| format!("{}@{}", voter.id, voter.address))
-        .collect();
+    let voters = config.controllers.iter();
+    let voters = voters.map(|voter| format!("{}@{}", voter.id, voter.address));
     let mut settings = vec![
         ("node.id", config.id.0.into()),
         ("node.roles", config.roles.to_string().into()),
@@ -214,6 +211,8 @@ fn all_settings(config: &NodeConfig) -> Vec<(&'static str, Value)> {
             config.data_dir.display().to_string().into(),
         ),
         ("node.rack", config.rack.clone().into()),
+        ("node.cores", config.machine.cores.into()),
+        ("node.memory_bytes", config.machine.memory_bytes.into()),
         ("listen.client", config.listen.client.to_string().into()),
         ("listen.internal", config.listen.internal.to_string().into()),
         (
@@ -224,7 +223,7 @@ fn all_settings(config: &NodeConfig) -> Vec<(&'static str, Value)> {
             "advertise.internal",
             config.advertise.internal.to_string().into(),
         ),
-        ("controllers", voters.into()),
+        ("controllers", voters.collect()),
         (
             "controller.heartbeat_ms",
             millis(config.controller.heartbeat),
@@ -275,7 +274,8 @@ fn all_settings(config: &NodeConfig) -> Vec<(&'static str, Value)> {
 /// Whether only brokers use a setting. Controllers use `broker.beat_interval_ms`: they tell brokers
 /// how often to send heartbeats.
 fn is_for_brokers_only(key: &str) -> bool {
-    let one = ["node.rack", "listen.client", "advertise.client"].contains(&key);
+    let of_machine = ["node.rack", "node.cores", "node.memory_bytes"].contains(&key);
+    let one = of_machine || ["listen.client", "advertise.client"].contains(&key);
     let section = ["broker.", "log.", "limits.", "traces."];
     one || (key != "broker.beat_interval_ms" && section.iter().any(|it| key.starts_with(it)))
 }

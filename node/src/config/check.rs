@@ -1,5 +1,5 @@
-//! Checks a node's configuration: each value, and values that depend on each other. Pure: the
-//! file's values in, the checked configuration or the first problem out.
+//! Checks a node's configuration: each value, and values that depend on each other. The file's
+//! values in, the checked configuration or the first problem out.
 
 mod listeners;
 mod security;
@@ -7,10 +7,13 @@ mod security;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::thread::available_parallelism;
 use std::time::Duration;
 
+use ottla_broker::Machine;
 use ottla_model::config::Scope;
 use ottla_model::{NodeId, limits};
+use ottla_platform::platform;
 use ottla_tls::Files;
 use tonic::metadata::AsciiMetadataValue;
 
@@ -63,24 +66,43 @@ pub(super) fn check(file: &ConfigFile) -> Result<NodeConfig, Problem> {
         client: listeners[0].advertise.clone(),
         internal: advertised("advertise.internal", internal, listen.internal, true)?,
     };
+    let machine = machine(file)?;
     Ok(NodeConfig {
         id,
         roles,
         data_dir,
         rack,
+        machine,
         advertise,
         listen,
         listeners,
         cluster: cluster_settings(file, roles)?,
         controllers: voters(file, id, roles)?,
         controller: controller(file)?,
-        broker: broker(file)?,
-        log: log(file)?,
+        broker: broker(file, machine)?,
+        log: log(file, machine)?,
         limits: client_limits(file)?,
         console: file.console.clone(),
         traces: traces(file)?,
         security,
         kafka: None,
+    })
+}
+
+/// What the file says of the machine, or else what the process may use of it.
+fn machine(file: &ConfigFile) -> Result<Machine, Problem> {
+    const CORES_MAX: usize = 1_024;
+    let cores = match file.node.cores {
+        Some(cores) => within("node.cores", cores, 1, CORES_MAX)?,
+        None => available_parallelism().map_or(1, |it| it.get().min(CORES_MAX)),
+    };
+    let memory_bytes = match file.node.memory_bytes {
+        Some(bytes) => within("node.memory_bytes", bytes, 64 << 20, 1 << 46)?,
+        None => platform().memory_limit_bytes().unwrap_or(4 << 30),
+    };
+    Ok(Machine {
+        cores,
+        memory_bytes,
     })
 }
 
@@ -304,7 +326,7 @@ fn controller(file: &ConfigFile) -> Result<ControllerSettings, Problem> {
     })
 }
 
-fn broker(file: &ConfigFile) -> Result<BrokerSettings, Problem> {
+fn broker(file: &ConfigFile, machine: Machine) -> Result<BrokerSettings, Problem> {
     const DAY: u64 = 86_400_000;
     let given = &file.broker;
     Ok(BrokerSettings {
@@ -320,7 +342,12 @@ fn broker(file: &ConfigFile) -> Result<BrokerSettings, Problem> {
             500,
             600_000,
         )?,
-        threads: within("broker.threads", given.threads, 1, 256)?,
+        threads: within(
+            "broker.threads",
+            given.threads.unwrap_or(machine.client_threads()),
+            1,
+            256,
+        )?,
         producer_expiration: time(
             "broker.producer_expiration_ms",
             given.producer_expiration_ms,
@@ -342,7 +369,7 @@ fn broker(file: &ConfigFile) -> Result<BrokerSettings, Problem> {
     })
 }
 
-fn log(file: &ConfigFile) -> Result<LogSettings, Problem> {
+fn log(file: &ConfigFile, machine: Machine) -> Result<LogSettings, Problem> {
     const GIB: u64 = 1 << 30;
     let given = &file.log;
     // With room for only one of the largest batches, a journal file would be mostly padding.
@@ -363,7 +390,7 @@ fn log(file: &ConfigFile) -> Result<LogSettings, Problem> {
         )?,
         tail_cache_bytes: within(
             "log.tail_cache_bytes",
-            given.tail_cache_bytes,
+            given.tail_cache_bytes.unwrap_or(machine.tail_cache_bytes()),
             limits::ORDINARY_BATCH_BYTES_MAX as u64,
             1_024 * GIB,
         )?,
@@ -387,7 +414,9 @@ fn log(file: &ConfigFile) -> Result<LogSettings, Problem> {
         )?,
         compaction_bytes_per_second: within(
             "log.compaction_bytes_per_second",
-            given.compaction_bytes_per_second,
+            given
+                .compaction_bytes_per_second
+                .unwrap_or(machine.compaction_bytes_per_second()),
             64 << 10,
             1_024 * GIB,
         )?,

@@ -57,6 +57,12 @@ pub struct NodeSection {
     /// The rack or zone of the machine; replicas of a partition are spread over racks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rack: Option<String>,
+    /// The cores for which threads and caches are sized. By default those that the process may use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cores: Option<usize>,
+    /// The memory for which caches are sized, in bytes. By default what the process may use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
 }
 
 /// A role of a node.
@@ -150,7 +156,8 @@ pub struct BrokerSection {
     /// (Kafka's `replica.lag.time.max.ms`).
     pub replica_lag_time_max_ms: u64,
     /// How many threads serve clients; each accepts its share of the connections.
-    pub threads: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub threads: Option<usize>,
     /// How long a partition keeps the state of an idempotent producer that writes nothing, in
     /// milliseconds (Kafka's `producer.id.expiration.ms`).
     pub producer_expiration_ms: u64,
@@ -167,7 +174,7 @@ impl Default for BrokerSection {
         BrokerSection {
             beat_interval_ms: 500,
             replica_lag_time_max_ms: 10_000,
-            threads: 2,
+            threads: None,
             producer_expiration_ms: 86_400_000,
             retention_check_interval_ms: 300_000,
             compaction_check_interval_ms: 15_000,
@@ -187,7 +194,8 @@ pub struct LogSection {
     /// means fewer syncs and a longer recovery.
     pub checkpoint_bytes: u64,
     /// The memory for the newest batches, from which consumers and followers read, in bytes.
-    pub tail_cache_bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tail_cache_bytes: Option<u64>,
     /// With less free space than this on the file system, in bytes, the broker refuses writes, so
     /// that retention, deletion and metadata still work. Should be at least two journal files and
     /// 128 MiB.
@@ -199,7 +207,8 @@ pub struct LogSection {
     pub scrub_interval_ms: u64,
     /// How many bytes per second compaction reads and writes at most, so that it does not slow down
     /// producers (Kafka's `log.cleaner.io.max.bytes.per.second`).
-    pub compaction_bytes_per_second: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compaction_bytes_per_second: Option<u64>,
     /// The memory for compaction's table of keys, in bytes; each key takes 24. If the keys of a
     /// partition do not fit, it takes several passes (Kafka's `log.cleaner.dedupe.buffer.size`).
     pub compaction_memory_bytes: u64,
@@ -210,11 +219,11 @@ impl Default for LogSection {
         LogSection {
             journal_file_bytes: 64 << 20,
             checkpoint_bytes: 256 << 20,
-            tail_cache_bytes: 32 << 20,
+            tail_cache_bytes: None,
             disk_reserve_bytes: 512 << 20,
             scrub_bytes_per_second: 4 << 20,
             scrub_interval_ms: 86_400_000,
-            compaction_bytes_per_second: 16 << 20,
+            compaction_bytes_per_second: None,
             compaction_memory_bytes: 16 << 20,
         }
     }

@@ -24,6 +24,7 @@ pub struct NodeConfig {
     pub roles: Roles,
     pub data_dir: PathBuf,
     pub rack: Option<String>,
+    pub machine: ottla_broker::Machine,
     pub listen: Listen,
     pub advertise: Advertise,
     /// The listeners for clients. The first is the client port.

@@ -22,7 +22,7 @@ use tonic::Status;
 use tonic::metadata::{AsciiMetadataKey, AsciiMetadataValue};
 use tonic::transport::{Channel, Endpoint};
 
-use super::start_thread;
+use super::threads::start_thread;
 use crate::config::NodeConfig;
 use reports::{Report, Reports};
 

@@ -7,7 +7,7 @@ use tonic::service::Routes;
 
 use super::*;
 use crate::env::Tcp;
-use crate::listener::{PortLimits, PortPurpose, accept, serve_grpc};
+use crate::listener::{PortLimits, PortPurpose, Workers, accept};
 
 /// `127.0.0.1:1,b:2` in Huffman's code.
 const HUFFMAN: [u8; 11] = [
@@ -119,13 +119,11 @@ async fn a_client_that_names_several_addresses_is_served() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("its address");
     let runtime = Handle::current();
-    let server = serve_grpc(&runtime, Routes::default(), limits, stop.clone());
+    let workers = Workers::start(&[Handle::current()], &Routes::default(), limits, &stop);
     let purpose = PortPurpose::default();
-    let runtimes = vec![runtime.clone()];
     runtime.spawn(accept(
         Tcp::adopt(listener).expect("a port"),
-        vec![server],
-        runtimes,
+        workers,
         purpose,
         limits,
         stop,

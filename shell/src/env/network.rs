@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd as _;
 use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
@@ -55,6 +56,10 @@ pub trait Socket: AsyncRead + AsyncWrite + Debug + Unpin + Send + Sync + 'static
     fn peer_addr(&self) -> io::Result<SocketAddr>;
     /// Takes it from its runtime, so that another can serve it.
     fn detach(self: Box<Self>) -> io::Result<Detached<dyn Socket>>;
+    /// Moves it to the current runtime, also while something else owns it.
+    fn reattach(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 impl dyn Socket {
@@ -127,6 +132,11 @@ impl Socket for TcpStream {
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         TcpStream::peer_addr(self)
+    }
+
+    fn reattach(&mut self) -> io::Result<()> {
+        *self = TcpStream::from_std(self.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
     }
 
     fn detach(self: Box<Self>) -> io::Result<Detached<dyn Socket>> {

@@ -321,6 +321,8 @@ fn has_released(run: &Run) -> Check {
             }
         }
         let internal = run.plan.internal_partitions();
+        // Replication streams beyond the first to each broker.
+        let streams = run.plan.config(machine.host).machine.replication_streams() - 1;
         let segments =
             crate::world::files(&machine.disk, "/data/broker/log/partitions".as_ref()).len();
         for (what, count, most) in [
@@ -330,12 +332,12 @@ fn has_released(run: &Run) -> Check {
                     .net
                     .lock()
                     .connections_of(process.interface.process),
-                CONNECTIONS_PER_NODE * nodes,
+                (CONNECTIONS_PER_NODE + 2 * streams) * nodes,
             ),
             (
                 "tasks",
                 process.tasks(),
-                TASKS_BESIDE_COORDINATORS + TASKS_PER_NODE * nodes + internal,
+                TASKS_BESIDE_COORDINATORS + (TASKS_PER_NODE + 10 * streams) * nodes + internal,
             ),
             (
                 "open files",

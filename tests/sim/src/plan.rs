@@ -92,6 +92,8 @@ pub struct Settings {
     journal_file_bytes: u64,
     checkpoint_bytes: u64,
     tail_cache_bytes: u64,
+    /// Decides how many streams, lanes and compactors there are.
+    cores: usize,
     snapshot_entries: u64,
     session_timeout_ms: u64,
     replica_lag_ms: u64,
@@ -234,6 +236,7 @@ impl Settings {
             journal_file_bytes,
             checkpoint_bytes: journal_file_bytes * pick(&[1, 4]),
             tail_cache_bytes: pick(&[0, 8 << 10, 1 << 20]),
+            cores: pick(&[1, 1, 8, 16]),
             snapshot_entries: pick(&[5, 30, 10_000]),
             session_timeout_ms: pick(&[1_200, 3_000, 6_000]),
             replica_lag_ms: pick(&[500, 2_000, 10_000]),
@@ -256,6 +259,9 @@ impl Settings {
         config.controller.log_file_bytes = self.journal_file_bytes;
         config.controller.snapshot_interval_entries = self.snapshot_entries;
         config.controller.session_timeout = ms(self.session_timeout_ms);
+        config.log.compaction_bytes_per_second = 16 << 20;
+        config.machine.cores = self.cores;
+        config.machine.memory_bytes = 1 << 30;
         config.broker.threads = 1;
         config.broker.replica_lag_time_max = ms(self.replica_lag_ms);
         config.broker.retention_check_interval = ms(self.cleanup_interval_ms);

@@ -132,7 +132,8 @@ async fn controllers(missing: &[Option<i64>]) -> (tempfile::TempDir, Controllers
     let dir = tempfile::tempdir().expect("a directory");
     let identity = BrokerIdentity::open(&RealDisk, dir.path(), NodeId(1), 7).expect("an identity");
     let image = Arc::new(ImageStore::open(Arc::new(RealDisk), dir.path(), identity));
-    (dir, Controllers::new(endpoints, image, Dialer::default()))
+    let (dialer, runtime) = (Dialer::default(), tokio::runtime::Handle::current());
+    (dir, Controllers::new(endpoints, image, dialer, runtime))
 }
 
 fn soon() -> Instant {

@@ -132,6 +132,7 @@ async fn an_epoch_is_on_disk_before_the_first_beat_and_stated_when_the_broker_re
         config.controllers.clone(),
         Arc::clone(&image),
         Dialer::default(),
+        tokio::runtime::Handle::current(),
     );
     let registration = Arc::new(Registration::new(config, None));
     registration.set_ready();

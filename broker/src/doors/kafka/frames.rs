@@ -1,7 +1,9 @@
 //! Frames on a connection: a length of four bytes, then the request or response.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
+use std::pin::pin;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use ottla_kafka::Message as _;
@@ -14,7 +16,7 @@ use crate::base::memory::{CallBudget, Unread};
 
 /// The most pieces that one call to the kernel writes.
 const PIECES_AT_ONCE: usize = 64;
-/// The buffer of a connection that waits for a request.
+/// The size of the first read of a request.
 const READ_BYTES: usize = 16 * 1024;
 
 /// Why no frame came.
@@ -66,8 +68,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         login: Option<&LoginLimits>,
     ) -> Result<Option<(Bytes, Option<Unread>)>, FrameError> {
         while self.buffer.len() < 4 {
-            self.buffer.reserve(READ_BYTES);
-            if self.stream.read_buf(&mut self.buffer).await? == 0 {
+            if self.read_start().await? == 0 {
                 return match self.buffer.is_empty() {
                     true => Ok(None),
                     false => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
@@ -100,11 +101,24 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let room = room.transpose().map_err(FrameError::NoRoom)?;
         self.fill(bytes, room.as_ref()).await?;
         let frame = self.buffer.split_to(bytes).freeze();
-        if is_large {
+        if bytes > READ_BYTES {
             // The connection would keep the frame's memory.
             self.buffer = BytesMut::from(&self.buffer[..]);
         }
         Ok(Some((frame, room)))
+    }
+
+    /// Reads the start of a frame. An idle connection has no buffer meanwhile.
+    async fn read_start(&mut self) -> io::Result<usize> {
+        poll_fn(|context| {
+            self.buffer.reserve(READ_BYTES);
+            let read = pin!(self.stream.read_buf(&mut self.buffer)).poll(context);
+            if read.is_pending() && self.buffer.is_empty() {
+                self.buffer = BytesMut::new();
+            }
+            read
+        })
+        .await
     }
 
     /// Reads until the buffer has this many bytes.

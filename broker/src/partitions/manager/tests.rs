@@ -43,7 +43,7 @@ fn manager_with(
     let context = ReplicaContext {
         clock: Clock::start(),
         isr: Arc::new(IsrUpdates::default()),
-        leader_links: Arc::new(LeaderLinks::new(Handle::current())),
+        leader_links: Arc::new(LeaderLinks::new(vec![Handle::current()], 1)),
         damage: Arc::new(DamageFound::default()),
         alarms: Alarms::default(),
         measures: Arc::new(Measures::new(&Metrics::new())),

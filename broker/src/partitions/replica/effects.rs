@@ -176,7 +176,13 @@ impl Replica {
                         .iter()
                         .for_each(|link| link.data_added(self.id, offset));
                 }
-                Effect::LogStartAdvanced { .. } | Effect::HighWatermarkAdvanced { .. } => {
+                Effect::HighWatermarkAdvanced { .. } => {
+                    links
+                        .iter()
+                        .for_each(|link| link.high_watermark_advanced(self.id));
+                    self.waiters.wake();
+                }
+                Effect::LogStartAdvanced { .. } => {
                     links
                         .iter()
                         .for_each(|link| link.positions_changed(self.id));

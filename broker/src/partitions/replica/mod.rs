@@ -24,12 +24,13 @@ use ottla_model::{
 };
 use ottla_shell::{Clock, error_chain};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 
 pub use alarms::Alarms;
 use alarms::{Alarm, Rung};
 pub use producers::load_producers;
 pub use read::{FollowerRead, end_of};
+pub use waiters::Waiter;
 use waiters::Waiters;
 
 use crate::base::traffic::Traffic;
@@ -396,9 +397,10 @@ impl Replica {
         self.inner.lock().core.high_watermark()
     }
 
-    /// Has `waiter` notified once when the high watermark or the leadership changes.
-    pub fn wait_for_change(&self, waiter: &Arc<Notify>) {
-        self.waiters.add(waiter);
+    /// Has `waiter` notified once when the high watermark or the leadership changes. It knows this
+    /// replica by `number`.
+    pub fn wait_for_change(&self, waiter: &Arc<Waiter>, number: usize) {
+        self.waiters.add(waiter, number);
     }
 
     /// Whether the leader epoch is one in which this process may write.

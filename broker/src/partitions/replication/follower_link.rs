@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_model::limits::{REPLICATION_MESSAGE_BYTES, REPLICATION_WINDOW_BYTES};
@@ -24,6 +25,9 @@ use crate::partitions::replication::refill::RefillPace;
 const ITEM_OVERHEAD: usize = 128;
 /// The most bytes of a refill in one message: what is in sync waits behind them.
 const REFILL_MESSAGE_BYTES: usize = 256 * 1024;
+
+/// How long a new high watermark waits for a message with records. No producer waits for it.
+const HIGH_WATERMARK_LINGER: Duration = Duration::from_millis(5);
 
 /// Orders the streams that were opened to this broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,6 +57,10 @@ struct State {
     cursors: BTreeMap<TopicIdPartition, Cursor>,
     /// The partitions with something to send. Idle partitions are not visited.
     due: BTreeSet<TopicIdPartition>,
+    /// The partitions with only a new high watermark, which goes with the next message.
+    lingering: BTreeSet<TopicIdPartition>,
+    /// When they get a message of their own. Set by the task that sends.
+    lingers_until: Option<Instant>,
     /// Divergences and refusals that wait to be sent.
     notices: Vec<v1::ReplicaData>,
     refill: RefillPace,
@@ -73,7 +81,25 @@ impl State {
         self.timed.take_if(|timed| timed.id == id);
         self.cursors.remove(&id);
         self.due.remove(&id);
+        self.lingering.remove(&id);
         self.refill.forget(id);
+    }
+
+    /// The partitions for the next message.
+    fn take_due(&mut self) -> BTreeSet<TopicIdPartition> {
+        let mut due = std::mem::take(&mut self.due);
+        let now = Instant::now();
+        let is_over = self.lingers_until.is_some_and(|until| until <= now);
+        if is_over || !due.is_empty() {
+            due.append(&mut self.lingering);
+        }
+        // While records are sent, the timer runs on, so that no high watermark must wake the task.
+        if !due.is_empty() || (self.lingers_until.is_none() && !self.lingering.is_empty()) {
+            self.lingers_until = Some(now + HIGH_WATERMARK_LINGER);
+        } else if is_over {
+            self.lingers_until = None;
+        }
+        due
     }
 }
 
@@ -177,7 +203,18 @@ impl FollowerLink {
         self.positions_changed(id);
     }
 
-    /// The leader's high watermark or log start moved.
+    /// The leader's high watermark moved.
+    pub fn high_watermark_advanced(&self, id: TopicIdPartition) {
+        let mut state = self.state.lock();
+        if state.cursors.contains_key(&id) {
+            state.lingering.insert(id);
+            if state.lingers_until.is_none() {
+                self.wake.notify_one();
+            }
+        }
+    }
+
+    /// The leader's log start or log end moved.
     pub fn positions_changed(&self, id: TopicIdPartition) {
         let mut state = self.state.lock();
         if state.cursors.contains_key(&id) {
@@ -214,8 +251,15 @@ impl FollowerLink {
 
     /// The follower has received this many bytes of batches since the stream was opened.
     pub fn received(&self, total: u64) {
-        self.received_bytes.fetch_max(total, Ordering::AcqRel);
-        self.wake.notify_one();
+        let before = self.received_bytes.fetch_max(total, Ordering::AcqRel);
+        // Only a window that may have been too small for a message has held something back.
+        let in_flight = self
+            .sent_bytes
+            .load(Ordering::Acquire)
+            .saturating_sub(before);
+        if in_flight as usize + REPLICATION_MESSAGE_BYTES >= REPLICATION_WINDOW_BYTES {
+            self.wake.notify_one();
+        }
     }
 
     fn window(&self) -> usize {
@@ -227,18 +271,16 @@ impl FollowerLink {
     /// The next message for the follower, in pieces. Waits until there is something to send.
     pub async fn next_message(&self, manager: &Arc<ReplicaManager>) -> Vec<Bytes> {
         loop {
-            let (mut message, due) = {
+            let (mut message, due, lingers_until) = {
                 let mut state = self.state.lock();
-                (
-                    std::mem::take(&mut state.notices),
-                    std::mem::take(&mut state.due),
-                )
+                let notices = std::mem::take(&mut state.notices);
+                (notices, state.take_due(), state.lingers_until)
             };
             let held_until = self.fill(manager, due, &mut message).await;
             if !message.is_empty() {
                 return pieces(message);
             }
-            match held_until {
+            match held_until.into_iter().chain(lingers_until).min() {
                 // Refills continue after the pause.
                 Some(at) => drop(timeout_at(at, self.wake.notified()).await),
                 None => self.wake.notified().await,
@@ -462,10 +504,11 @@ mod tests {
     use std::pin::pin;
     use std::sync::atomic::AtomicBool;
     use std::task::{Context, Wake, Waker};
-    use std::time::Duration;
+
+    use ottla_model::PartitionIndex;
 
     use super::*;
-    use crate::fixture::LoneBroker;
+    use crate::fixture::{LoneBroker, TOPIC};
 
     /// Notes whether a task would run again.
     struct Woken(AtomicBool);
@@ -489,6 +532,23 @@ mod tests {
         let next = pin!(link.next_message(&lone.broker.manager));
         assert!(next.poll(&mut Context::from_waker(&waker)).is_pending());
         assert!(!woken.0.load(Ordering::Acquire), "it runs again and again");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_high_watermark_goes_with_the_next_records_or_alone_after_a_while() {
+        let id = |partition| TopicIdPartition::new(TOPIC, PartitionIndex(partition));
+        let mut state = State::default();
+        state.lingering.insert(id(0));
+        assert!(state.take_due().is_empty());
+        state.due.insert(id(1));
+        assert_eq!(state.take_due(), BTreeSet::from([id(0), id(1)]));
+        state.lingering.insert(id(1));
+        assert!(state.take_due().is_empty());
+        tokio::time::advance(HIGH_WATERMARK_LINGER).await;
+        assert_eq!(state.take_due(), BTreeSet::from([id(1)]));
+        tokio::time::advance(HIGH_WATERMARK_LINGER).await;
+        assert!(state.take_due().is_empty());
+        assert_eq!(state.lingers_until, None, "an idle link has no timer");
     }
 
     #[tokio::test]

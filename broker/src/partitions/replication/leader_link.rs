@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tonic::Status;
 
-use crate::base::net::internal_channel;
+use crate::base::net::data_channel;
 use crate::cluster::image::ImageStore;
 use crate::cluster::registration::Registration;
 use crate::partitions::disk_space::DiskSpace;
@@ -214,7 +214,7 @@ impl LeaderLink {
             broker_epoch: epoch.0,
             leader_id: self.leader.0,
         };
-        let channel = internal_channel(self.leader, &broker.internal_endpoint, &context.dialer);
+        let channel = data_channel(self.leader, &broker.internal_endpoint, &context.dialer);
         let number = {
             let mut outbox = self.outbox.lock();
             let stream = outbox.stream + 1;

@@ -1,33 +1,40 @@
-//! The replication streams of this broker: one to each broker that leads partitions it follows.
+//! The replication streams of this broker: a few to each broker that leads partitions it follows.
+//! A partition always uses the same one of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_broker_core::partition::FollowerPosition;
 use ottla_model::{NodeId, TopicIdPartition};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 
 use super::leader_link::{Durable, LeaderLink, LinkContext};
 use crate::partitions::replica::Replica;
 
+/// A leader, and the number of a stream to it.
+type Key = (NodeId, usize);
+
 /// All streams to leaders.
 pub struct LeaderLinks {
-    links: Mutex<BTreeMap<NodeId, Arc<LeaderLink>>>,
+    links: RwLock<BTreeMap<Key, Arc<LeaderLink>>>,
     followed: Mutex<BTreeMap<TopicIdPartition, NodeId>>,
-    runtime: Handle,
+    runtimes: Vec<Handle>,
+    /// The most streams to one leader.
+    streams: usize,
     context: std::sync::OnceLock<Arc<LinkContext>>,
 }
 
 pub use super::leader_link::LinkContext as LeaderLinkContext;
 
 impl LeaderLinks {
-    /// Streams that will run on `runtime`.
-    pub fn new(runtime: Handle) -> LeaderLinks {
+    /// Streams that will run on these runtimes.
+    pub fn new(runtimes: Vec<Handle>, streams: usize) -> LeaderLinks {
         LeaderLinks {
-            links: Mutex::new(BTreeMap::new()),
+            links: RwLock::new(BTreeMap::new()),
             followed: Mutex::new(BTreeMap::new()),
-            runtime,
+            runtimes,
+            streams,
             context: std::sync::OnceLock::new(),
         }
     }
@@ -52,7 +59,7 @@ impl LeaderLinks {
             self.unfollow(id, before);
         }
         let Some(leader) = leader else { return };
-        if self.link(leader).add(id) {
+        if self.link(self.key(leader, id)).add(id) {
             replica.leader_found(leader);
         }
     }
@@ -65,53 +72,57 @@ impl LeaderLinks {
         }
     }
 
+    fn key(&self, leader: NodeId, id: TopicIdPartition) -> Key {
+        (leader, id.shard(self.streams))
+    }
+
     fn unfollow(&self, id: TopicIdPartition, leader: NodeId) {
-        let mut links = self.links.lock();
-        let Some(link) = links.get(&leader) else {
+        let (mut links, key) = (self.links.write(), self.key(leader, id));
+        let Some(link) = links.get(&key) else {
             return;
         };
         if link.remove(id) {
             link.stop();
-            links.remove(&leader);
+            links.remove(&key);
         }
     }
 
-    fn link(&self, leader: NodeId) -> Arc<LeaderLink> {
-        let mut links = self.links.lock();
-        if let Some(link) = links.get(&leader) {
+    fn link(&self, key @ (leader, stream): Key) -> Arc<LeaderLink> {
+        let mut links = self.links.write();
+        if let Some(link) = links.get(&key) {
             return Arc::clone(link);
         }
         let link = Arc::new(LeaderLink::new(leader));
-        links.insert(leader, Arc::clone(&link));
+        links.insert(key, Arc::clone(&link));
         if let Some(context) = self.context.get() {
-            self.runtime
-                .spawn(Arc::clone(&link).run(Arc::clone(context)));
+            let turn = leader.0.unsigned_abs() as usize * self.streams + stream;
+            let runtime = &self.runtimes[turn % self.runtimes.len()];
+            runtime.spawn(Arc::clone(&link).run(Arc::clone(context)));
         }
         link
     }
 
-    /// The metadata of this leader changed: a stream to it that waits to reconnect tries again at
-    /// once.
+    /// The metadata of this leader changed: streams to it that wait to reconnect try again at once.
     pub fn poke(&self, leader: NodeId) {
-        if let Some(link) = self.links.lock().get(&leader) {
+        for (_, link) in self.links.read().range((leader, 0)..(leader, self.streams)) {
             link.poke();
         }
     }
 
     pub fn send_state(&self, leader: NodeId, id: TopicIdPartition, state: FollowerPosition) {
-        if let Some(link) = self.links.lock().get(&leader) {
+        if let Some(link) = self.links.read().get(&self.key(leader, id)) {
             link.send_state(id, state);
         }
     }
 
     pub fn send_ack(&self, leader: NodeId, id: TopicIdPartition, durable: Durable) {
-        if let Some(link) = self.links.lock().get(&leader) {
+        if let Some(link) = self.links.read().get(&self.key(leader, id)) {
             link.send_ack(id, durable);
         }
     }
 
     pub fn stop(&self) {
-        for link in std::mem::take(&mut *self.links.lock()).into_values() {
+        for link in std::mem::take(&mut *self.links.write()).into_values() {
             link.stop();
         }
     }

@@ -107,6 +107,8 @@ pub fn describe(shape: Shape, ports: &[(u16, u16)], directory: &Path) -> Manifes
 /// The configuration file of one node of a cluster.
 pub fn config_file(manifest: &Manifest, node: &ManifestNode) -> ConfigFile {
     let mut file = ConfigFile::for_node(NodeSection {
+        cores: None,
+        memory_bytes: None,
         id: node.id,
         roles: node.roles.clone(),
         // Relative to the file, so that the cluster's directory can be moved.
@@ -132,7 +134,7 @@ pub fn config_file(manifest: &Manifest, node: &ManifestNode) -> ConfigFile {
     // Several nodes share this machine, so each uses less than a server by default.
     file.log.journal_file_bytes = 32 << 20;
     file.log.checkpoint_bytes = 128 << 20;
-    file.log.tail_cache_bytes = 16 << 20;
+    file.log.tail_cache_bytes = Some(16 << 20);
     // They also share a file system, so the reserve covers the journals of all.
     let journals = manifest.brokers() as u64 * (2 * file.log.journal_file_bytes + (128 << 20));
     file.log.disk_reserve_bytes = journals.max(512 << 20);

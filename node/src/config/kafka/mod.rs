@@ -122,6 +122,8 @@ impl NodeConfig {
 
 fn translate(sources: &Sources, overrides: Overrides) -> Result<NodeConfig, Refusal> {
     let node = NodeSection {
+        cores: None,
+        memory_bytes: None,
         id: 1,
         roles: Vec::new(),
         data_dir: None,

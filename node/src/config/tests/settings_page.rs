@@ -55,6 +55,9 @@ fn rows(page: &str) -> BTreeMap<String, Row> {
 fn defaults() -> BTreeMap<String, serde_json::Value> {
     let mut file: ConfigFile = toml::from_str(MINIMAL).unwrap();
     file.node.rack = Some(String::new());
+    (file.node.cores, file.node.memory_bytes) = (Some(0), Some(0));
+    (file.broker.threads, file.log.tail_cache_bytes) = (Some(0), Some(0));
+    file.log.compaction_bytes_per_second = Some(0);
     // Optional keys are written only if they have a value.
     file.traces.endpoint = Some("none".to_owned());
     file.limits.sasl_max_receive_bytes =
@@ -79,7 +82,9 @@ fn defaults() -> BTreeMap<String, serde_json::Value> {
         for (key, value) in value.as_object().unwrap() {
             let key = format!("{section}.{key}");
             match value {
-                _ if given => _ = all.insert(key, serde_json::Value::Null),
+                _ if given && (is_list || value != 0) => {
+                    _ = all.insert(key, serde_json::Value::Null)
+                }
                 serde_json::Value::Object(keys) => {
                     let keys = keys.iter();
                     all.extend(keys.map(|(name, value)| (format!("{key}.{name}"), value.clone())));
@@ -99,6 +104,7 @@ fn every_key_of_the_file_is_on_the_page_with_its_default() {
     for (key, default) in defaults.iter().filter(|(_, value)| !value.is_null()) {
         let told = match default {
             serde_json::Value::String(text) => text.clone(),
+            zero if zero == 0 => "by the machine".to_owned(),
             other => other.to_string().replace(',', ", "),
         };
         assert_eq!(rows[key].default, told, "{key}");
@@ -124,9 +130,10 @@ fn the_ranges_on_the_page_are_those_in_force() {
             "controller" => "",
             _ => "[controller]\nsession_timeout_ms = 600000\n",
         };
-        let said = refusal(&format!(
-            "{MINIMAL}{session}[{section}]\n{name} = {value}\n"
-        ));
+        let said = refusal(&match section {
+            "node" => MINIMAL.replace("[node]\n", &format!("[node]\n{name} = {value}\n")),
+            _ => format!("{MINIMAL}{session}[{section}]\n{name} = {value}\n"),
+        });
         let range = defaults
             .iter()
             .fold(row.range.clone(), |range, (key, value)| {

@@ -1,0 +1,62 @@
+//! The threads of a node that run tasks. Heartbeats and Raft share none with records or HTTP.
+
+use ottla_broker::Runtimes;
+use ottla_shell::env::{self, Runtime};
+use tokio::runtime::Handle;
+
+use super::NodeError;
+use crate::config::NodeConfig;
+
+pub struct Threads {
+    /// The internal port with the calls to a controller, and a broker's heartbeats.
+    pub internal: Handle,
+    /// Health, metrics and the console, and following certificates and keys.
+    pub http: Handle,
+    /// `None` unless the node is a broker.
+    pub broker: Option<Runtimes>,
+    pub clients: Vec<Handle>,
+    all: Vec<Runtime>,
+}
+
+impl Threads {
+    pub fn start(config: &NodeConfig) -> Result<Threads, NodeError> {
+        let mut all = Vec::new();
+        let mut start = |name: String| {
+            let runtime = start_thread(&name).map_err(NodeError)?;
+            let handle = runtime.handle().clone();
+            all.push(runtime);
+            Ok::<_, NodeError>(handle)
+        };
+        let (internal, http) = (start("internal".into())?, start("http".into())?);
+        let (mut broker, mut clients) = (None, Vec::new());
+        if config.roles.broker {
+            let background = start("background".into())?;
+            let mut several = |name: &str, count: usize| -> Result<Vec<Handle>, NodeError> {
+                (0..count).map(|it| start(format!("{name}-{it}"))).collect()
+            };
+            broker = Some(Runtimes {
+                control: internal.clone(),
+                background,
+                replication: several("replication", config.machine.replication_threads())?,
+            });
+            clients = several("client", config.broker.threads.max(1))?;
+        }
+        Ok(Threads {
+            internal,
+            http,
+            broker,
+            clients,
+            all,
+        })
+    }
+
+    pub async fn stop(self) {
+        for thread in self.all {
+            thread.stop().await;
+        }
+    }
+}
+
+pub(super) fn start_thread(name: &str) -> Result<Runtime, String> {
+    env::start_runtime(name).map_err(|error| format!("cannot start the thread '{name}': {error}"))
+}
