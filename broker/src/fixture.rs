@@ -38,6 +38,7 @@ pub(crate) fn config(dir: &Path, identity: BrokerIdentity, controller: SocketAdd
         node_id: NodeId(1),
         disk: Arc::new(RealDisk),
         data_dir: dir.to_owned(),
+        log_dirs: Vec::new(),
         identity,
         incarnation: IncarnationId::from_bytes([1; 16]),
         client_endpoint: here.clone(),

@@ -78,8 +78,8 @@ pub struct Node {
     metrics: Metrics,
     hooks: Hooks,
     env: Arc<Env>,
-    /// Held as long as the node runs. Only a native disk needs it.
-    lock: Option<DirectoryLock>,
+    /// Held as long as the node runs. Only a native disk needs them.
+    locks: Vec<DirectoryLock>,
 }
 
 impl std::fmt::Debug for Node {
@@ -112,12 +112,11 @@ impl Node {
 
     async fn assemble(env: Arc<Env>, config: NodeConfig, hooks: Hooks) -> Result<Node, NodeError> {
         let files = files::divide_open_files(config.limits.connections).map_err(NodeError)?;
-        let take = || {
-            env.disk
-                .is_native()
-                .then(|| DirectoryLock::take(&config.data_dir))
+        let locks = match env.disk.is_native() {
+            true => patiently(|| DirectoryLock::take_all(&config)).await,
+            false => Ok(Vec::new()),
         };
-        let lock = patiently(|| take().transpose()).await.map_err(NodeError)?;
+        let locks = locks.map_err(NodeError)?;
         let security = Arc::new(Security::load(&config).map_err(NodeError)?);
         let listen = config.listen;
         let internal = || bind(&env, listen.internal, "listen.internal", internal_purpose());
@@ -140,7 +139,7 @@ impl Node {
             metrics: Metrics::new(),
             hooks,
             env,
-            lock,
+            locks,
         };
         if let Some(runtimes) = node.threads.broker.clone() {
             let (traces, sender) = TraceSender::start(&config).map_err(NodeError)?.unzip();
@@ -203,6 +202,7 @@ impl Node {
             node_id: config.id,
             disk: Arc::clone(&self.env.disk),
             data_dir: dir,
+            log_dirs: directory::log_dirs(config),
             identity,
             incarnation: IncarnationId::from_random(env::random()),
             client_endpoint: endpoint(&config.advertise.client),
@@ -436,7 +436,7 @@ impl Node {
         if let Some(traces) = self.traces {
             traces.stop().await;
         }
-        drop(self.lock);
+        drop(self.locks);
     }
 
     /// The node's state.

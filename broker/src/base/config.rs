@@ -1,7 +1,7 @@
 //! The configuration of a broker.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +24,8 @@ pub struct BrokerConfig {
     pub disk: Arc<dyn Disk>,
     /// The broker's directory within the node's data directory.
     pub data_dir: PathBuf,
+    /// The directories for replicas (`log.dirs`). If there are none, the data directory has them.
+    pub log_dirs: Vec<PathBuf>,
     /// The identity of the directory.
     pub identity: BrokerIdentity,
     /// Random for each run of the process.
@@ -115,9 +117,9 @@ pub trait LogFilter: std::fmt::Debug + Send + Sync {
 }
 
 impl BrokerConfig {
-    /// The size of the file system that has the broker's directory. Zero if it is unknown.
-    pub(crate) fn file_system_bytes(&self) -> u64 {
-        self.disk.total_space(&self.data_dir).unwrap_or(0)
+    /// Whether one of `log_dirs` is the node's data directory.
+    pub(crate) fn is_data_dir(&self, path: &Path) -> bool {
+        self.data_dir.parent() == Some(path)
     }
 
     /// How the client of a connection authenticates.

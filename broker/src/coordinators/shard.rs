@@ -469,7 +469,7 @@ impl<M: Machine> Shard<M> {
     async fn apply(&self, from: Offset, limit: Offset, life: u64) -> Result<(), ApiError> {
         let replica = Arc::clone(&self.replica);
         let read = move || {
-            let batches = replica.checked(replica.log.read_blocking(from, limit, READ_BYTES));
+            let batches = replica.checked(replica.log().read_blocking(from, limit, READ_BYTES));
             let batches = batches.map_err(|error| read_failed(&error))?;
             let mut applied = Vec::new();
             let mut next = from;

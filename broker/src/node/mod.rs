@@ -6,7 +6,6 @@ mod recovery;
 use std::sync::{Arc, OnceLock};
 
 use ottla_auth::Secret;
-use ottla_log::LogStore;
 use ottla_log::unit::Next;
 use ottla_model::admin::{AdminRequest, CreateTopic};
 use ottla_model::error::ApiError;
@@ -42,6 +41,7 @@ use crate::doors::grpc::{
     OperationsRpc, Paced, ProbeIdentity, ReplicaRpc, TransactionRpc, Watches,
 };
 use crate::doors::kafka;
+use crate::partitions::dirs::LogDirs;
 use crate::service::admin::change;
 use crate::service::{Broker, BrokerCell};
 use crate::upkeep::producer_state;
@@ -80,7 +80,7 @@ pub struct BrokerNode {
     cell: BrokerCell,
     identity: ProbeIdentity,
     health: Health,
-    store: Arc<OnceLock<Arc<LogStore>>>,
+    dirs: Arc<OnceLock<Arc<LogDirs>>>,
     tasks: Arc<Mutex<Vec<JoinHandle<()>>>>,
     config: Arc<BrokerConfig>,
     background: Arc<Stop>,
@@ -98,7 +98,7 @@ impl BrokerNode {
         fatal: Fatal,
     ) -> BrokerNode {
         let cell = BrokerCell::default();
-        let store = Arc::new(OnceLock::new());
+        let dirs = Arc::new(OnceLock::new());
         let tasks = Arc::new(Mutex::new(Vec::new()));
         let health = Health::starting();
         let identity = ProbeIdentity {
@@ -113,7 +113,7 @@ impl BrokerNode {
             config: config.clone(),
             background: Arc::clone(&background),
             cell: cell.clone(),
-            store: Arc::clone(&store),
+            dirs: Arc::clone(&dirs),
             tasks: Arc::clone(&tasks),
             runtimes,
             health: health.clone(),
@@ -134,7 +134,7 @@ impl BrokerNode {
             cell,
             identity,
             health,
-            store,
+            dirs,
             tasks,
             config: Arc::new(config),
             background,
@@ -290,7 +290,8 @@ impl BrokerNode {
     /// For drills: whether the broker's disk counts as full.
     pub fn drill_full_disk(&self, is_full: bool) {
         if let Some(broker) = self.cell.ready() {
-            broker.space.drill(is_full);
+            let dirs = broker.manager.dirs().online();
+            dirs.for_each(|it| it.space.drill(is_full));
         }
     }
 
@@ -329,13 +330,14 @@ impl BrokerNode {
             task.abort();
         }
         self.background.stop();
-        if let Some(store) = self.store.get().cloned() {
+        if let Some(dirs) = self.dirs.get().cloned() {
             let manager = self.cell.ready().map(|broker| Arc::clone(&broker.manager));
             let close = move || {
                 if let Some(manager) = manager {
                     producer_state::save_all(&manager);
                 }
-                store.shutdown()
+                let closed = dirs.online().map(|it| it.store.shutdown());
+                closed.fold(Ok(()), Result::and)
             };
             let stopped = env::spawn_blocking(close).await;
             match stopped {

@@ -6,10 +6,10 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_log::{Disk, LogStore, StoreConfig};
+use ottla_log::{Disk, StoreConfig};
 use ottla_model::BrokerEpoch;
 use ottla_shell::metrics::Metrics;
-use ottla_shell::{Clock, env, told};
+use ottla_shell::{Clock, env};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -30,8 +30,8 @@ use crate::cluster::watcher::Watcher;
 use crate::coordinators::Coordinators;
 use crate::doors::grpc::Health;
 use crate::partitions::DamageFound;
+use crate::partitions::dirs::{LogDirs, Opening};
 use crate::partitions::disk_reads::DiskReads;
-use crate::partitions::disk_space::DiskSpace;
 use crate::partitions::isr::IsrUpdates;
 use crate::partitions::manager::ReplicaManager;
 use crate::partitions::replica::{Alarms, ReplicaContext};
@@ -48,6 +48,7 @@ use crate::service::validation::Validators;
 use crate::service::{Broker, BrokerCell};
 use crate::upkeep::compaction::{Compaction, Schedule, Unreadable};
 use crate::upkeep::damage::DamageReports;
+use crate::upkeep::mover::Mover;
 use crate::upkeep::periodic::{self, CaughtUp};
 use crate::upkeep::{producer_state, scrubber};
 
@@ -69,7 +70,7 @@ pub struct Starter {
     pub config: BrokerConfig,
     pub background: Arc<Stop>,
     pub cell: BrokerCell,
-    pub store: Arc<OnceLock<Arc<LogStore>>>,
+    pub dirs: Arc<OnceLock<Arc<LogDirs>>>,
     pub tasks: Arc<Mutex<Vec<JoinHandle<()>>>>,
     pub runtimes: Runtimes,
     pub health: Health,
@@ -83,10 +84,11 @@ impl Starter {
         let (config, dir) = (&self.config, &self.config.data_dir);
         let manager_cell: Arc<OnceLock<Arc<ReplicaManager>>> = Arc::new(OnceLock::new());
         let began = std::time::Instant::now();
-        let store = self.open_store(&manager_cell)?;
-        let (logs, logs_after) = (store.ids().len(), began.elapsed());
+        let damage = Arc::new(DamageFound::default());
+        let dirs = Arc::new(self.open_dirs(&manager_cell, &damage)?);
+        let (logs, logs_after) = (dirs.ids().len(), began.elapsed());
         // Set once, by this thread.
-        let _ = self.store.set(Arc::clone(&store));
+        let _ = self.dirs.set(Arc::clone(&dirs));
         let image = Arc::new(ImageStore::open(
             Arc::clone(&config.disk),
             dir,
@@ -97,19 +99,16 @@ impl Starter {
         let registration = Arc::new(Registration::new(config.clone(), clean_epoch));
         let streams = config.machine.replication_streams();
         let leader_links = Arc::new(LeaderLinks::new(self.runtimes.replication.clone(), streams));
-        let space = Arc::new(DiskSpace::new(config.disk_reserve_bytes));
-        space.measure(&store);
         let clock = Clock::start();
-        let measures = self.measures(&store, clock);
-        let context = self.context(clock, &leader_links, &measures);
-        let manager = ReplicaManager::new(config, Arc::clone(&store), Arc::clone(&context));
+        let measures = self.measures(&dirs, clock);
+        let context = self.context(clock, &leader_links, &measures, damage);
+        let manager = ReplicaManager::new(config, Arc::clone(&dirs), Arc::clone(&context));
         let manager = Arc::new(manager);
         let _ = manager_cell.set(Arc::clone(&manager));
         leader_links.set_context(LeaderLinkContext {
             manager: Arc::clone(&manager),
             image: Arc::clone(&image),
             registration: Arc::clone(&registration),
-            space: Arc::clone(&space),
             dialer: config.dialer.clone(),
         });
         manager.apply(&ImageChange {
@@ -128,7 +127,6 @@ impl Starter {
             controllers,
             registration,
             leader_links,
-            space,
             unread: Arc::default(),
             incoming: Arc::new(UnreadRoom::of_requests()),
             answers: Arc::new(UnreadRoom::of_answers()),
@@ -147,8 +145,8 @@ impl Starter {
         });
         self.cell.set(Arc::clone(&broker));
         gauges::register(&self.metrics, &broker);
-        self.start_upkeep(&broker, &context, &store)?;
-        self.spawn(&broker, &context, store);
+        self.start_upkeep(&broker, &context, &dirs)?;
+        self.spawn(&broker, &context);
         self.start_cleanup(&broker)
     }
 
@@ -157,12 +155,13 @@ impl Starter {
         clock: Clock,
         leader_links: &Arc<LeaderLinks>,
         measures: &Arc<Measures>,
+        damage: Arc<DamageFound>,
     ) -> Arc<ReplicaContext> {
         Arc::new(ReplicaContext {
             clock,
             isr: Arc::new(IsrUpdates::default()),
             leader_links: Arc::clone(leader_links),
-            damage: Arc::new(DamageFound::default()),
+            damage,
             alarms: Alarms::default(),
             measures: Arc::clone(measures),
             fatal: Arc::clone(&self.fatal),
@@ -176,27 +175,36 @@ impl Starter {
         Arc::new(Controllers::new(all, Arc::clone(image), dialer, runtime))
     }
 
-    /// The handles of the broker's metrics, which the store uses from now on.
-    fn measures(&self, store: &LogStore, clock: Clock) -> Arc<Measures> {
+    /// The handles of the broker's metrics, which the stores use from now on.
+    fn measures(&self, dirs: &LogDirs, clock: Clock) -> Arc<Measures> {
         let measures = Arc::new(Measures::new(&self.metrics));
-        let journal_sync = measures.journal_sync.clone();
-        store.observe_commits(move |took| journal_sync.observe(took));
-        if !store.damage().is_empty() {
+        for dir in dirs.opened() {
+            let journal_sync = measures.journal_sync.clone();
+            (dir.store).observe_commits(move |took| journal_sync.observe(took));
+        }
+        if dirs.has_unreported_loss() {
             measures.damage_found(clock.wall());
         }
         measures
     }
 
-    /// Starts the units of the scrubber and of the producers' state.
+    /// Starts the units of the scrubbers, of moves between directories and of the producers' state.
     fn start_upkeep(
         &self,
         broker: &Broker,
         context: &ReplicaContext,
-        store: &Arc<LogStore>,
+        dirs: &Arc<LogDirs>,
     ) -> Result<(), String> {
-        let (damage, stop) = (Arc::clone(&context.damage), &self.background);
-        scrubber::start(Arc::clone(store), damage, self.config.scrub, stop)?;
-        producer_state::start(Arc::clone(store), Arc::clone(&broker.manager), stop)
+        let (stop, pace) = (&self.background, self.config.scrub);
+        for dir in dirs.opened() {
+            let damage = Arc::clone(&context.damage);
+            scrubber::start(Arc::clone(dirs), Arc::clone(dir), damage, pace, stop)?;
+        }
+        if !self.config.log_dirs.is_empty() || dirs.has_leftovers() {
+            let mut mover = Mover::new(Arc::clone(&broker.manager));
+            stop.start("log-mover", move |_| mover.step())?;
+        }
+        producer_state::start(Arc::clone(&broker.manager), stop)
     }
 
     /// Starts what removes records: retention, the search for stray logs, and compaction.
@@ -205,8 +213,7 @@ impl Starter {
         let (manager, image) = (|| Arc::clone(&broker.manager), || Arc::clone(&broker.image));
         let catch_up = periodic::catch_up(Arc::clone(&broker.registration), image(), sender);
         let every = self.config.retention_check_interval;
-        let space = Arc::clone(&broker.space);
-        let retention = periodic::retention(manager(), space, every, caught_up.clone());
+        let retention = periodic::retention(manager(), every, caught_up.clone());
         let strays = periodic::set_strays_aside(manager(), image(), caught_up.clone());
         self.tasks.lock().extend([
             self.runtimes.background.spawn(catch_up),
@@ -218,14 +225,10 @@ impl Starter {
 
     /// Starts the units of compaction, which end when the store closes.
     fn start_compaction(&self, broker: &Broker, caught_up: &CaughtUp) -> Result<(), String> {
-        let Some(store) = self.store.get() else {
-            return Ok(());
-        };
         let shards = self.config.machine.compaction_threads();
         (0..shards).try_for_each(|shard| {
             let mut compaction = Compaction {
                 manager: Arc::clone(&broker.manager),
-                compactor: store.compactor(),
                 shard: (shard, shards),
                 clock: broker.clock,
                 schedule: Schedule::new(self.config.compaction_check_interval),
@@ -238,67 +241,52 @@ impl Starter {
         })
     }
 
-    fn open_store(
+    fn open_dirs(
         &self,
         manager: &Arc<OnceLock<Arc<ReplicaManager>>>,
-    ) -> Result<Arc<LogStore>, String> {
-        let machine = self.config.machine;
-        let store_config = StoreConfig {
+        damage: &Arc<DamageFound>,
+    ) -> Result<LogDirs, String> {
+        let (config, machine) = (&self.config, self.config.machine);
+        // The directories share memory and open files.
+        let dirs = config.log_dirs.len().max(1);
+        let store = StoreConfig {
             scheduler: env::scheduler(),
             lanes: machine.segment_writers(),
             linger: SEGMENT_LINGER,
             recovery_threads: machine.recovery_threads(),
-            index_cache_bytes: machine.index_cache_bytes() as usize,
-            journal_id_if_new: env::random(),
-            journal_file_bytes: self.config.journal_file_bytes,
+            index_cache_bytes: machine.index_cache_bytes() as usize / dirs,
+            journal_file_bytes: config.journal_file_bytes,
             journal_spare_files: StoreConfig::spare_files_for(
-                self.config.checkpoint_bytes,
-                self.config.journal_file_bytes,
+                config.checkpoint_bytes,
+                config.journal_file_bytes,
             ),
-            checkpoint_bytes: self.config.checkpoint_bytes,
-            open_files_max: self.config.open_segments_max,
-            cache_bytes: self.config.tail_cache_bytes as u64,
+            checkpoint_bytes: config.checkpoint_bytes,
+            open_files_max: config.open_segments_max.div_ceil(dirs),
+            cache_bytes: (config.tail_cache_bytes / dirs) as u64,
             // Until all brokers run a version that knows placed appends.
             place_from_bytes: usize::MAX,
-            // A broker that has joined a cluster has had a store.
-            must_exist: self.config.identity.cluster_id.is_some(),
-            compaction_memory_bytes: self.config.compaction_memory_bytes,
-            compaction_bytes_per_second: self.config.compaction_bytes_per_second,
+            compaction_memory_bytes: config.compaction_memory_bytes,
+            compaction_bytes_per_second: config.compaction_bytes_per_second,
             ..StoreConfig::default()
         };
         let manager = Arc::clone(manager);
-        let flushed = Arc::new(move |parts: &[ottla_log::Flushed]| {
+        let flushed = Arc::new(move |dir, parts: &[ottla_log::Flushed]| {
             // Nothing is appended before the manager is set.
             if let Some(manager) = manager.get() {
-                manager.flushed(parts);
+                manager.flushed(dir, parts);
             }
         });
-        let fatal = Arc::clone(&self.fatal);
-        let failed = Arc::new(move |error: ottla_log::LogError| {
-            fatal(format!(
-                "storage failed, so this node stops: {}",
-                told(&error)
-            ));
-        });
-        let dir = self.config.data_dir.join("log");
-        LogStore::open(
-            Arc::clone(&self.config.disk),
-            &dir,
-            store_config,
+        let opening = Opening {
+            config,
+            store,
             flushed,
-            failed,
-        )
-        .map(Arc::new)
-        .map_err(|error| {
-            format!(
-                "cannot open the logs in {}: {}",
-                dir.display(),
-                told(&error)
-            )
-        })
+            found: Arc::clone(damage),
+            fatal: Arc::clone(&self.fatal),
+        };
+        opening.open()
     }
 
-    fn spawn(&self, broker: &Arc<Broker>, context: &Arc<ReplicaContext>, store: Arc<LogStore>) {
+    fn spawn(&self, broker: &Arc<Broker>, context: &Arc<ReplicaContext>) {
         let (control, background) = (&self.runtimes.control, &self.runtimes.background);
         let mut tasks = self.tasks.lock();
         let mut spawn = |task: JoinHandle<()>| tasks.push(task);
@@ -325,10 +313,10 @@ impl Starter {
             Arc::clone(&broker.registration),
             Arc::clone(&broker.measures),
         )));
-        let space = Arc::clone(&broker.space);
-        spawn(background.spawn(space.run(Arc::clone(&store), Arc::clone(&self.fatal))));
+        for dir in broker.manager.dirs().opened() {
+            spawn(background.spawn(Arc::clone(&dir.space).run(Arc::clone(dir))));
+        }
         let damage = DamageReports {
-            store,
             manager: Arc::clone(&broker.manager),
             controllers: Arc::clone(&broker.controllers),
             registration: Arc::clone(&broker.registration),

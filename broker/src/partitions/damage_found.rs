@@ -20,6 +20,11 @@ impl DamageFound {
         self.added.notify_one();
     }
 
+    /// A log directory has failed.
+    pub fn wake(&self) {
+        self.added.notify_one();
+    }
+
     /// Takes what was found since the last call.
     pub fn take(&self) -> BTreeMap<TopicIdPartition, String> {
         std::mem::take(&mut self.found.lock())

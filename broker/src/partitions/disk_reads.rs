@@ -46,17 +46,17 @@ impl DiskReads {
         limit: Offset,
         max_bytes: usize,
     ) -> Result<Vec<Bytes>, ApiError> {
-        let in_memory = replica.checked(replica.log.read(from, limit, max_bytes));
+        let in_memory = replica.checked(replica.log().read(from, limit, max_bytes));
         match in_memory.map_err(|error| read_failed(&error))? {
             ReadOutcome::Cached(batches) => return Ok(batches),
             ReadOutcome::OnDisk => {}
         }
-        if let Some(batches) = replica.log.read_page_cache(from, limit, max_bytes) {
+        if let Some(batches) = replica.log().read_page_cache(from, limit, max_bytes) {
             return Ok(vec![batches]);
         }
         let reader = Arc::clone(replica);
-        let read = move || reader.checked(reader.log.read_blocking(from, limit, max_bytes));
-        let read = self.run(&replica.log, read).await?;
+        let read = move || reader.checked(reader.log().read_blocking(from, limit, max_bytes));
+        let read = self.run(&replica.log(), read).await?;
         read.map_err(|error| read_failed(&error))
     }
 
@@ -92,8 +92,8 @@ impl DiskReads {
         limit: Offset,
     ) -> Result<Option<(Offset, TimestampMs)>, ApiError> {
         let reader = Arc::clone(replica);
-        let find = move || reader.checked(reader.log.offset_for_timestamp(time, limit));
-        let found = self.run(&replica.log, find).await?;
+        let find = move || reader.checked(reader.log().offset_for_timestamp(time, limit));
+        let found = self.run(&replica.log(), find).await?;
         found.map_err(|error| read_failed(&error))
     }
 
@@ -105,8 +105,8 @@ impl DiskReads {
         limit: Offset,
     ) -> Result<Option<(Offset, TimestampMs)>, ApiError> {
         let reader = Arc::clone(replica);
-        let find = move || reader.checked(reader.log.offset_or_marker_for_timestamp(time, limit));
-        let found = self.run(&replica.log, find).await?;
+        let find = move || reader.checked(reader.log().offset_or_marker_for_timestamp(time, limit));
+        let found = self.run(&replica.log(), find).await?;
         found.map_err(|error| read_failed(&error))
     }
 
@@ -143,8 +143,8 @@ impl DiskReads {
         replica: &Arc<Replica>,
     ) -> Result<Option<(Offset, TimestampMs)>, ApiError> {
         let reader = Arc::clone(replica);
-        let find = move || reader.checked(reader.log.max_timestamp());
-        let found = self.run(&replica.log, find).await?;
+        let find = move || reader.checked(reader.log().max_timestamp());
+        let found = self.run(&replica.log(), find).await?;
         found.map_err(|error| read_failed(&error))
     }
 

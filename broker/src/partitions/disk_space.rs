@@ -13,7 +13,7 @@ use ottla_shell::error_chain;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::base::Fatal;
+use crate::partitions::dirs::LogDir;
 
 /// How often the free space is measured. Even at full load, much less than the reserve is written
 /// in between.
@@ -144,26 +144,33 @@ impl DiskSpace {
         }
     }
 
-    /// Measures, for the life of the broker. Ends the broker if the directory of its logs was
-    /// removed: data written to unlinked files is lost when the process ends.
-    pub async fn run(self: Arc<Self>, store: Arc<LogStore>, fatal: Fatal) {
+    /// Measures, while the directory is online. It fails if it was removed: data written to
+    /// unlinked files is lost when the process ends.
+    pub async fn run(self: Arc<Self>, dir: Arc<LogDir>) {
+        let store = &dir.store;
         let mut ticks = interval(PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut fails = false;
         loop {
             ticks.tick().await;
+            if !dir.is_online() {
+                // Nothing may wait for its space any more.
+                self.room.send_replace(Room::Enough);
+                return;
+            }
             match store.free_space() {
                 Ok(free_bytes) => {
                     fails = false;
                     self.measured(free_bytes, store.stats().awaits_room);
                 }
                 Err(error) if error.is_not_found() => {
-                    fatal(format!(
+                    dir.failure.set(format!(
                         "the log directory was removed while it was in use: {}; restore it before \
                          the next start, or start with an empty one to refill from the other \
                          replicas",
                         error_chain(&error)
                     ));
+                    self.room.send_replace(Room::Enough);
                     return;
                 }
                 Err(error) if !fails => {

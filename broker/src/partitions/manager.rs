@@ -1,17 +1,16 @@
 //! All replicas of this broker, and how metadata changes are applied to them.
 
 mod disposal;
+mod losses;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use ottla_broker_core::partition::{Assignment, Input, LogState, Partition, PartitionSetup, Role};
-use ottla_log::{
-    CompactionSettings, LogError, LogSettings, LogStore, PLACE_FROM_BYTES, PartitionLog,
-};
+use ottla_log::{CompactionSettings, LogError, LogSettings, PLACE_FROM_BYTES, PartitionLog};
 use ottla_metadata::{BrokerRegistration, MetadataImage, PartitionImage, TopicImage};
 use ottla_model::config::TopicConfig;
-use ottla_model::{IncarnationId, NodeId, Offset, TopicId, TopicIdPartition};
+use ottla_model::{DirectoryId, IncarnationId, NodeId, Offset, TopicId, TopicIdPartition};
 use ottla_shell::error_chain;
 use parking_lot::{Mutex, RwLock};
 
@@ -19,8 +18,8 @@ use self::disposal::Disposal;
 use crate::base::config::BrokerConfig;
 use crate::base::identity::BrokerIdentity;
 use crate::cluster::image::ImageChange;
-use crate::partitions::journal_room::JournalRoom;
-use crate::partitions::replica::{Replica, ReplicaContext, load_producers};
+use crate::partitions::dirs::LogDirs;
+use crate::partitions::replica::{Replica, ReplicaContext, Stored, load_producers};
 use crate::partitions::replication::RefillLimit;
 
 /// The first version that opens a store with placed appends. A broker can go back to its version
@@ -34,8 +33,7 @@ pub struct ReplicaManager {
     /// The identity that the directory had when this run began.
     identity: BrokerIdentity,
     setup: SetupDefaults,
-    store: Arc<LogStore>,
-    journal_room: JournalRoom,
+    dirs: Arc<LogDirs>,
     context: Arc<ReplicaContext>,
     replicas: RwLock<HashMap<TopicIdPartition, Arc<Replica>>>,
     /// What this broker may send to replicas that are far behind.
@@ -64,7 +62,7 @@ struct SetupDefaults {
 impl ReplicaManager {
     pub fn new(
         config: &BrokerConfig,
-        store: Arc<LogStore>,
+        dirs: Arc<LogDirs>,
         context: Arc<ReplicaContext>,
     ) -> ReplicaManager {
         ReplicaManager {
@@ -75,8 +73,7 @@ impl ReplicaManager {
                 replica_lag_time_max: config.replica_lag_time_max,
                 producer_expiration_ms: config.producer_expiration_ms,
             },
-            journal_room: JournalRoom::of(Arc::clone(&store)),
-            store,
+            dirs,
             context,
             replicas: RwLock::new(HashMap::new()),
             refill_limit: RefillLimit::default(),
@@ -85,8 +82,14 @@ impl ReplicaManager {
     }
 
     /// The storage of all replicas.
-    pub fn store(&self) -> &LogStore {
-        &self.store
+    pub fn dirs(&self) -> &LogDirs {
+        &self.dirs
+    }
+
+    /// Changes the directories while no replica is created or removed. Blocks.
+    pub fn change_dirs<T>(&self, change: impl FnOnce(&LogDirs) -> T) -> T {
+        let _one_at_a_time = self.applied.lock();
+        change(&self.dirs)
     }
 
     pub fn get(&self, id: TopicIdPartition) -> Option<Arc<Replica>> {
@@ -97,21 +100,17 @@ impl ReplicaManager {
         self.replicas.read().values().cloned().collect()
     }
 
-    /// Passes a group commit to the replicas that it concerns. Called by the journal's thread.
-    pub fn flushed(&self, flushed: &[ottla_log::Flushed]) {
-        self.journal_room.written();
+    /// Passes a group commit of a directory to the replicas that it concerns. Called by the threads
+    /// of its store.
+    pub fn flushed(&self, dir: DirectoryId, flushed: &[ottla_log::Flushed]) {
+        for opened in self.dirs.opened().iter().filter(|it| it.id == dir) {
+            opened.journal_room.written();
+        }
         for part in flushed {
             if let Some(replica) = self.get(part.id) {
-                replica.step(Input::Flushed {
-                    ticket: part.ticket,
-                });
+                replica.flushed(dir, part.ticket);
             }
         }
-    }
-
-    /// Waits until records may be accepted: not while too many bytes wait for the journal.
-    pub async fn wait_for_journal(&self) {
-        self.journal_room.wait().await;
     }
 
     /// Applies a new image to the replicas. Blocks on the disk if logs are created or deleted.
@@ -122,7 +121,8 @@ impl ReplicaManager {
         applied.settled.get_or_insert_with(|| Arc::clone(image));
         self.refill_limit.set(image.cluster_config().refill_rate);
         if image.level() >= PLACING_SINCE {
-            self.store.place_from(PLACE_FROM_BYTES);
+            let dirs = self.dirs.opened().iter();
+            dirs.for_each(|it| it.store.place_from(PLACE_FROM_BYTES));
         }
         match &change.delta {
             None => self.apply_all(&mut applied),
@@ -164,12 +164,6 @@ impl ReplicaManager {
         image.is_registered(self.node_id, self.incarnation)
     }
 
-    /// Applies the last image again, for replicas that could not be created before. It must be the
-    /// last one: an image that the caller has may be older.
-    pub fn apply_again(&self) {
-        self.apply_all(&mut self.applied.lock());
-    }
-
     fn apply_all(&self, applied: &mut Applied) {
         let image = &applied.image;
         let local: BTreeSet<_> = image.partitions_with_replica(self.node_id).collect();
@@ -194,7 +188,7 @@ impl ReplicaManager {
     /// those without records. The image must be at least as new as this run's registration.
     pub fn set_strays_aside(&self, image: &MetadataImage) {
         let _one_at_a_time = self.applied.lock();
-        for id in self.store.ids() {
+        for id in self.dirs.ids() {
             if self.is_placed_here(image, id) || self.get(id).is_some() {
                 continue;
             }
@@ -206,11 +200,13 @@ impl ReplicaManager {
 
     fn set_aside(&self, id: TopicIdPartition) -> Result<(), LogError> {
         let holds_none = |log: &Arc<PartitionLog>| log.log_start() == log.log_end();
-        if self.store.get(id).as_ref().is_some_and(holds_none) {
+        let home = self.dirs.home(id);
+        let Some(home) = home.filter(|_| !self.dirs.get(id).as_ref().is_some_and(holds_none))
+        else {
             self.remove(id);
             return Ok(());
-        }
-        let path = self.store.set_aside(id)?;
+        };
+        let path = home.store.set_aside(id)?;
         tracing::warn!(partition = %id, path = %path.display(),
             "this log belongs to no current assignment of this broker; it was set aside");
         Ok(())
@@ -242,36 +238,10 @@ impl ReplicaManager {
         if topics.is_empty() {
             return;
         }
-        let ids = self.store.ids();
+        let ids = self.dirs.ids();
         for id in ids.into_iter().filter(|id| topics.contains(&id.topic)) {
             self.remove(id);
         }
-    }
-
-    /// Takes a replica with a damaged log out of use, and sets its files aside. Blocks.
-    pub fn quarantine(&self, id: TopicIdPartition, why: &str) {
-        let _one_at_a_time = self.applied.lock();
-        if self.store.get(id).is_none() {
-            return;
-        }
-        self.retire(id);
-        self.context
-            .measures
-            .damage_found(self.context.clock.wall());
-        match self.store.quarantine(id, why) {
-            Ok(path) => tracing::error!(partition = %id, why, kept = %path.display(),
-                "a replica is damaged; it leaves the ISR and will be refilled from its leader"),
-            Err(LogError::Gone { .. }) => {}
-            Err(error) => self.fail(format!(
-                "cannot set the damaged log of partition {id} aside: {}",
-                error_chain(&error)
-            )),
-        }
-    }
-
-    /// Ends the broker, because its storage is not reliable.
-    pub fn fail(&self, why: String) {
-        (self.context.fatal)(why);
     }
 
     fn retire(&self, id: TopicIdPartition) {
@@ -285,9 +255,7 @@ impl ReplicaManager {
     /// Removes a replica and its log.
     fn remove(&self, id: TopicIdPartition) {
         self.retire(id);
-        if let Err(error) = self.store.delete(id) {
-            (self.context.fatal)(format!("cannot delete the log of partition {id}: {error}"));
-        }
+        self.dirs.delete(id);
     }
 
     /// Discards the log of an assignment that has ended. Returns whether the partition may have a
@@ -303,7 +271,7 @@ impl ReplicaManager {
             local: self.node_id,
             partition,
             settled: applied.settled.as_ref().and_then(|it| it.partition(id)),
-            has_log: self.store.get(id).is_some(),
+            has_log: self.dirs.get(id).is_some(),
             had_replica: self.get(id).is_some() || applied.undecided.contains(&id),
             is_registered: self.is_registered_in(&applied.image),
         }) else {
@@ -321,10 +289,9 @@ impl ReplicaManager {
             }
             Disposal::Delete => self.remove(id),
             Disposal::SetAside => {
-                if let Err(error) = self.set_aside(id) {
-                    self.fail(format!(
-                        "cannot set the old log of partition {id} aside: {error}"
-                    ));
+                let (home, kept) = (self.dirs.home(id), self.set_aside(id));
+                let what = format!("cannot set the old log of partition {id} aside");
+                if home.is_some_and(|home| home.checked(&what, kept).is_none()) {
                     return false;
                 }
             }
@@ -343,7 +310,7 @@ impl ReplicaManager {
         }
         // Other nodes may still count on the lost data. The replica starts again only after the
         // controllers have recorded the damage.
-        if self.store.is_damaged(id) {
+        if self.dirs.is_lost(id) {
             return;
         }
         let registration = image.brokers.get(&self.node_id);
@@ -351,19 +318,14 @@ impl ReplicaManager {
         // Until this run is registered, the metadata may count on records that a new or restored
         // directory lacks, or on a log that later metadata had deleted. Consumers and followers
         // must not take an empty or older log for the leader's.
-        let lacks_data = |it| !self.has_data_of(it) || self.store.get(id).is_none();
+        let lacks_data = |it| !self.has_data_of(it) || self.dirs.get(id).is_none();
         if !this_run && registration.is_some_and(lacks_data) {
             return self.retire(id);
         }
-        let replica = match self.get_or_create(id, &topic.config) {
-            Ok(Some(replica)) => replica,
-            Ok(None) => return,
-            Err(error) => {
-                (self.context.fatal)(format!("cannot open the log of partition {id}: {error}"));
-                return;
-            }
+        let Some(replica) = self.get_or_create(id, &topic.config) else {
+            return;
         };
-        replica.log.set_settings(log_settings(&topic.config));
+        replica.log().set_settings(log_settings(&topic.config));
         replica.assign(assignment(image, topic, partition, !this_run));
         let leader = partition.leader.filter(|leader| *leader != self.node_id);
         self.context.leader_links.follow(&replica, leader);
@@ -376,26 +338,23 @@ impl ReplicaManager {
                 .is_none()
     }
 
-    /// `None` if the log is damaged.
-    fn get_or_create(
-        &self,
-        id: TopicIdPartition,
-        config: &TopicConfig,
-    ) -> Result<Option<Arc<Replica>>, String> {
+    /// `None` if the log is damaged, or its directory has failed.
+    fn get_or_create(&self, id: TopicIdPartition, config: &TopicConfig) -> Option<Arc<Replica>> {
         if let Some(replica) = self.get(id) {
-            return Ok(Some(replica));
+            return Some(replica);
         }
-        let log = self
-            .store
-            .get_or_create(id, log_settings(config))
-            .map_err(|error| error_chain(&error))?;
+        let (dir, log) = self.dirs.get_or_create(id, log_settings(config))?;
         let producers = match load_producers(&log) {
             Ok(producers) => producers,
             Err(error) if error.is_damage() => {
                 self.context.damage.add(id, error_chain(&error));
-                return Ok(None);
+                return None;
             }
-            Err(error) => return Err(error_chain(&error)),
+            Err(error) => {
+                let error = error_chain(&error);
+                (dir.failure).set(format!("cannot open the log of partition {id}: {error}"));
+                return None;
+            }
         };
         let state = LogState {
             log_start: log.log_start(),
@@ -410,9 +369,10 @@ impl ReplicaManager {
             producer_expiration_ms: self.setup.producer_expiration_ms,
         };
         let core = Partition::new(setup, state);
-        let replica = Arc::new(Replica::new(id, log, core, Arc::clone(&self.context)));
+        let stored = Stored { dir, log };
+        let replica = Arc::new(Replica::new(id, stored, core, Arc::clone(&self.context)));
         self.replicas.write().insert(id, Arc::clone(&replica));
-        Ok(Some(replica))
+        Some(replica)
     }
 
     /// Ticks the replicas whose alarms are due.
@@ -427,7 +387,7 @@ impl ReplicaManager {
 
     /// Requests a checkpoint of the storage.
     pub fn request_checkpoint(&self) {
-        self.store.request_checkpoint();
+        (self.dirs.online()).for_each(|it| it.store.request_checkpoint());
     }
 
     /// Deletes old segments of the partitions that this broker leads; their followers do the same.
@@ -441,7 +401,7 @@ impl ReplicaManager {
                 continue;
             }
             let bound: Offset = replica.high_watermark();
-            match replica.log.retained_from(now, bound) {
+            match replica.log().retained_from(now, bound) {
                 Ok(Some(from)) => replica.step(Input::Retain { from }),
                 // There is nothing to delete, or the log was deleted meanwhile.
                 Ok(None) | Err(LogError::Gone { .. }) => {}
@@ -452,7 +412,7 @@ impl ReplicaManager {
         }
         if every_replica {
             // The space of deleted segments is free after the next checkpoint.
-            self.store.request_checkpoint();
+            self.request_checkpoint();
         }
     }
 }
@@ -499,4 +459,4 @@ fn assignment(
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -2,6 +2,7 @@
 //! reads.
 
 mod damage_found;
+pub mod dirs;
 pub mod disk_reads;
 pub mod disk_space;
 pub mod isr;

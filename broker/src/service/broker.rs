@@ -26,7 +26,6 @@ use crate::cluster::producer_ids::ProducerIds;
 use crate::cluster::registration::Registration;
 use crate::coordinators::{Coordinator, Coordinators};
 use crate::partitions::disk_reads::DiskReads;
-use crate::partitions::disk_space::DiskSpace;
 use crate::partitions::manager::ReplicaManager;
 use crate::partitions::replication::LeaderLinks;
 
@@ -42,7 +41,6 @@ pub struct Broker {
     pub registration: Arc<Registration>,
     pub leader_links: Arc<LeaderLinks>,
     pub peers: Peers,
-    pub space: Arc<DiskSpace>,
     pub producer_ids: ProducerIds,
     /// The buffer for responses that consumers have not read yet.
     pub unread: Arc<UnreadRoom>,

@@ -1,6 +1,7 @@
 //! What this broker knows about its replicas.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use ottla_broker_core::partition::Role;
@@ -9,6 +10,7 @@ use ottla_model::{Instant, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use parking_lot::Mutex;
 
 use super::Broker;
+use crate::partitions::replica::Stored;
 
 /// How long clients still learn of a broker after it was fenced. Some drop what they know of its
 /// partitions, the new leader included, when it is missing.
@@ -50,15 +52,35 @@ pub struct ReplicaStatus {
     pub high_watermark: Offset,
     pub log_end: Offset,
     pub size_bytes: u64,
+    pub log_dir: PathBuf,
+    /// The directory that it moves to.
+    pub future: Option<FutureReplica>,
+}
+
+/// The copy of a replica in the directory that it moves to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FutureReplica {
+    pub log_dir: PathBuf,
+    pub log_end: Offset,
+    pub size_bytes: u64,
 }
 
 /// All replicas of this broker, by topic and partition.
 pub fn replicas(broker: &Broker) -> Vec<ReplicaStatus> {
     let image = broker.image.current();
-    let replicas = broker.manager.all();
+    let (replicas, moves) = (broker.manager.all(), broker.manager.dirs().moves());
     let status = replicas.iter().map(|replica| {
         let topic = image.topic(replica.id.topic);
-        let size_bytes = replica.log.size_bytes();
+        let Stored { dir, log } = replica.stored();
+        let size_bytes = log.size_bytes();
+        let future = moves.get(&replica.id).map(|to| {
+            let copy = to.store.get(replica.id);
+            FutureReplica {
+                log_dir: to.path.clone(),
+                log_end: copy.as_ref().map_or(Offset::ZERO, |it| it.log_end()),
+                size_bytes: copy.map_or(0, |it| it.size_bytes()),
+            }
+        });
         replica.with_core(|core| ReplicaStatus {
             topic: topic
                 .map(|topic| topic.name.to_string())
@@ -70,6 +92,8 @@ pub fn replicas(broker: &Broker) -> Vec<ReplicaStatus> {
             high_watermark: core.high_watermark(),
             log_end: core.log_end(),
             size_bytes,
+            log_dir: dir.path.clone(),
+            future,
         })
     });
     let mut status: Vec<_> = status.collect();

@@ -97,7 +97,7 @@ mod tests {
         lone.write(1).await;
         let (replica, from) = (lone.replica(), Offset::ZERO);
         let bounds = replica.fetch_bounds(None).unwrap();
-        let batches = replica.log.read_blocking(from, bounds.limit, 1).unwrap();
+        let batches = replica.log().read_blocking(from, bounds.limit, 1).unwrap();
         let aborted = || aborted_in(&replica, &bounds, Isolation::Committed, from, &batches);
         assert_eq!(aborted(), Some(Vec::new()));
         let trimmed = replica.trim(None, None, Duration::from_secs(20));

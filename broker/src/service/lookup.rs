@@ -141,6 +141,11 @@ impl Broker {
         self.manager.get(id).ok_or_else(|| {
             let leader = image.partition(id).and_then(|partition| partition.leader);
             let partition = shown(image, id);
+            if leader == Some(self.config.node_id) && self.manager.dirs().awaits(id) {
+                let message =
+                    format!("the only copy of {partition} is in an offline log directory");
+                return ApiError::new(ErrorCode::StorageError, message).into();
+            }
             let message = match leader {
                 Some(leader) => {
                     format!("this broker is not the leader of {partition}; broker {leader} is")

@@ -8,6 +8,7 @@ use ottla_shell::metrics::Clients;
 
 use super::Broker;
 use super::brokers::{ReplicaStatus, replicas};
+use super::log_dirs::{self, DirStatus};
 use crate::base::Caller;
 use crate::cluster::controllers::Controllers;
 
@@ -28,6 +29,10 @@ impl Oversight<'_> {
     /// All replicas of this broker.
     pub fn replicas(&self) -> Vec<ReplicaStatus> {
         replicas(self.0)
+    }
+
+    pub fn log_dirs(&self) -> Vec<DirStatus> {
+        log_dirs::describe(self.0)
     }
 
     /// The clients that are connected to this broker.

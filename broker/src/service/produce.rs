@@ -119,10 +119,10 @@ fn stopping() -> ApiError {
 
 /// Hands each partition's batch to its replica, and returns when all are handed over. Requests that
 /// are submitted one after the other are appended in that order.
-pub async fn submit<'a>(
+pub async fn submit(
     broker: &Arc<Broker>,
     caller: &Caller,
-    mut request: Produce<'a>,
+    mut request: Produce<'_>,
 ) -> Result<Submitted, ApiError> {
     let began = Instant::now();
     let traces = broker.config.traces.as_ref();
@@ -143,10 +143,6 @@ pub async fn submit<'a>(
     let mut parts = Vec::with_capacity(request.parts.len());
     let mut names_left = REFUSED_RECORDS_MAX;
     let deadline = broker.clock.now() + request.timeout.min(TIMEOUT_MAX);
-    let with_room = |(part, accepted): (ProducePart<'a>, Accepted)| {
-        let room = broker.space.admit(part.batch.len());
-        (part, room.map_err(PartitionError::from).and(accepted))
-    };
     let accepted = request.parts.into_iter().zip(accepted);
     let mut accepted: Vec<_> = accepted.map(with_room).collect();
     let writers = join(broker, caller, request.transaction, &mut accepted).await;
@@ -198,6 +194,15 @@ pub async fn submit<'a>(
 /// The replica and the header of a valid batch.
 type Accepted = Result<(Arc<Replica>, BatchHeader), PartitionError>;
 
+/// Refuses a batch for which the directory of its replica has no space.
+fn with_room((part, accepted): (ProducePart<'_>, Accepted)) -> (ProducePart<'_>, Accepted) {
+    let admitted = accepted.and_then(|(replica, header)| {
+        replica.dir().space.admit(part.batch.len())?;
+        Ok((replica, header))
+    });
+    (part, admitted)
+}
+
 /// Validates the batches of a request, and waits for room for them.
 async fn admit(
     broker: &Broker,
@@ -240,7 +245,7 @@ async fn reserve(
     let granted = tokio::time::timeout(BUDGET_PATIENCE, async {
         let granted = budget.acquire_many_owned(share).await;
         // Requests that were answered are no longer in flight, but may still wait for the journal.
-        broker.manager.wait_for_journal().await;
+        broker.manager.dirs().wait_for_journals().await;
         granted
     });
     let granted = granted.await.map_err(|_| {

@@ -30,7 +30,7 @@ pub fn sizes(broker: &Broker, only_moving: bool) -> Sizes {
     let moves = |id| image.partition(id).is_some_and(|it| it.is_reassigning());
     let replicas = broker.manager.all();
     let replicas = replicas.iter().filter(|it| !only_moving || moves(it.id));
-    replicas.map(|it| (it.id, it.log.size_bytes())).collect()
+    replicas.map(|it| (it.id, it.log().size_bytes())).collect()
 }
 
 /// All partitions that move.

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use ottla_broker_core::partition::Partition;
 use ottla_log::unit::Next;
-use ottla_log::{CompactionNeed, Compactor, KnownProducers, LogError};
+use ottla_log::{CompactionNeed, KnownProducers, LogError};
 use ottla_model::TopicIdPartition;
 use ottla_shell::{Clock, error_chain};
 
 use super::periodic::CaughtUp;
 use crate::partitions::manager::ReplicaManager;
-use crate::partitions::replica::Replica;
+use crate::partitions::replica::{Replica, Stored};
 
 /// How long a log is skipped after its files could not be read or written.
 const FAILURE_PAUSE: Duration = Duration::from_secs(600);
@@ -23,7 +23,6 @@ const CHECKPOINT_WAIT: Duration = Duration::from_secs(1);
 /// Compacts the logs that need it, one in each step.
 pub struct Compaction {
     pub manager: Arc<ReplicaManager>,
-    pub compactor: Compactor,
     /// Which logs this unit compacts: its number, and how many units there are.
     pub shard: (usize, usize),
     pub clock: Clock,
@@ -112,15 +111,16 @@ impl Compaction {
         let mut most: Option<(CompactionNeed, Arc<Replica>)> = None;
         let (shard, shards) = self.shard;
         let all = self.manager.all().into_iter();
-        for replica in all.filter(|it| it.id.shard(shards) == shard) {
-            if self.paused.contains_key(&replica.id) || replica.log.settings().compaction.is_none()
+        for replica in all.filter(|it| it.id.shard(shards) == shard && !it.is_claimed()) {
+            if self.paused.contains_key(&replica.id)
+                || replica.log().settings().compaction.is_none()
             {
                 continue;
             }
             let Some(bound) = replica.with_core(Partition::stable_offset) else {
                 continue;
             };
-            let Ok(Some(need)) = replica.log.compaction_need(now, bound) else {
+            let Ok(Some(need)) = replica.log().compaction_need(now, bound) else {
                 continue;
             };
             if most.as_ref().is_none_or(|(known, _)| *known < need) {
@@ -131,7 +131,11 @@ impl Compaction {
     }
 
     /// False once the store is closed.
-    fn compact(&mut self, replica: &Replica) -> bool {
+    fn compact(&mut self, replica: &Arc<Replica>) -> bool {
+        let Some(_claim) = replica.claim() else {
+            return true;
+        };
+        let Stored { dir, log } = replica.stored();
         // Under one lock, so that what is known of producers belongs to this offset.
         let known =
             replica.with_core(|core| Some((core.stable_offset()?, core.producers()?.known())));
@@ -145,7 +149,7 @@ impl Compaction {
                     aborted: aborted.collect(),
                     others_compacted_to: replica.with_core(Partition::others_compacted_to),
                 };
-                self.compactor.compact(&replica.log, now, bound, &producers)
+                dir.store.compactor().compact(&log, now, bound, &producers)
             }
             None => Ok(None),
         };
@@ -172,7 +176,11 @@ impl Compaction {
                 }
                 self.paused.insert(id, until);
             }
-            Err(LogError::Closed | LogError::Failed { .. }) => return false,
+            Err(LogError::Closed) => return false,
+            Err(LogError::Failed { .. }) => {
+                self.paused
+                    .insert(id, Instant::now() + self.schedule.interval);
+            }
             Err(LogError::Gone { .. }) => {}
             Err(LogError::Read { source, .. }) if source.is_damage() => {
                 replica.found_damaged(&source);

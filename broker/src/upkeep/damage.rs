@@ -1,33 +1,34 @@
-//! Handles damaged logs. A damaged replica is taken out of use at once, and its files are set
-//! aside. Only after the controller has removed it from the ISR does it start again, empty, and
-//! refill from its leader. A broker asks to be unfenced only after it has reported all damage.
+//! Handles damaged logs and failed log directories. A lost replica is taken out of use at once.
+//! Only after the controller has removed it from the ISR does it start again, empty, and refill
+//! from its leader. A broker asks to be unfenced only after it has reported all that it has lost.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_log::{Damage, LogStore};
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, MetadataOffset, TopicIdPartition};
 use ottla_proto::v1;
-use ottla_shell::{env, error_chain};
-use tokio::time::{Instant, sleep};
+use ottla_shell::env;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::controllers::Controllers;
 use crate::cluster::image::ImageStore;
 use crate::cluster::registration::Registration;
 use crate::partitions::DamageFound;
+use crate::partitions::dirs::Losses;
 use crate::partitions::manager::ReplicaManager;
 
 /// How long a report may take before it is sent again.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// How often the partitions are looked at that wait for a directory: another replica may take over.
+const AWAITED_INTERVAL: Duration = Duration::from_secs(1);
 /// The most partitions in one report.
 const PARTITIONS_MAX: usize = 10_000;
 
 /// Handles damage, for the life of the broker.
 pub struct DamageReports {
-    pub store: Arc<LogStore>,
     pub manager: Arc<ReplicaManager>,
     pub controllers: Arc<Controllers>,
     pub registration: Arc<Registration>,
@@ -39,72 +40,79 @@ impl DamageReports {
     pub async fn run(self: Arc<Self>) {
         loop {
             let found = self.found.take();
-            if !found.is_empty() {
-                let manager = Arc::clone(&self.manager);
-                let quarantine = move || {
-                    found
-                        .iter()
-                        .for_each(|(id, why)| manager.quarantine(*id, why));
-                };
-                self.blocking(quarantine).await;
+            let dirs = self.manager.dirs();
+            if !found.is_empty() || dirs.opened().iter().any(|it| !it.is_online()) {
+                self.blocking(move |manager| {
+                    manager.retire_failed_dirs();
+                    (found.iter()).for_each(|(id, why)| manager.quarantine(*id, why));
+                })
+                .await;
             }
-            let damage = self.store.damage();
-            if damage.is_empty() {
+            if !dirs.has_unreported_loss() {
                 self.registration.set_ready();
-                self.found.wait().await;
-                continue;
+                if dirs.awaited_count() == 0 {
+                    self.found.wait().await;
+                    continue;
+                }
+                if timeout(AWAITED_INTERVAL, self.found.wait()).await.is_ok() {
+                    continue;
+                }
             }
-            match self.report(&damage).await {
-                Ok(offset) => {
-                    self.image.wait_for(offset).await;
-                    self.begin_anew(damage).await;
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "damaged replicas could not be reported yet");
-                    sleep(RETRY_PAUSE).await;
-                }
+            if let Err(error) = self.report().await {
+                tracing::warn!(%error, "damaged replicas could not be reported yet");
+                sleep(RETRY_PAUSE).await;
             }
         }
     }
 
-    /// Lets the replicas refill after the controllers have removed them from their ISRs.
-    async fn begin_anew(&self, damage: Damage) {
-        let (store, manager) = (Arc::clone(&self.store), Arc::clone(&self.manager));
-        let forget = move || {
-            if let Err(error) = store.forget_damage(&damage) {
-                let why = error_chain(&error);
-                manager.fail(format!("cannot clear the note of reported damage: {why}"));
-                return;
-            }
-            manager.apply_again();
-        };
-        self.blocking(forget).await;
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&ReplicaManager) -> T + Send + 'static,
+    ) -> Option<T> {
+        let manager = Arc::clone(&self.manager);
+        let done = env::spawn_blocking(move || work(&manager)).await;
+        done.inspect_err(|_| tracing::error!("the handling of damaged replicas panicked"))
+            .ok()
     }
 
-    async fn blocking(&self, work: impl FnOnce() + Send + 'static) {
-        if env::spawn_blocking(work).await.is_err() {
-            tracing::error!("the handling of damaged replicas panicked");
-        }
-    }
-
-    /// Reports to the active controller. Returns the metadata offset from which the report is
-    /// applied.
-    async fn report(&self, damage: &Damage) -> Result<MetadataOffset, ApiError> {
+    /// Reports to the active controller, and lets the replicas refill once that is applied.
+    async fn report(&self) -> Result<(), ApiError> {
         let mut standing = self.registration.standing();
         // The sender lives as long as this task.
         let _ = standing.wait_for(|standing| standing.epoch.is_some()).await;
         let Some(epoch) = self.registration.epoch() else {
-            return Ok(MetadataOffset(0));
+            return Ok(());
         };
-        if damage.all.is_some() {
-            return self.send(self.request(epoch, None)).await;
-        }
-        let ids: Vec<_> = damage.logs.keys().copied().collect();
+        self.image.wait_for(MetadataOffset(epoch.0).next()).await;
+        let losses = self.blocking(ReplicaManager::losses).await;
+        let Some(losses) = losses.filter(|it| !it.is_empty()) else {
+            return Ok(());
+        };
         let mut offset = MetadataOffset(0);
-        for some in ids.chunks(PARTITIONS_MAX) {
-            offset = self.send(self.request(epoch, Some(some))).await?;
+        for request in self.requests(epoch, &losses) {
+            offset = self.send(request).await?;
         }
-        Ok(offset)
+        self.image.wait_for(offset).await;
+        self.blocking(move |it| it.losses_reported(&losses)).await;
+        Ok(())
+    }
+
+    fn requests(&self, epoch: BrokerEpoch, losses: &Losses) -> Vec<v1::ReportDamageRequest> {
+        if losses.is_total {
+            return vec![self.request(epoch, None)];
+        }
+        let mut requests = Vec::new();
+        for (ids, offline) in [(&losses.gone, false), (&losses.offline, true)] {
+            let ids: Vec<_> = ids.iter().copied().collect();
+            requests.extend(
+                ids.chunks(PARTITIONS_MAX)
+                    .map(|some| v1::ReportDamageRequest {
+                        offline,
+                        ..self.request(epoch, Some(some))
+                    }),
+            );
+        }
+        requests
     }
 
     fn request(
@@ -121,6 +129,7 @@ impl DamageReports {
             broker_epoch: epoch.0,
             all: partitions.is_none(),
             partitions: partitions.unwrap_or_default().iter().map(damaged).collect(),
+            offline: false,
         }
     }
 

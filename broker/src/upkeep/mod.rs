@@ -3,6 +3,7 @@
 
 pub mod compaction;
 pub mod damage;
+pub mod mover;
 pub mod periodic;
 pub mod producer_state;
 pub mod scrubber;

@@ -12,7 +12,6 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::base::Measures;
 use crate::cluster::image::ImageStore;
 use crate::cluster::registration::Registration;
-use crate::partitions::disk_space::DiskSpace;
 use crate::partitions::manager::ReplicaManager;
 
 const TICK: Duration = Duration::from_millis(50);
@@ -85,12 +84,7 @@ pub async fn catch_up(
 }
 
 /// Deletes old segments at each interval, and at once when the disk is full.
-pub async fn retention(
-    manager: Arc<ReplicaManager>,
-    space: Arc<DiskSpace>,
-    every: Duration,
-    mut caught_up: CaughtUp,
-) {
+pub async fn retention(manager: Arc<ReplicaManager>, every: Duration, mut caught_up: CaughtUp) {
     if caught_up.wait_for(|it| *it).await.is_err() {
         return;
     }
@@ -100,10 +94,10 @@ pub async fn retention(
         tokio::select! {
             _ = ticks.tick() => {}
             // The disk is full: retention runs at once.
-            () = space.wait_for_shortage() => {}
+            () = manager.dirs().wait_for_shortage() => {}
         }
         let manager = Arc::clone(&manager);
-        let short = space.is_short();
+        let short = manager.dirs().is_short();
         if env::spawn_blocking(move || manager.apply_retention(short))
             .await
             .is_err()

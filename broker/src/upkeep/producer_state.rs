@@ -5,7 +5,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_log::LogStore;
 use ottla_log::unit::Next;
 use ottla_shell::error_chain;
 
@@ -17,14 +16,14 @@ use crate::partitions::replica::Replica;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until stopped.
-pub fn start(
-    store: Arc<LogStore>,
-    manager: Arc<ReplicaManager>,
-    stop: &Arc<Stop>,
-) -> Result<(), String> {
-    let mut checkpoints = store.stats().checkpoints;
+pub fn start(manager: Arc<ReplicaManager>, stop: &Arc<Stop>) -> Result<(), String> {
+    let count = |manager: &ReplicaManager| -> u64 {
+        let dirs = manager.dirs().opened().iter();
+        dirs.map(|it| it.store.stats().checkpoints).sum()
+    };
+    let mut checkpoints = count(&manager);
     stop.start("producer-state", move |_| {
-        let now = store.stats().checkpoints;
+        let now = count(&manager);
         if std::mem::replace(&mut checkpoints, now) != now {
             save(
                 manager

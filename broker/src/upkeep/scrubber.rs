@@ -4,22 +4,27 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_log::LogStore;
 use ottla_log::unit::Next;
 
 use crate::base::config::ScrubPace;
 use crate::base::stop::Stop;
 use crate::partitions::DamageFound;
+use crate::partitions::dirs::{LogDir, LogDirs};
 
-/// Reads all segments, one log in each step and round after round, until stopped.
+/// Reads the segments of a directory, one log in each step and round after round, until stopped.
 pub fn start(
-    store: Arc<LogStore>,
+    dirs: Arc<LogDirs>,
+    dir: Arc<LogDir>,
     found: Arc<DamageFound>,
     pace: ScrubPace,
     stop: &Arc<Stop>,
 ) -> Result<(), String> {
     let mut round = None;
     stop.start("log-scrub", move |pause| {
+        if !dir.is_online() {
+            return Next::Never;
+        }
+        let store = &dir.store;
         let (began, logs) = round.get_or_insert_with(|| (Instant::now(), store.ids().into_iter()));
         let Some(id) = logs.next() else {
             let rest = pace.interval.saturating_sub(began.elapsed());
@@ -30,7 +35,9 @@ pub fn start(
             let takes = bytes as f64 / pace.bytes_per_second as f64;
             !pause.wait(Duration::from_secs_f64(takes))
         });
-        if let Some(what) = corruption {
+        // The replica may be in another directory by now.
+        let is_replica = || dirs.home(id).is_some_and(|home| home.id == dir.id);
+        if let Some(what) = corruption.filter(|_| is_replica()) {
             found.add(id, what);
         }
         Next::Now

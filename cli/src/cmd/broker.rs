@@ -190,7 +190,17 @@ struct Described {
     client: Option<String>,
     internal: Option<String>,
     version: String,
+    log_dirs: Vec<DescribedLogDir>,
     replicas: Vec<DescribedReplica>,
+}
+
+#[derive(Debug, Serialize)]
+struct DescribedLogDir {
+    path: String,
+    /// Why it is offline, if it is.
+    error: Option<String>,
+    free_bytes: u64,
+    total_bytes: u64,
 }
 
 #[derive(Debug, Serialize)]
@@ -204,6 +214,9 @@ struct DescribedReplica {
     high_watermark: Option<i64>,
     log_end_offset: Option<i64>,
     size_bytes: Option<u64>,
+    log_dir: Option<String>,
+    /// The directory that it is moving to.
+    future_log_dir: Option<String>,
 }
 
 impl Described {
@@ -224,6 +237,8 @@ impl Described {
                 high_watermark: None,
                 log_end_offset: None,
                 size_bytes: None,
+                log_dir: None,
+                future_log_dir: None,
             }));
         }
         Described {
@@ -241,12 +256,14 @@ impl Described {
             internal: broker.internal_endpoint.as_ref().map(endpoint_text),
             rack: broker.rack,
             version: broker.version,
+            log_dirs: Vec::new(),
             replicas,
         }
     }
 
     /// Adds the broker's own response, which takes precedence.
     fn told(mut self, reply: DescribeBrokerResponse) -> Described {
+        let given = |text: String| Some(text).filter(|it| !it.is_empty());
         let replica = |replica: ReplicaView| {
             let partition = replica.partition.unwrap_or_default();
             DescribedReplica {
@@ -258,8 +275,17 @@ impl Described {
                 high_watermark: Some(replica.high_watermark),
                 log_end_offset: Some(replica.log_end_offset),
                 size_bytes: Some(replica.size_bytes),
+                log_dir: given(replica.log_dir),
+                future_log_dir: given(replica.future_log_dir),
             }
         };
+        let log_dirs = reply.log_dirs.into_iter().map(|dir| DescribedLogDir {
+            path: dir.path,
+            error: given(dir.error),
+            free_bytes: dir.free_bytes,
+            total_bytes: dir.total_bytes,
+        });
+        self.log_dirs = log_dirs.collect();
         self.answers = true;
         self.roles = reply.roles;
         self.pid = Some(reply.pid);
@@ -331,6 +357,18 @@ fn describe_text(broker: &Described) -> String {
         ("version", broker.version.clone()),
     ] {
         text.push_str(&format!("{name:<10}{value}\n"));
+    }
+    for dir in broker.log_dirs.iter().filter(|_| broker.log_dirs.len() > 1) {
+        let is_here = |it: &&DescribedReplica| it.log_dir.as_ref() == Some(&dir.path);
+        let replicas = broker.replicas.iter().filter(is_here).count();
+        let state = match &dir.error {
+            Some(error) => format!("offline: {error}"),
+            None => format!(
+                "replicas: {replicas}, free: {}",
+                show_bytes_about(dir.free_bytes)
+            ),
+        };
+        text.push_str(&format!("{:<10}{} ({state})\n", "log dir", dir.path));
     }
     let mut table = Table::new(["PARTITION", "ROLE", "EPOCH", "START", "HW", "END", "SIZE"]);
     for replica in &broker.replicas {

@@ -520,8 +520,11 @@ async fn cancel(client: &Client, plan: &Plan, keeps_limit: bool) -> CommandResul
             names(active)
         ))?;
     }
-    // Kafka's tool ends this line only if it goes on.
-    print_text("None of the specified partition moves are active.")?;
+    match directories::moving(client, &plan.directories).await {
+        // Kafka's tool ends this line only if it goes on.
+        none if none.is_empty() => print_text("None of the specified partition moves are active.")?,
+        present => directories::wait(client, present, Duration::ZERO).await?,
+    }
     match keeps_limit {
         true => Ok(()),
         false => remove_limit(client, plan).await,

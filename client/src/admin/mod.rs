@@ -261,6 +261,25 @@ impl Admin {
         .await
     }
 
+    /// Begins to move a broker's replica to another of its log directories. There are no retries.
+    /// [`Admin::describe_broker`] shows when it has arrived.
+    ///
+    /// # Errors
+    /// `INVALID_REQUEST` if the broker has no such directory or replica.
+    pub async fn alter_replica_log_dir(
+        &self,
+        broker: BrokerTarget,
+        request: v1::AlterReplicaLogDirRequest,
+    ) -> Result<(), ClientError> {
+        let endpoint = broker.endpoint(&self.client)?;
+        let call = Call::new(&self.client, "moving the replica").once_at(endpoint);
+        self.send(call, request, |mut c, r| async move {
+            c.alter_replica_log_dir(r).await
+        })
+        .await
+        .map(drop)
+    }
+
     /// The connections of Kafka and gRPC clients to a broker, with what each client does. There are
     /// no retries. Ask every broker for all clients of a cluster.
     ///

@@ -30,6 +30,8 @@ pub struct Observed {
     pub clocks: BTreeMap<i32, i64>,
     /// Brokers that refuse writes because their disks are full.
     pub full_brokers: BTreeSet<i32>,
+    /// Brokers with a log directory that is offline.
+    pub offline_log_dirs: BTreeSet<i32>,
     /// Controllers that do not answer the active one.
     pub silent_controllers: BTreeSet<i32>,
     /// Controllers without a vote: they are catching up, or the active one has not admitted them.
@@ -64,6 +66,7 @@ pub enum FindingKind {
     /// Several brokers have the same address for clients.
     SharedAddress,
     FullBrokers,
+    OfflineLogDirs,
     ClockSkew,
     FencedBrokers,
     MissingBrokers,
@@ -85,6 +88,7 @@ impl FindingKind {
             self,
             FindingKind::SharedAddress
                 | FindingKind::FullBrokers
+                | FindingKind::OfflineLogDirs
                 | FindingKind::ClockSkew
                 | FindingKind::Lost
         )
@@ -267,6 +271,14 @@ fn broker_findings(view: &ClusterView, observed: &Observed, findings: &mut Vec<F
         "broker",
         "out of room on its disk: less than log.disk_reserve_bytes is free, so writes are refused \
          until topics are trimmed or deleted, or space is freed otherwise",
+    );
+    node_finding(
+        findings,
+        FindingKind::OfflineLogDirs,
+        &observed.offline_log_dirs,
+        "broker",
+        "without one of its log directories: `ottla broker describe` says which is offline, and \
+         why; repair the disk or remove it from log.dirs, and restart the broker",
     );
     findings.extend(clocks::findings(&observed.clocks));
     shared_addresses(view, observed, findings);

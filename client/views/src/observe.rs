@@ -76,6 +76,7 @@ pub async fn look(client: &Client, expected: Expected) -> Result<Look, ClientErr
     let observed = Observed {
         unreachable_brokers: that_are(BrokerState::Unreachable),
         full_brokers: that_are(BrokerState::Full),
+        offline_log_dirs: brokers::with_offline_log_dirs(&brokers),
         answered_by_others: brokers::answered_by_others(&brokers),
         not_led_yet: not_led_yet.still(&view),
         clocks: brokers::clocks(&brokers),

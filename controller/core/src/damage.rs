@@ -25,7 +25,11 @@ pub(crate) fn report_damage(
         None => forget_all_replicas(draft, gone, request.broker, Cause::ReplicaDamaged)?,
         Some(partitions) => {
             for id in partitions {
-                forget_replica(draft, gone, request.broker, *id)?;
+                let partition = draft.image().partition(*id);
+                let is_last = partition.is_some_and(|it| !it.is_complete_without(request.broker));
+                if !(request.is_offline && is_last) {
+                    forget_replica(draft, gone, request.broker, *id)?;
+                }
             }
         }
     }
@@ -107,6 +111,7 @@ mod tests {
                 broker: NodeId(1),
                 broker_epoch: fixture.epoch(1),
                 partitions,
+                is_offline: false,
             })
         };
         let unknown = first(ottla_model::TopicId::from_bytes([9; 16]));
@@ -123,6 +128,22 @@ mod tests {
         assert_eq!(fixture.state(whole), "isr [2] elr [] leader 2");
     }
 
+    /// A fault of the storage network takes all of them offline at once.
+    #[test]
+    fn the_last_replica_in_an_offline_directory_is_waited_for() {
+        let mut fixture = Fixture::with_brokers(3);
+        let topic = fixture.topic("t", &[1, 2, 3], &[]);
+        for broker in 1..=3 {
+            fixture.must(Request::ReportDamage(ReportDamage {
+                broker: NodeId(broker),
+                broker_epoch: fixture.epoch(broker),
+                partitions: Some(vec![first(topic)]),
+                is_offline: true,
+            }));
+        }
+        assert_eq!(fixture.state(topic), "isr [3] elr [] leader 3");
+    }
+
     /// The leader still has the follower's acknowledgements of the lost records.
     #[test]
     fn a_leader_cannot_add_a_follower_to_the_isr_for_records_that_it_has_lost() {
@@ -135,6 +156,7 @@ mod tests {
                 broker: NodeId(3),
                 broker_epoch: fixture.epoch(3),
                 partitions: Some(vec![first(topic)]),
+                is_offline: false,
             }));
             let later = crate::AlterPartition {
                 partition_epoch: fixture.partition(topic).partition_epoch,
@@ -155,6 +177,7 @@ mod tests {
             broker: NodeId(1),
             broker_epoch: fixture.epoch(1),
             partitions: Some(vec![first(topic)]),
+            is_offline: false,
         };
         let stale = ReportDamage {
             broker_epoch: BrokerEpoch(current.broker_epoch.0 - 1),

@@ -116,6 +116,8 @@ pub struct ReportDamage {
     pub broker_epoch: BrokerEpoch,
     /// `None` means every replica of the broker.
     pub partitions: Option<Vec<TopicIdPartition>>,
+    /// The replicas may come back, so one that is the last of its partition stays.
+    pub is_offline: bool,
 }
 
 /// The proposal for one partition: a compare-and-set on its epochs.

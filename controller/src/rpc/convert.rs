@@ -159,6 +159,7 @@ pub fn alter_partitions(wire: v1::AlterPartitionsRequest) -> Converted<Request> 
 pub fn report_damage(wire: v1::ReportDamageRequest) -> Converted<Request> {
     let v1::ReportDamageRequest {
         broker_id,
+        offline,
         broker_epoch,
         all,
         partitions,
@@ -175,6 +176,7 @@ pub fn report_damage(wire: v1::ReportDamageRequest) -> Converted<Request> {
         broker: NodeId(broker_id),
         broker_epoch: BrokerEpoch(broker_epoch),
         partitions: (!all).then_some(partitions),
+        is_offline: offline,
     }))
 }
 

@@ -12,7 +12,8 @@ pub const OPERATOR: &str = "ottla-operator";
 pub const ADMIN: &str = "admin";
 
 /// What only the operator sets.
-const OWN: [(&str, &[&str]); 4] = [
+const OWN: [(&str, &[&str]); 5] = [
+    ("log", &["dirs"]),
     ("node", &["id", "roles", "data_dir", "rack"]),
     ("advertise", &["client", "internal"]),
     ("listen", &["client", "internal"]),

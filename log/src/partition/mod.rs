@@ -332,6 +332,22 @@ impl PartitionLog {
         self.take_in(state, ticket, filler, metas)
     }
 
+    /// Returns when all changes so far are durable and in the segments. Blocks.
+    pub fn sync(&self) -> Result<(), LogError> {
+        let (done, outcome) = Done::new(&self.shared);
+        {
+            let state = self.lock_present()?;
+            let (to, ticket) = (state.log_start, None);
+            self.enqueue(Op::LogStart { to, ticket }, Some(done))?;
+        }
+        outcome.wait()
+    }
+
+    /// How often the log was truncated since the store was opened.
+    pub fn truncations(&self) -> u64 {
+        self.state.lock().cuts
+    }
+
     /// Ends the log in the journal; no change can follow. `op` says what happens to the files.
     pub(crate) fn leave(&self, op: Op, done: Option<Done>) -> Result<(), LogError> {
         let mut state = self.lock_present()?;

@@ -140,6 +140,11 @@ impl LogStore {
         ids
     }
 
+    /// The number of its logs.
+    pub fn count(&self) -> usize {
+        self.logs.read().len()
+    }
+
     /// The damage that was found now or in an earlier run and is not yet acknowledged. The files
     /// were moved to `quarantine`, and the logs began empty.
     pub fn damage(&self) -> Damage {

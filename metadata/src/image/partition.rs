@@ -26,6 +26,11 @@ pub struct PartitionImage {
 }
 
 impl PartitionImage {
+    /// Whether another replica than this one has all committed records.
+    pub fn is_complete_without(&self, replica: NodeId) -> bool {
+        self.isr.iter().chain(&self.elr).any(|it| *it != replica)
+    }
+
     /// The preferred leader: the first replica.
     pub fn preferred_leader(&self) -> NodeId {
         self.replicas[0]

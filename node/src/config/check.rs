@@ -6,7 +6,7 @@ mod security;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
@@ -381,6 +381,7 @@ fn log(file: &ConfigFile, machine: Machine) -> Result<LogSettings, Problem> {
         4 * GIB,
     )?;
     Ok(LogSettings {
+        dirs: log_dirs(file)?,
         journal_file_bytes,
         checkpoint_bytes: within(
             "log.checkpoint_bytes",
@@ -427,6 +428,20 @@ fn log(file: &ConfigFile, machine: Machine) -> Result<LogSettings, Problem> {
             16 * GIB,
         )?,
     })
+}
+
+fn log_dirs(file: &ConfigFile) -> Result<Vec<PathBuf>, Problem> {
+    const KEY: &str = "log.dirs";
+    let dirs = file.log.dirs.clone().unwrap_or_default();
+    for (index, dir) in dirs.iter().enumerate() {
+        if dir.as_os_str().is_empty() {
+            return problem(KEY, "a path must not be empty");
+        }
+        if dirs[..index].contains(dir) {
+            return problem(KEY, format!("{} is listed twice", dir.display()));
+        }
+    }
+    Ok(dirs)
 }
 
 fn client_limits(file: &ConfigFile) -> Result<Limits, Problem> {

@@ -186,6 +186,10 @@ impl Default for BrokerSection {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LogSection {
+    /// The directories for replicas, each on a disk of its own. By default `node.data_dir`.
+    /// Relative paths are relative to the directory of this file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dirs: Option<Vec<PathBuf>>,
     /// The size of each preallocated journal file, in bytes.
     pub journal_file_bytes: u64,
     /// How many bytes the journal may grow by before a checkpoint syncs the segments and frees its
@@ -217,6 +221,7 @@ pub struct LogSection {
 impl Default for LogSection {
     fn default() -> LogSection {
         LogSection {
+            dirs: None,
             journal_file_bytes: 64 << 20,
             checkpoint_bytes: 256 << 20,
             tail_cache_bytes: None,

@@ -49,6 +49,9 @@ impl NodeConfig {
         if is_the_files {
             config.data_dir = data_dir::resolve(path, config.data_dir);
         }
+        for dir in &mut config.log.dirs {
+            *dir = data_dir::resolve(path, std::mem::take(dir));
+        }
         if let (Some(cluster), Some(home)) = (&mut config.console.drills, path.parent()) {
             *cluster = home.join(&*cluster);
         }

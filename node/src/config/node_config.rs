@@ -111,6 +111,8 @@ pub struct BrokerSettings {
 /// Sizes of the journal and the cache; see `[log]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogSettings {
+    /// Empty if the data directory has all replicas.
+    pub dirs: Vec<PathBuf>,
     pub journal_file_bytes: u64,
     pub checkpoint_bytes: u64,
     pub tail_cache_bytes: u64,

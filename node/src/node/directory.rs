@@ -4,13 +4,14 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ottla_shell::remedy;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
 use super::refusal::Refusal;
+use crate::config::NodeConfig;
 
 const LOCK_FILE: &str = "lock";
 
@@ -27,7 +28,34 @@ pub fn make_private(dir: &Path) -> io::Result<()> {
     create.recursive(true).mode(0o700).create(dir)
 }
 
+/// The broker's `log.dirs`. If one is the data directory under another name, it gets that one's.
+pub(super) fn log_dirs(config: &NodeConfig) -> Vec<PathBuf> {
+    let real = |path: &Path| std::fs::canonicalize(path).ok();
+    let name = |dir: &PathBuf| match real(dir).is_some() && real(dir) == real(&config.data_dir) {
+        true => config.data_dir.clone(),
+        false => dir.clone(),
+    };
+    let dirs = config.log.dirs.iter().filter(|_| config.roles.broker);
+    dirs.map(name).collect()
+}
+
 impl DirectoryLock {
+    /// Locks the data directory and the log directories. One of those that cannot be used is left
+    /// to the broker, which takes it offline.
+    pub(super) fn take_all(config: &NodeConfig) -> Result<Vec<DirectoryLock>, Refusal> {
+        let mut locks = vec![DirectoryLock::take(&config.data_dir)?];
+        for dir in log_dirs(config).iter().filter(|it| **it != config.data_dir) {
+            if is_held(dir) {
+                return Err(Refusal::passing(format!(
+                    "{} (log.dirs) is in use by another node, or is listed under two names",
+                    dir.display()
+                )));
+            }
+            locks.extend(DirectoryLock::take(dir));
+        }
+        Ok(locks)
+    }
+
     /// Creates the directory if it does not exist, and locks it.
     pub fn take(dir: &Path) -> Result<DirectoryLock, Refusal> {
         let shown = dir.display();

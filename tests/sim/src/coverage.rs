@@ -4,7 +4,7 @@ use crate::faults::Fault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 34] = [
+const RARE_PATHS: [&str; 37] = [
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",
@@ -36,6 +36,9 @@ const RARE_PATHS: [&str; 34] = [
     "log: the journal is full",
     "log: a replica is damaged",
     "log: the store is damaged",
+    "log: a log directory is offline",
+    "log: a log directory is online again",
+    "log: moved a replica to another log directory",
     "log: the broker has a new data directory",
     "log: this controller's directory is damaged",
     "log: the new controller directory has caught up",

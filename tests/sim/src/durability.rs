@@ -4,7 +4,8 @@
 use ottla_log::{Disk, SimDisk};
 
 use crate::check::{RecordId, TopicKind};
-use crate::plan::DATA_DIR;
+use crate::faults::Fault;
+use crate::plan::{DATA_DIR, LOG_DIRS};
 use crate::run::Run;
 use crate::world::trace::{self, require};
 use crate::world::{dice, files};
@@ -25,7 +26,12 @@ pub fn sample(run: &Run, id: RecordId) {
         .split_inclusive(|byte| *byte == b'>')
         .next()
         .unwrap_or_default();
-    let may_lose = run.plan.faults.iter().any(|it| it.loses_data());
+    let fails = |it: &Fault| *it == Fault::FailedSync && run.plan.has_log_dirs();
+    let may_lose = run
+        .plan
+        .faults
+        .iter()
+        .any(|it| it.loses_data() || fails(it));
     let has_it = |host: &&u8| {
         may_lose && **host == run.plan.unreliable
             || is_durable(&run.world.machine(**host).disk, name)
@@ -48,7 +54,7 @@ fn is_durable(disk: &SimDisk, bytes: &[u8]) -> bool {
             .windows(bytes.len())
             .any(|it| it[0] == bytes[0] && it == bytes)
     };
-    let all = files(&disk, &std::path::Path::new(DATA_DIR).join("broker"));
-    all.iter()
-        .any(|path| <dyn Disk>::read(&disk, path).is_ok_and(has))
+    let dirs = [DATA_DIR].into_iter().chain(LOG_DIRS);
+    let mut all = dirs.flat_map(|it| files(&disk, &std::path::Path::new(it).join("broker")));
+    all.any(|path| <dyn Disk>::read(&disk, &path).is_ok_and(has))
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use ottla_log::disk::{self, Call, Disk as _, OpenMode};
 use tokio::task::spawn_local;
 
-use crate::plan::{CLIENT_HOSTS, DATA_DIR};
+use crate::plan::{CLIENT_HOSTS, DATA_DIR, LOG_DIRS};
 use crate::run::Run;
 use crate::world::dice::{self, Delay, pick};
 use crate::world::net::{Host, Impairment};
@@ -27,6 +27,8 @@ pub enum Fault {
     LostDisk,
     CorruptDisk,
     FailedSync,
+    /// One of three disks fails, and is back after a restart.
+    FailedLogDir,
     SlowDisk,
     Isolation,
     OneWayPartition,
@@ -38,7 +40,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    pub const ALL: [Fault; 15] = [
+    pub const ALL: [Fault; 16] = [
         Fault::Kill,
         Fault::Restart,
         Fault::PowerLoss,
@@ -46,6 +48,7 @@ impl Fault {
         Fault::LostDisk,
         Fault::CorruptDisk,
         Fault::FailedSync,
+        Fault::FailedLogDir,
         Fault::SlowDisk,
         Fault::Isolation,
         Fault::OneWayPartition,
@@ -57,7 +60,10 @@ impl Fault {
     ];
 
     pub fn loses_data(self) -> bool {
-        matches!(self, Fault::LostDisk | Fault::CorruptDisk)
+        matches!(
+            self,
+            Fault::LostDisk | Fault::CorruptDisk | Fault::FailedLogDir
+        )
     }
 }
 
@@ -111,15 +117,8 @@ async fn one(run: Rc<Run>, fault: Fault) {
             machine().replace_disk();
         }
         Fault::CorruptDisk => corrupt(&run, host),
-        Fault::FailedSync => {
-            let failure =
-                disk::Fault::new(pick(&[Call::Sync, Call::Sync, Call::SyncDir, Call::Write]));
-            machine().disk.inject(
-                failure
-                    .after(dice::range(0..5))
-                    .keeping_some(dice::range(0..u64::MAX)),
-            );
-            machine().has_failing_disk = true;
+        Fault::FailedSync | Fault::FailedLogDir => {
+            return fail_disk(&run, fault, host, lasts).await;
         }
         Fault::SlowDisk => {
             let usual = pick(&[50, 500, 3_000]);
@@ -144,10 +143,31 @@ async fn one(run: Rc<Run>, fault: Fault) {
         Fault::AwayForDays => return be_away(&run, host, lasts).await,
     }
     sleep_ms(lasts).await;
-    match fault {
-        Fault::FailedSync => machine().disk.clear_faults(),
-        Fault::SlowDisk => machine().slow_down_disk(None),
-        _ => {}
+    if fault == Fault::SlowDisk {
+        machine().slow_down_disk(None);
+    }
+}
+
+async fn fail_disk(run: &Run, fault: Fault, host: Host, lasts: u64) {
+    let machine = || run.world.machine(host);
+    if fault == Fault::FailedLogDir {
+        let dir = pick(&LOG_DIRS);
+        for call in [Call::Write, Call::Sync, Call::Open, Call::Rename] {
+            let failure = disk::Fault::new(call).of(dir);
+            machine().disk.inject(failure.sticky());
+        }
+    } else {
+        let failure = disk::Fault::new(pick(&[Call::Sync, Call::Sync, Call::SyncDir, Call::Write]));
+        let failure = failure.after(dice::range(0..5));
+        let failure = failure.keeping_some(dice::range(0..u64::MAX));
+        machine().disk.inject(failure);
+    }
+    machine().has_failing_disk = true;
+    sleep_ms(lasts).await;
+    machine().disk.clear_faults();
+    // A directory that is offline comes back with a restart of the machine.
+    if host == run.plan.unreliable && run.plan.has_log_dirs() {
+        machine().cut_power();
     }
 }
 

@@ -16,6 +16,7 @@ use crate::clients::commits::Committer;
 use crate::clients::read::{self, Cursor};
 use crate::clients::{Client, metadata, produce};
 use crate::faults;
+use crate::plan::{DATA_DIR, LOG_DIRS};
 use crate::run::Run;
 use crate::world::trace::{self, require};
 use crate::world::{dice, os, sleep_ms};
@@ -323,8 +324,12 @@ fn has_released(run: &Run) -> Check {
         let internal = run.plan.internal_partitions();
         // Replication streams beyond the first to each broker.
         let streams = run.plan.config(machine.host).machine.replication_streams() - 1;
-        let segments =
-            crate::world::files(&machine.disk, "/data/broker/log/partitions".as_ref()).len();
+        let dirs = [DATA_DIR].into_iter().chain(LOG_DIRS);
+        let dirs = dirs.map(|it| format!("{it}/broker/log/partitions"));
+        let segments = dirs
+            .flat_map(|it| crate::world::files(&machine.disk, it.as_ref()))
+            .count();
+        let stores = run.plan.config(machine.host).log.dirs.len().max(1);
         for (what, count, most) in [
             (
                 "connections",
@@ -342,7 +347,7 @@ fn has_released(run: &Run) -> Check {
             (
                 "open files",
                 machine.disk.open_files(),
-                OPEN_FILES_MAX + segments,
+                OPEN_FILES_MAX * stores + segments,
             ),
         ] {
             tracing::debug!("node {} has {count} {what} of {most}", machine.host);

@@ -19,6 +19,8 @@ pub const INTERNAL_PORT: u16 = 9093;
 /// The hosts of the clients.
 pub const CLIENT_HOSTS: [Host; 3] = [101, 102, 103];
 pub const DATA_DIR: &str = "/data";
+/// The further log directories of a broker that has several.
+pub const LOG_DIRS: [&str; 2] = ["/data/disk-1", "/data/disk-2"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Workload {
@@ -34,13 +36,15 @@ pub enum Workload {
     GrpcReader,
     Reassignments,
     Elections,
+    /// Moves replicas between the log directories of the unreliable machine.
+    LogDirMoves,
     QuorumChanges,
     /// The cluster begins one feature level below the newest.
     Upgrade,
 }
 
 /// With the share of the seeds that have it, in percent.
-pub const WORKLOADS: [(Workload, u32); 13] = [
+pub const WORKLOADS: [(Workload, u32); 14] = [
     (Workload::IdempotentProducer, 70),
     (Workload::TransactionalProducer, 70),
     (Workload::UncommittedReader, 50),
@@ -52,6 +56,7 @@ pub const WORKLOADS: [(Workload, u32); 13] = [
     (Workload::GrpcReader, 25),
     (Workload::Reassignments, 35),
     (Workload::Elections, 35),
+    (Workload::LogDirMoves, 25),
     (Workload::QuorumChanges, 15),
     (Workload::Upgrade, 10),
 ];
@@ -179,6 +184,11 @@ impl Plan {
         self.workloads.contains(&workload)
     }
 
+    /// Whether the unreliable machine has several log directories.
+    pub fn has_log_dirs(&self) -> bool {
+        self.has(Workload::LogDirMoves) || self.faults.contains(&Fault::FailedLogDir)
+    }
+
     /// The most partitions that the internal topics have. Before the upgrade they have the default.
     pub fn internal_partitions(&self) -> usize {
         2 * if self.has(Workload::Upgrade) {
@@ -220,6 +230,10 @@ impl Plan {
         let config = NodeConfig::parse("plan".as_ref(), &text, Overrides::default());
         let mut config = config.expect("a valid configuration");
         self.settings.apply(&mut config);
+        if host == self.unreliable && self.has_log_dirs() {
+            let dirs = [DATA_DIR].into_iter().chain(LOG_DIRS);
+            config.log.dirs = dirs.map(Into::into).collect();
+        }
         if self.has(Workload::Upgrade) {
             config.controller.initial_level = LEVEL_NEWEST - 1;
             // That level refuses a broker that has settings of the cluster.

@@ -135,6 +135,7 @@ fn start(workload: Workload, number: usize, client: Client) -> LocalBoxFuture<'s
         Workload::GrpcProducer => grpc::publish(client).boxed_local(),
         Workload::GrpcReader => grpc::subscribe(client).boxed_local(),
         Workload::Reassignments => admin::reassign(client).boxed_local(),
+        Workload::LogDirMoves => admin::move_between_dirs(client).boxed_local(),
         Workload::Elections => admin::elect(client).boxed_local(),
         Workload::QuorumChanges => admin::change_quorum(client).boxed_local(),
         Workload::Upgrade => grpc::upgrade(client).boxed_local(),

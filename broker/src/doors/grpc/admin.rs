@@ -8,6 +8,7 @@ use ottla_access::Operation;
 use ottla_model::admin::AdminReply;
 use ottla_model::config::{Scope, Setting};
 use ottla_model::error::ApiError;
+use ottla_model::{ErrorCode, PartitionIndex};
 use ottla_proto::status::to_status;
 use ottla_proto::v1::admin_service_server::AdminService;
 use ottla_proto::v1::decide_request::Request as Wire;
@@ -20,8 +21,9 @@ use super::call::{about, caller, time_left};
 use super::{connections, history, named, quorum, view};
 use crate::base::{Caller, Listener};
 use crate::cluster::decisions::Refused;
-use crate::service::brokers::ReplicaStatus;
-use crate::service::lookup::{TopicRef, find};
+use crate::service::log_dirs::{self, MoveError};
+use crate::service::lookup::{PartitionRef, TopicRef, find};
+use crate::service::oversight::Oversight;
 use crate::service::{self, Broker, BrokerCell, brokers, settings, topics};
 
 const DEFAULT_PATIENCE: Duration = Duration::from_secs(10);
@@ -206,8 +208,18 @@ impl AdminService for AdminRpc {
         Ok(Response::new(describe_broker(
             broker,
             caller.listener_name(),
-            overseen.replicas(),
+            overseen,
         )))
+    }
+
+    async fn alter_replica_log_dir(
+        &self,
+        request: Request<v1::AlterReplicaLogDirRequest>,
+    ) -> Result<Response<v1::AlterReplicaLogDirResponse>, Status> {
+        let (broker, caller) = (self.broker()?, caller(&request, Listener::Client));
+        let moved = alter_replica_log_dir(broker, &caller, request.get_ref()).await;
+        moved.map_err(|error| to_status(&error))?;
+        Ok(Response::new(v1::AlterReplicaLogDirResponse {}))
     }
 
     async fn unregister_broker(
@@ -381,12 +393,44 @@ fn describe_topic(
     })
 }
 
+async fn alter_replica_log_dir(
+    broker: &Broker,
+    caller: &Caller,
+    request: &v1::AlterReplicaLogDirRequest,
+) -> Result<(), ApiError> {
+    let (topic, partition, dir) = (&request.topic, request.partition, &request.log_dir);
+    let at = PartitionRef {
+        topic: TopicRef::Name(topic),
+        partition: PartitionIndex(partition),
+    };
+    let mut outcomes = log_dirs::alter(broker, caller, &[(at, dir.as_ref())]).await?;
+    let id = broker.config.node_id;
+    outcomes.remove(0).map_err(|error| match error {
+        MoveError::UnknownDir => {
+            let message = format!("{dir} is not in log.dirs of broker {id}");
+            ApiError::new(ErrorCode::InvalidRequest, message).in_field("log_dir")
+        }
+        MoveError::NoReplica => {
+            let message = format!("broker {id} has no replica of {topic}-{partition}");
+            ApiError::new(ErrorCode::InvalidRequest, message).in_field("partition")
+        }
+        MoveError::Other(error) => error,
+    })
+}
+
 fn describe_broker(
     broker: &Broker,
     listener: Option<&str>,
-    replicas: Vec<ReplicaStatus>,
+    overseen: Oversight<'_>,
 ) -> v1::DescribeBrokerResponse {
-    let replicas = replicas.into_iter().map(|replica| v1::ReplicaView {
+    let log_dirs = overseen.log_dirs().into_iter().map(|dir| v1::LogDirView {
+        path: dir.path.display().to_string(),
+        error: dir.error.unwrap_or_default(),
+        free_bytes: dir.free_bytes,
+        total_bytes: dir.total_bytes,
+    });
+    let replicas = overseen.replicas().into_iter();
+    let replicas = replicas.map(|replica| v1::ReplicaView {
         partition: Some(v1::TopicPartition {
             topic: replica.topic,
             topic_id: Bytes::copy_from_slice(replica.id.topic.as_bytes()),
@@ -398,6 +442,9 @@ fn describe_broker(
         high_watermark: replica.high_watermark.0,
         log_end_offset: replica.log_end.0,
         size_bytes: replica.size_bytes,
+        log_dir: replica.log_dir.display().to_string(),
+        future_log_dir: (replica.future)
+            .map_or_else(String::new, |it| it.log_dir.display().to_string()),
     });
     let image = broker.image.current();
     let throughput = broker.measures.throughput.now();
@@ -409,7 +456,8 @@ fn describe_broker(
         data_dir: broker.config.data_dir.display().to_string(),
         replicas: replicas.collect(),
         pid: u64::from(std::process::id()),
-        disk_full: broker.space.is_short(),
+        disk_full: broker.manager.dirs().is_short(),
+        log_dirs: log_dirs.collect(),
         throughput: Some(v1::Throughput {
             received_records: throughput.records_in,
             received_bytes: throughput.bytes_in,

@@ -158,7 +158,10 @@ pub fn unsupported(resource_type: i8) -> ApiError {
 fn describe_node(request: &DescribeConfigsRequest, config: &BrokerConfig) -> Vec<DescribedConfig> {
     use ConfigType::{Int, List, Long};
     let shown = |value: &dyn ToString| Some(Text::from(value.to_string()));
-    let log_dir = config.data_dir.join("log");
+    let log_dirs = match &config.log_dirs[..] {
+        [] => vec![config.data_dir.join("log").display().to_string()],
+        dirs => dirs.iter().map(|it| it.display().to_string()).collect(),
+    };
     let settings = [
         ("broker.id", shown(&config.node_id), Int),
         (
@@ -171,7 +174,7 @@ fn describe_node(request: &DescribeConfigsRequest, config: &BrokerConfig) -> Vec
             shown(&config.compaction_check_interval.as_millis()),
             Long,
         ),
-        ("log.dirs", shown(&log_dir.display()), List),
+        ("log.dirs", shown(&log_dirs.join(",")), List),
         (
             "log.retention.check.interval.ms",
             shown(&config.retention_check_interval.as_millis()),

@@ -1,32 +1,27 @@
-//! `DescribeLogDirs` and `AlterReplicaLogDirs`. A broker has one directory, so a replica can only
-//! be asked to be where it is.
+//! `DescribeLogDirs` and `AlterReplicaLogDirs`.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
-use ottla_access::{Operation, Resource};
 use ottla_kafka::Text;
 use ottla_kafka::messages::cluster::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, AlteredLogDirPartition,
     AlteredLogDirTopic, DescribeLogDirsRequest, DescribeLogDirsResponse, LogDir, LogDirPartition,
     LogDirTopic, LogDirsTopic,
 };
+use ottla_model::ErrorCode;
 
 use super::call::{Answer, Call};
 use super::errors::{self, number};
 use super::metadata::partition_ref;
 use crate::service::brokers::ReplicaStatus;
-use crate::service::lookup::{TopicRef, find};
+use crate::service::log_dirs::{self, DirStatus, MoveError};
+use crate::service::lookup::TopicRef;
 
 /// Kafka's number for a replica that the broker does not have, or not yet.
 const REPLICA_NOT_AVAILABLE: i16 = 9;
 /// Kafka's number for a directory that the broker does not use.
 const LOG_DIR_NOT_FOUND: i16 = 57;
-
-/// The directory of this broker's replicas.
-fn path(call: &Call) -> String {
-    let path = call.broker.config.data_dir.join("log");
-    path.display().to_string()
-}
 
 pub async fn describe(call: Call, request: DescribeLogDirsRequest) -> Answer {
     let overseen = match call.broker.oversee(&call.caller) {
@@ -45,61 +40,79 @@ pub async fn describe(call: Call, request: DescribeLogDirsRequest) -> Answer {
         let topics = request.topics.as_ref();
         topics.is_none_or(|topics| topics.iter().any(names_it))
     };
-    let mut topics: BTreeMap<String, Vec<LogDirPartition>> = BTreeMap::new();
-    for replica in overseen.replicas().into_iter().filter(is_wanted) {
-        let partition = LogDirPartition {
-            partition_index: replica.id.partition.0,
-            partition_size: i64::try_from(replica.size_bytes).unwrap_or(i64::MAX),
-            offset_lag: 0,
-            is_future_key: false,
-        };
-        topics.entry(replica.topic).or_default().push(partition);
-    }
-    let topics = topics.into_iter().map(|(name, partitions)| LogDirTopic {
-        name: Text::from(name),
-        partitions,
-    });
-    let directory = LogDir {
-        log_dir: Text::from(path(&call)),
-        topics: topics.collect(),
-        usable_bytes: i64::try_from(call.broker.space.free_bytes()).unwrap_or(i64::MAX),
-        total_bytes: i64::try_from(call.broker.config.file_system_bytes()).unwrap_or(-1),
-        ..LogDir::default()
-    };
+    let replicas: Vec<_> = overseen.replicas().into_iter().filter(is_wanted).collect();
+    let dirs = overseen.log_dirs();
     call.answer(&DescribeLogDirsResponse {
-        results: vec![directory],
+        results: dirs.iter().map(|dir| described(dir, &replicas)).collect(),
         ..DescribeLogDirsResponse::default()
     })
 }
 
-pub async fn alter(call: Call, request: AlterReplicaLogDirsRequest) -> Answer {
-    let permitted = call
-        .broker
-        .permit(&call.caller, Operation::Alter, Resource::cluster());
-    let denied = permitted.err().map(|error| number(error.code));
-    let (image, own) = (call.broker.image.current(), path(&call));
-    let outcome = |path: &Text, topic: &Text, partition: i32| {
-        let id = find(&image, partition_ref(TopicRef::Name(topic), partition));
-        match (denied, id) {
-            (Some(denied), _) => denied,
-            (None, _) if **path != *own => LOG_DIR_NOT_FOUND,
-            (None, Ok(id)) if call.broker.manager.get(id).is_some() => errors::NONE,
-            (None, Ok(_)) => REPLICA_NOT_AVAILABLE,
-            (None, Err(unknown)) => number(unknown.code),
+fn described(dir: &DirStatus, replicas: &[ReplicaStatus]) -> LogDir {
+    let log_dir = Text::from(dir.path.display().to_string());
+    if dir.error.is_some() {
+        return LogDir {
+            error_code: number(ErrorCode::StorageError),
+            log_dir,
+            ..LogDir::default()
+        };
+    }
+    let bytes = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
+    let mut topics: BTreeMap<&str, Vec<LogDirPartition>> = BTreeMap::new();
+    for replica in replicas {
+        let future = replica.future.as_ref().filter(|it| it.log_dir == dir.path);
+        if future.is_some() || replica.log_dir == dir.path {
+            let partition = LogDirPartition {
+                partition_index: replica.id.partition.0,
+                partition_size: bytes(future.map_or(replica.size_bytes, |it| it.size_bytes)),
+                offset_lag: future.map_or(0, |it| (replica.log_end - it.log_end).max(0)),
+                is_future_key: future.is_some(),
+            };
+            topics.entry(&replica.topic).or_default().push(partition);
         }
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| LogDirTopic {
+        name: Text::from(name.to_owned()),
+        partitions,
+    });
+    LogDir {
+        error_code: errors::NONE,
+        log_dir,
+        topics: topics.collect(),
+        usable_bytes: bytes(dir.free_bytes),
+        total_bytes: bytes(dir.total_bytes),
+        is_cordoned: dir.is_cordoned,
+    }
+}
+
+pub async fn alter(call: Call, request: AlterReplicaLogDirsRequest) -> Answer {
+    let topics = || {
+        let dirs = request.dirs.iter();
+        dirs.flat_map(|dir| dir.topics.iter().map(|it| (Path::new(&*dir.path), it)))
     };
-    let results = request.dirs.iter().flat_map(|dir| {
-        dir.topics.iter().map(|topic| AlteredLogDirTopic {
+    let mut wanted = Vec::new();
+    for (path, topic) in topics() {
+        let at = |partition: &i32| partition_ref(TopicRef::Name(&topic.topic), *partition);
+        wanted.extend(topic.partitions.iter().map(|it| (at(it), path)));
+    }
+    let outcomes = log_dirs::alter(&call.broker, &call.caller, &wanted).await;
+    let outcomes = outcomes.unwrap_or_else(|it| vec![Err(MoveError::Other(it)); wanted.len()]);
+    let mut codes = outcomes.into_iter().map(|outcome| match outcome {
+        Ok(()) => errors::NONE,
+        Err(MoveError::UnknownDir) => LOG_DIR_NOT_FOUND,
+        Err(MoveError::NoReplica) => REPLICA_NOT_AVAILABLE,
+        Err(MoveError::Other(error)) => number(error.code),
+    });
+    let results = topics().map(|(_, topic)| {
+        let partitions = topic.partitions.iter().zip(&mut codes);
+        let partitions = partitions.map(|(partition, error_code)| AlteredLogDirPartition {
+            partition_index: *partition,
+            error_code,
+        });
+        AlteredLogDirTopic {
             topic_name: topic.topic.clone(),
-            partitions: topic
-                .partitions
-                .iter()
-                .map(|partition| AlteredLogDirPartition {
-                    partition_index: *partition,
-                    error_code: outcome(&dir.path, &topic.topic, *partition),
-                })
-                .collect(),
-        })
+            partitions: partitions.collect(),
+        }
     });
     call.answer(&AlterReplicaLogDirsResponse {
         results: results.collect(),

@@ -6,7 +6,8 @@
 
 use ottla_model::config::REFILL_RATE;
 
-/// Kafka's other limits. A broker receives what others send, and it has one directory.
+/// Kafka's other limits. A broker receives what others send, and moves between its directories
+/// count as sent.
 const RECEIVED: &str = "follower.replication.throttled.rate";
 const BETWEEN_DIRECTORIES: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 

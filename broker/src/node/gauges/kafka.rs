@@ -45,7 +45,7 @@ pub fn gather(broker: &Broker, idle: &IdleTime, sheet: &mut Sheet) {
 }
 
 fn replica_manager(broker: &Broker, sheet: &mut Sheet) {
-    let counts = Counts::of(broker);
+    let (counts, dirs) = (Counts::of(broker), broker.manager.dirs());
     for (name, count) in [
         ("kafka_server_replicamanager_leadercount", counts.led),
         (
@@ -64,9 +64,14 @@ fn replica_manager(broker: &Broker, sheet: &mut Sheet) {
             "kafka_server_replicamanager_atminisrpartitioncount",
             counts.at_min_isr,
         ),
-        // A broker whose only directory fails stops.
-        ("kafka_server_replicamanager_offlinereplicacount", 0),
-        ("kafka_log_logmanager_offlinelogdirectorycount", 0),
+        (
+            "kafka_server_replicamanager_offlinereplicacount",
+            dirs.awaited_count() as _,
+        ),
+        (
+            "kafka_log_logmanager_offlinelogdirectorycount",
+            dirs.offline().len() as _,
+        ),
     ] {
         put(sheet, Kind::Gauge, name, count);
     }
@@ -122,7 +127,7 @@ fn partitions(broker: &Broker, sheet: &mut Sheet) {
             stands(row, |standing| standing.is_at_min_isr)
         }),
         ("kafka_log_log_size", &|row| {
-            i64::try_from(row.replica.log.size_bytes()).unwrap_or(i64::MAX)
+            i64::try_from(row.replica.log().size_bytes()).unwrap_or(i64::MAX)
         }),
         ("kafka_log_log_logstartoffset", &|row| row.log_start.0),
         ("kafka_log_log_logendoffset", &|row| row.log_end.0),

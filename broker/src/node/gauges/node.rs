@@ -23,17 +23,22 @@ const DAMAGE_TIME: Family = Family::gauge(
 );
 const DISK_FREE: Family = Family::gauge(
     "ottla_disk_free_bytes",
-    "Free space of the file system with the broker's logs.",
+    "Free space of the file system with the broker's logs; of several, the fullest.",
     &[],
 );
 const DISK_SIZE: Family = Family::gauge(
     "ottla_disk_size_bytes",
-    "Size of the file system with the broker's logs.",
+    "Size of the file system with the broker's logs; of several, the fullest.",
     &[],
 );
 const DISK_FULL: Family = Family::gauge(
     "ottla_disk_full",
     "1 while the broker refuses writes because the disk is full, else 0.",
+    &[],
+);
+const DIRS_OFFLINE: Family = Family::gauge(
+    "ottla_log_dirs_offline",
+    "Log directories that have failed, or could not be opened.",
     &[],
 );
 const JOURNAL: Family = Family::gauge(
@@ -66,15 +71,23 @@ const QUOTA_PAUSE: Family = Family::counter(
 pub fn gather(broker: &Broker, sheet: &mut Sheet) {
     let standing = *broker.registration.standing().borrow();
     let is_fenced = standing.fenced || standing.epoch.is_none();
-    let stats = broker.manager.store().stats();
-    let size = broker.config.file_system_bytes();
+    let dirs = broker.manager.dirs();
+    let stats: Vec<_> = dirs.online().map(|it| it.store.stats()).collect();
+    let spaces = dirs.in_use();
+    let spaces = spaces.map(|it| (it.space.free_bytes(), dirs.total_bytes(it)));
+    let free_permille = |(free, size): &(u64, u64)| *free / (size / 1_000).max(1);
+    let (free, size) = spaces.min_by_key(free_permille).unwrap_or_default();
     let mut put = |family: &Family, value: u64| sheet.open(family).put(&[], value);
     put(&FENCED, is_fenced.into());
-    put(&DISK_FREE, broker.space.free_bytes());
+    put(&DISK_FREE, free);
     put(&DISK_SIZE, size);
-    put(&DISK_FULL, broker.space.is_short().into());
-    put(&JOURNAL, stats.journal_bytes);
-    put(&JOURNAL_FULL, stats.awaits_checkpoint.into());
+    put(&DISK_FULL, dirs.is_short().into());
+    put(&JOURNAL, stats.iter().map(|it| it.journal_bytes).sum());
+    put(
+        &JOURNAL_FULL,
+        stats.iter().any(|it| it.awaits_checkpoint).into(),
+    );
+    put(&DIRS_OFFLINE, dirs.offline().len() as u64);
     let offset = broker.image.current().offset;
     sheet.open(&METADATA_OFFSET).put(&[], offset);
     let damage_time = broker.measures.damage_found_seconds();
@@ -83,10 +96,11 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
     for (quota, time) in broker.meters.paused() {
         paused.put(&[&quota], time.as_secs_f64());
     }
+    let cached = stats.iter().map(|it| it.cached_bytes).sum();
     let cache_max = broker.config.tail_cache_bytes;
     let in_flight = BYTES_IN_FLIGHT.saturating_sub(broker.produce_bytes.available_permits());
     let buffers = [
-        ("recent_records", stats.cached_bytes, cache_max),
+        ("recent_records", cached, cache_max),
         ("unsynced_records", in_flight as u64, BYTES_IN_FLIGHT),
         of("incoming_requests", &broker.incoming),
         of("produce_responses", &broker.answers),

@@ -211,7 +211,7 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
     put(&LOG_END, &|row| Some(row.log_end.0));
     put(&HIGH_WATERMARK, &|row| Some(row.high_watermark.0));
     put(&SIZE, &|row| {
-        i64::try_from(row.replica.log.size_bytes()).ok()
+        i64::try_from(row.replica.log().size_bytes()).ok()
     });
     put(&LEADER, &|row| Some(i64::from(row.leads)));
     put(&IN_SYNC, &|row| {

@@ -22,6 +22,7 @@ use crate::base::identity::BrokerIdentity;
 use crate::cluster::image::ImageStore;
 use crate::fixture::config;
 use crate::partitions::DamageFound;
+use crate::partitions::dirs::Opening;
 use crate::partitions::isr::{IsrChange, IsrUpdates, save_before_expansion};
 use crate::partitions::replica::Alarms;
 use crate::partitions::replication::LeaderLinks;
@@ -49,17 +50,23 @@ fn manager_with(
         measures: Arc::new(Measures::new(&Metrics::new())),
         fatal: Arc::new(|why| panic!("the broker ends: {why}")),
     };
-    let store = LogStore::open(
-        disk,
-        Path::new("/log"),
-        StoreConfig::default(),
-        Arc::new(|_: &[Flushed]| {}),
-        Arc::new(|error| panic!("storage failed: {error}")),
-    );
-    let store = Arc::new(store.expect("a store"));
     let mut config = config(dir, identity, nowhere);
     adapt(&mut config);
-    ReplicaManager::new(&config, store, Arc::new(context))
+    let mut on_disk = BrokerConfig {
+        disk,
+        data_dir: "/".into(),
+        ..config.clone()
+    };
+    on_disk.identity.cluster_id = None;
+    let opening = Opening {
+        config: &on_disk,
+        store: StoreConfig::default(),
+        flushed: Arc::new(|_, _: &[Flushed]| {}),
+        found: Arc::clone(&context.damage),
+        fatal: Arc::clone(&context.fatal),
+    };
+    let dirs = Arc::new(opening.open().expect("a store"));
+    ReplicaManager::new(&config, dirs, Arc::new(context))
 }
 
 /// What an image becomes with these records.
@@ -90,7 +97,7 @@ fn registered(broker: i32) -> MetadataRecord {
 }
 
 /// The records of a topic with one partition, which the first of the brokers leads.
-fn created(brokers: &[i32]) -> Vec<MetadataRecord> {
+pub(crate) fn created(brokers: &[i32]) -> Vec<MetadataRecord> {
     let replicas: Vec<_> = brokers.iter().copied().map(NodeId).collect();
     let mut records: Vec<_> = brokers.iter().copied().map(registered).collect();
     records.push(MetadataRecord::TopicCreated(TopicCreated {
@@ -120,9 +127,9 @@ async fn what_is_applied_again_is_what_was_applied_last() {
     assert!(manager.get(ID).is_none());
     let deleted = MetadataRecord::TopicDeleted(TopicDeleted { topic: TOPIC });
     manager.apply(&change(&with.image, &[deleted]));
-    manager.apply_again();
+    manager.losses_reported(&Default::default());
     assert!(manager.get(ID).is_none());
-    assert_eq!(manager.store.ids(), vec![]);
+    assert_eq!(manager.dirs.opened()[0].store.ids(), vec![]);
 }
 
 /// After a kill, the copy of the metadata on disk may be seconds older than the logs.
@@ -131,11 +138,14 @@ async fn the_log_of_a_topic_that_came_and_went_is_deleted() {
     let dir = tempfile::tempdir().expect("a directory");
     let manager = manager(dir.path());
     let settings = log_settings(&TopicConfig::default());
-    manager.store.get_or_create(ID, settings).expect("a log");
+    manager.dirs.opened()[0]
+        .store
+        .get_or_create(ID, settings)
+        .expect("a log");
     let mut records = created(&[1]);
     records.push(TopicDeleted { topic: TOPIC }.into());
     manager.apply(&change(&Arc::default(), &records));
-    assert_eq!(manager.store.ids(), vec![]);
+    assert_eq!(manager.dirs.opened()[0].store.ids(), vec![]);
 }
 
 #[tokio::test]
@@ -146,15 +156,21 @@ async fn a_stray_log_is_kept_only_if_it_holds_records() {
     let settings = log_settings(&TopicConfig::default());
     let with_records = TopicIdPartition::new(TOPIC, PartitionIndex(1));
     for id in [ID, with_records] {
-        manager.store.get_or_create(id, settings).expect("a log");
+        manager.dirs.opened()[0]
+            .store
+            .get_or_create(id, settings)
+            .expect("a log");
     }
-    let log = manager.store.get(with_records).expect("a log");
+    let log = manager.dirs.opened()[0]
+        .store
+        .get(with_records)
+        .expect("a log");
     let mut batch = BatchBuilder::new(Compression::None);
     batch.push(&NewRecord::default()).expect("a record");
     let batch = batch.build().expect("a batch");
     log.append(1, batch).expect("an append");
     manager.set_strays_aside(&MetadataImage::default());
-    assert_eq!(manager.store.ids(), vec![]);
+    assert_eq!(manager.dirs.opened()[0].store.ids(), vec![]);
     let kept = disk.list(Path::new("/log/stray")).expect("a directory");
     assert_eq!(kept.len(), 1);
 }
@@ -240,7 +256,10 @@ async fn a_broker_with_a_new_directory_or_a_deleted_log_has_no_replica_until_it_
         });
         if has_log {
             let settings = log_settings(&TopicConfig::default());
-            manager.store.get_or_create(ID, settings).unwrap();
+            manager.dirs.opened()[0]
+                .store
+                .get_or_create(ID, settings)
+                .unwrap();
         }
         manager.apply(&change(&Arc::default(), &created(&[1, 2])));
         assert_eq!(manager.get(ID).is_some(), has_replica);
@@ -256,7 +275,10 @@ async fn a_restarted_leader_waits_for_its_followers() {
             config.identity.directory_id = DirectoryId::from_random(1);
         });
         let settings = log_settings(&TopicConfig::default());
-        let log = manager.store.get_or_create(ID, settings).unwrap();
+        let log = manager.dirs.opened()[0]
+            .store
+            .get_or_create(ID, settings)
+            .unwrap();
         if has_record {
             let mut batch = BatchBuilder::new(Compression::None);
             batch.push(&NewRecord::default()).unwrap();
@@ -325,7 +347,10 @@ impl Restarted {
 
     fn append(&self) {
         let settings = log_settings(&TopicConfig::default());
-        let log = self.manager.store.get_or_create(ID, settings).unwrap();
+        let log = self.manager.dirs.opened()[0]
+            .store
+            .get_or_create(ID, settings)
+            .unwrap();
         let mut batch = BatchBuilder::new(Compression::None);
         batch.push(&NewRecord::default()).unwrap();
         log.append(1, batch.build().unwrap()).unwrap();
@@ -347,7 +372,10 @@ impl Restarted {
     }
 
     fn log_end(&self) -> Option<i64> {
-        self.manager.store.get(ID).map(|log| log.log_end().0)
+        self.manager.dirs.opened()[0]
+            .store
+            .get(ID)
+            .map(|log| log.log_end().0)
     }
 
     fn logs_set_aside(&self) -> usize {

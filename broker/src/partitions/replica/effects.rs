@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 use ottla_broker_core::partition::{Effect, Input, ProduceAck, ProduceError, Stamp};
-use ottla_log::LogError;
+use ottla_log::{LogError, PartitionLog};
 use ottla_model::batch::stamp;
 use ottla_model::{ErrorCode, LeaderEpoch};
 use ottla_shell::error_chain;
@@ -36,32 +36,35 @@ impl Replica {
                     stamp,
                 } => {
                     let bytes = std::mem::take(batches);
+                    inner.durability.issued = *ticket;
                     match stamp {
                         Some(stamp) => {
                             self.traffic.appended(&bytes);
-                            self.log.append(*ticket, stamped(bytes, stamp))
+                            let bytes = stamped(bytes, stamp);
+                            self.change(inner, |log| log.append(*ticket, bytes.clone()))
                         }
                         None => {
                             let replicated = &self.context.measures.replicated_in;
                             replicated.inc_by(bytes.len() as u64);
-                            self.log.append_replicated(*ticket, bytes)
+                            self.change(inner, |log| log.append_replicated(*ticket, bytes.clone()))
                         }
                     }
                 }
                 Effect::Truncate { to } => {
                     tracing::info!(partition = %self.id, offset = to.0,
                         "truncating the log where it diverges from the leader's");
-                    self.log.truncate(*to)
+                    self.change(inner, |log| log.truncate(*to))
                 }
                 Effect::RestartAt { offset } => {
                     tracing::info!(partition = %self.id, offset = offset.0,
                         "truncating the whole log; it continues at an offset that the leader has");
-                    self.log.restart_at(*offset)
+                    self.change(inner, |log| log.restart_at(*offset))
                 }
                 Effect::AdvanceLogStart { ticket, to } => {
-                    self.log.advance_log_start_told(*ticket, *to)
+                    inner.durability.issued = *ticket;
+                    self.change(inner, |log| log.advance_log_start_told(*ticket, *to))
                 }
-                Effect::SkipTo { offset } => self.log.skip_to(*offset),
+                Effect::SkipTo { offset } => self.change(inner, |log| log.skip_to(*offset)),
                 Effect::ReloadProducers => {
                     reload = true;
                     Ok(())
@@ -96,10 +99,21 @@ impl Replica {
         }
     }
 
+    /// Changes the log, and its mirror during a move.
+    fn change(
+        &self,
+        inner: &mut Inner,
+        change: impl Fn(&PartitionLog) -> Result<(), LogError>,
+    ) -> Result<(), LogError> {
+        change(&self.stored.read().log)?;
+        inner.durability.mirror(change);
+        Ok(())
+    }
+
     /// Reads the producer state from the log again. This is rare: it is necessary only if a
     /// truncation removed all known batches of a producer.
     fn reload_producers(&self, inner: &mut Inner) {
-        match load_producers(&self.log) {
+        match load_producers(&self.log()) {
             Ok(producers) => {
                 let mut none = Vec::new();
                 let now = self.context.clock.now();
@@ -115,12 +129,15 @@ impl Replica {
         }
     }
 
-    /// Damage affects only this replica. Any other failure ends the broker.
+    /// Damage affects only this replica. Any other failure is that of its directory.
     fn storage_failed(&self, inner: &mut Inner, error: &LogError) {
         inner.broken = true;
         match error {
             LogError::Read { source, .. } if source.is_damage() => self.found_damaged(source),
-            _ => (self.context.fatal)(format!("partition {}: {}", self.id, error_chain(error))),
+            _ => {
+                let reason = format!("partition {}: {}", self.id, error_chain(error));
+                self.dir().failure.set(reason);
+            }
         }
     }
 
@@ -247,7 +264,7 @@ impl Replica {
                     leader_epoch,
                     end: durable_end,
                     log_start,
-                    compacted_to: self.log.compacted_to(),
+                    compacted_to: self.log().compacted_to(),
                 };
                 links.send_ack(leader, self.id, durable);
             }

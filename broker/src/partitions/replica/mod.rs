@@ -5,6 +5,7 @@ mod alarms;
 mod effects;
 mod producers;
 mod read;
+mod storage;
 mod waiters;
 
 use std::collections::{BTreeMap, HashMap};
@@ -17,19 +18,21 @@ use ottla_broker_core::partition::{
     Acks, Assignment, Effect, FetchBounds, FollowerState, Input, Partition, Produce, ReplyId, Trim,
     Writer,
 };
-use ottla_log::{PartitionLog, ReadError};
+use ottla_log::ReadError;
 use ottla_model::batch::BatchHeader;
 use ottla_model::{
     ErrorCode, Instant, LeaderEpoch, NodeId, Offset, ProducerEpoch, ProducerId, TopicIdPartition,
 };
 use ottla_shell::{Clock, error_chain};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 
 pub use alarms::Alarms;
 use alarms::{Alarm, Rung};
 pub use producers::load_producers;
 pub use read::{FollowerRead, end_of};
+use storage::Durability;
+pub use storage::{Claim, Stored};
 pub use waiters::Waiter;
 use waiters::Waiters;
 
@@ -55,7 +58,9 @@ pub struct ReplicaContext {
 /// A replica of one partition on this broker.
 pub struct Replica {
     pub id: TopicIdPartition,
-    pub log: Arc<PartitionLog>,
+    /// Changed under the lock of the core.
+    stored: RwLock<Stored>,
+    is_claimed: AtomicBool,
     /// What clients write and read of the topic.
     pub traffic: Arc<Traffic>,
     context: Arc<ReplicaContext>,
@@ -72,6 +77,7 @@ pub struct Replica {
 struct Inner {
     core: Partition,
     alarm: Alarm,
+    durability: Durability,
     /// Whether the replica is out of use, because its log is damaged or it was removed. Core and
     /// log may then disagree, so all inputs are ignored.
     broken: bool,
@@ -96,13 +102,14 @@ pub struct ProduceInput {
 impl Replica {
     pub fn new(
         id: TopicIdPartition,
-        log: Arc<PartitionLog>,
+        stored: Stored,
         core: Partition,
         context: Arc<ReplicaContext>,
     ) -> Replica {
         let inner = Inner {
             core,
             alarm: Alarm::default(),
+            durability: Durability::default(),
             broken: false,
             replies: HashMap::new(),
             trims: HashMap::new(),
@@ -112,7 +119,8 @@ impl Replica {
         };
         Replica {
             id,
-            log,
+            stored: RwLock::new(stored),
+            is_claimed: AtomicBool::new(false),
             traffic: context.measures.traffic.of(id.topic),
             context,
             inner: Mutex::new(inner),

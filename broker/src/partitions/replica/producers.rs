@@ -28,24 +28,32 @@ pub fn load_producers(log: &PartitionLog) -> Result<Producers, ReadError> {
 impl Replica {
     /// Whether [`Replica::save_producers`] would make the next start much faster.
     pub fn saved_producers_lag(&self) -> bool {
-        self.log.saved_producers_lag()
+        self.log().saved_producers_lag()
     }
 
     /// Saves the producer state with the log, unless the log already has it, or it is being read
     /// from the log. Blocks.
     pub fn save_producers(&self) -> Result<(), LogError> {
-        if self.log.has_saved_producers() {
+        self.save_producers_in(&self.log())
+    }
+
+    /// The same with a log that is this replica's, or its mirror.
+    pub fn save_producers_in(&self, log: &PartitionLog) -> Result<(), LogError> {
+        if log.has_saved_producers() {
             return Ok(());
         }
         let (moment, state) = {
             // The log and the core change together under this lock.
             let inner = self.inner.lock();
-            let Some(producers) = inner.core.producers().filter(|_| !inner.broken) else {
+            // The source of a move that has just ended is behind the core.
+            let is_current = std::ptr::eq(log, &*self.log()) || inner.durability.is_mirror(log);
+            let producers = inner.core.producers();
+            let Some(producers) = producers.filter(|_| is_current && !inner.broken) else {
                 return Ok(());
             };
-            (self.log.moment(), producers.encode())
+            (log.moment(), producers.encode())
         };
-        self.log.save_producers(moment, &state).map(drop)
+        log.save_producers(moment, &state).map(drop)
     }
 }
 

@@ -39,7 +39,7 @@ impl Replica {
 
     /// The offset below which all replicas are known to have compacted their logs.
     pub fn all_compacted_to(&self) -> Offset {
-        let own = self.log.compacted_to();
+        let own = self.log().compacted_to();
         let others = self.inner.lock().core.others_compacted_to();
         others.map_or(own, |others| others.min(own))
     }
@@ -72,7 +72,7 @@ impl Replica {
         }
         if !blocking {
             // From memory, under the lock: the leadership cannot change meanwhile.
-            return match self.checked(self.log.read(from, limit, max_bytes))? {
+            return match self.checked(self.log().read(from, limit, max_bytes))? {
                 ReadOutcome::Cached(batches) => {
                     let next = end_of(&batches).unwrap_or(limit);
                     Ok(FollowerRead::Data {
@@ -87,7 +87,7 @@ impl Replica {
             };
         }
         drop(inner);
-        let batches = self.checked(self.log.read_blocking(from, limit, max_bytes))?;
+        let batches = self.checked(self.log().read_blocking(from, limit, max_bytes))?;
         let inner = self.inner.lock();
         if inner.core.role() != Role::Leader || inner.core.leader_epoch() != epoch {
             return Ok(FollowerRead::Stale);

@@ -340,7 +340,7 @@ impl FollowerLink {
             manager.refill_limit.sent(sent.bytes);
             room = room.saturating_sub(sent.room);
             let now = Instant::now();
-            let pause = replica.log.pause_after_read(now - began);
+            let pause = replica.log().pause_after_read(now - began);
             let mut state = self.state.lock();
             // Not if the partition was stopped or restarted meanwhile.
             let is_current = |known: &&Cursor| Some(known.next) == sent.next;

@@ -22,7 +22,6 @@ use tonic::Status;
 use crate::base::net::data_channel;
 use crate::cluster::image::ImageStore;
 use crate::cluster::registration::Registration;
-use crate::partitions::disk_space::DiskSpace;
 use crate::partitions::manager::ReplicaManager;
 use crate::partitions::replica::Replica;
 
@@ -70,7 +69,6 @@ struct Outbox {
 /// The parts of the broker that a link needs.
 pub struct LinkContext {
     pub manager: Arc<ReplicaManager>,
-    pub space: Arc<DiskSpace>,
     pub image: Arc<ImageStore>,
     pub registration: Arc<Registration>,
     pub dialer: Dialer,
@@ -265,13 +263,13 @@ impl LeaderLink {
     async fn wait_for_room(&self, context: &LinkContext) {
         while !self.is_stopped() {
             tokio::select! {
-                () = context.space.wait_for_room() => break,
+                () = context.manager.dirs().wait_for_space() => break,
                 () = self.poke.notified() => {}
             }
         }
         while !self.is_stopped() {
             tokio::select! {
-                () = context.manager.wait_for_journal() => return,
+                () = context.manager.dirs().wait_for_journals() => return,
                 () = self.poke.notified() => {}
             }
         }

@@ -57,7 +57,7 @@ impl RefillLimit {
     }
 
     /// How many bytes may be sent now, or when to ask again.
-    pub(super) fn room(&self, now: Instant) -> Result<usize, Instant> {
+    pub fn room(&self, now: Instant) -> Result<usize, Instant> {
         let mut account = self.0.lock();
         let Some(rate) = account.rate else {
             return Ok(usize::MAX);
@@ -76,7 +76,7 @@ impl RefillLimit {
         Ok((credit as usize).max(1))
     }
 
-    pub(super) fn sent(&self, bytes: usize) {
+    pub fn sent(&self, bytes: usize) {
         self.0.lock().owed += bytes as f64;
     }
 }

@@ -1,5 +1,4 @@
-//! The directories in which brokers have their replicas. A broker has one, so a replica cannot be
-//! moved to another; it can only be expected to be where it is.
+//! The directories in which brokers have their replicas, and moves between them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -7,8 +6,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use ottla_client::{BrokerTarget, Client};
+use ottla_client::{BrokerTarget, Client, ClientError};
 use ottla_model::NodeId;
+use ottla_proto::v1::AlterReplicaLogDirRequest;
 use tokio::time::sleep;
 
 use super::plan::{At, Copy, name};
@@ -19,9 +19,9 @@ use crate::output::print_text;
 /// How often a broker is asked whether it has a replica.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The directories of some brokers, with the partitions in them.
+/// Where the replicas of some brokers are, and where they are moving to if they are.
 #[derive(Debug, Default)]
-pub struct Directories(BTreeMap<i32, (String, BTreeSet<At>)>);
+pub struct Directories(BTreeMap<i32, BTreeMap<At, (String, Option<String>)>>);
 
 impl Directories {
     /// Asks brokers. One that does not answer is left out.
@@ -37,18 +37,26 @@ impl Directories {
             let admin = client.admin();
             let described = admin.describe_broker(BrokerTarget::Node(NodeId(id)));
             let described = described.await.ok()?;
-            let replicas = described.replicas.into_iter().filter_map(|it| it.partition);
-            let replicas = replicas.map(|it| (it.topic, it.partition)).collect();
-            let path = Path::new(&described.data_dir).join("log");
-            Some((id, (path.display().to_string(), replicas)))
+            // Older brokers have one directory, and do not name it.
+            let only = Path::new(&described.data_dir).join("log");
+            let replicas = described.replicas.into_iter().filter_map(|it| {
+                let named = |path: String| Some(path).filter(|it| !it.is_empty());
+                let path = named(it.log_dir).unwrap_or_else(|| only.display().to_string());
+                let at = it.partition?;
+                Some(((at.topic, at.partition), (path, named(it.future_log_dir))))
+            });
+            Some((id, replicas.collect()))
         });
         Directories(join_all(asking).await.into_iter().flatten().collect())
     }
 
     /// Where a broker has its replica of a partition, if it has one.
     pub fn find(&self, broker: i32, at: &At) -> Option<&str> {
-        let (path, partitions) = self.0.get(&broker)?;
-        partitions.contains(at).then_some(path)
+        Some(&self.0.get(&broker)?.get(at)?.0)
+    }
+
+    fn future(&self, broker: i32, at: &At) -> Option<&str> {
+        self.0.get(&broker)?.get(at)?.1.as_deref()
     }
 
     /// Whether replicas are where they are expected, as a line for each.
@@ -57,17 +65,26 @@ impl Directories {
         for (Copy { broker, at }, expected) in expected {
             let partition = name(at);
             // Writing to a string cannot fail.
-            let _ = match self.find(*broker, at) {
-                None => writeln!(
+            let _ = match (self.find(*broker, at), self.future(*broker, at)) {
+                (None, _) => writeln!(
                     text,
                     "Partition {partition} is not found in any live log dir on broker {broker}. \
                      There is likely an offline log directory on the broker."
                 ),
-                Some(path) if path == expected => writeln!(
+                (_, Some(future)) if future == expected => writeln!(
+                    text,
+                    "Reassignment of replica {partition}-{broker} is still in progress."
+                ),
+                (_, Some(future)) => writeln!(
+                    text,
+                    "Partition {partition} on broker {broker} is being moved to log dir {future} \
+                     instead of {expected}."
+                ),
+                (Some(path), None) if path == expected => writeln!(
                     text,
                     "Reassignment of replica {partition}-{broker} completed successfully."
                 ),
-                Some(path) => writeln!(
+                (Some(path), None) => writeln!(
                     text,
                     "Partition {partition} on broker {broker} is not being moved from log dir \
                      {path} to {expected}."
@@ -91,7 +108,28 @@ pub async fn verify(client: &Client, expected: &BTreeMap<Copy, String>) -> Strin
     }
 }
 
-/// Waits until brokers have the replicas for which a plan names directories.
+async fn alter(client: &Client, copy: &Copy, log_dir: &str) -> Result<(), ClientError> {
+    let request = AlterReplicaLogDirRequest {
+        topic: copy.at.0.clone(),
+        partition: copy.at.1,
+        log_dir: log_dir.to_owned(),
+    };
+    let broker = BrokerTarget::Node(NodeId(copy.broker));
+    client.admin().alter_replica_log_dir(broker, request).await
+}
+
+/// Those of a plan's replicas that are moving, each with the directory that has it.
+pub async fn moving(client: &Client, planned: &BTreeMap<Copy, String>) -> BTreeMap<Copy, String> {
+    let directories = Directories::of(client, brokers(planned)).await;
+    let present = |copy: &Copy| {
+        directories.future(copy.broker, &copy.at)?;
+        let path = directories.find(copy.broker, &copy.at)?;
+        Some((copy.clone(), path.to_owned()))
+    };
+    planned.keys().filter_map(present).collect()
+}
+
+/// Moves replicas to the directories that a plan names, once their brokers have them.
 pub async fn wait(
     client: &Client,
     mut expected: BTreeMap<Copy, String>,
@@ -104,20 +142,22 @@ pub async fn wait(
         let mut missing = BTreeMap::new();
         for (copy, wanted) in expected {
             let partition = name(&copy.at);
-            match directories.find(copy.broker, &copy.at) {
-                None => drop(missing.insert(copy, wanted)),
-                Some(path) if path == wanted => {
-                    let broker = copy.broker;
-                    text += &format!(
-                        "Successfully started moving log directory to {wanted} for replica \
-                         {partition} with broker {broker} \n"
-                    );
-                }
-                Some(_) => {
-                    let replica = format!("{partition}-{}", copy.broker);
-                    return Err(failed(format_args!("Failed to alter dir for {replica}")));
-                }
+            let broker = copy.broker;
+            let Some(path) = directories.find(broker, &copy.at) else {
+                missing.insert(copy, wanted);
+                continue;
+            };
+            let stays = path == wanted && directories.future(broker, &copy.at).is_none();
+            if !stays && let Err(error) = alter(client, &copy, &wanted).await {
+                let replica = format!("{partition}-{broker}");
+                return Err(failed(format_args!(
+                    "Failed to alter dir for {replica}: {error}"
+                )));
             }
+            text += &format!(
+                "Successfully started moving log directory to {wanted} for replica {partition} \
+                 with broker {broker} \n"
+            );
         }
         print_text(&text)?;
         expected = missing;
@@ -145,13 +185,16 @@ mod tests {
     #[test]
     fn replicas_are_compared_with_a_plan() {
         let at = |partition| ("t".to_owned(), partition);
-        let has = ("/a".to_owned(), BTreeSet::from([at(0), at(1)]));
+        let place = |future: Option<&str>| ("/a".to_owned(), future.map(str::to_owned));
+        let has = [(0, None), (1, None), (2, Some("/b"))];
+        let has = BTreeMap::from(has.map(|(partition, future)| (at(partition), place(future))));
         let directories = Directories(BTreeMap::from([(4, has)]));
-        let expected =
-            [(4, 0, "/a"), (4, 1, "/b"), (5, 0, "/a")].map(|(broker, partition, path)| {
+        let expected = [(4, 0, "/a"), (4, 1, "/b"), (4, 2, "/b"), (5, 0, "/a")].map(
+            |(broker, partition, path)| {
                 let at = at(partition);
                 (Copy { broker, at }, path.to_owned())
-            });
+            },
+        );
         let text = directories.compared(&BTreeMap::from(expected));
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(
@@ -159,6 +202,7 @@ mod tests {
             "Reassignment of replica t-0-4 completed successfully."
         );
         assert!(lines[1].ends_with("is not being moved from log dir /a to /b."));
-        assert!(lines[2].contains("t-0 is not found in any live log dir on broker 5."));
+        assert!(lines[2].ends_with("t-2-4 is still in progress."));
+        assert!(lines[3].contains("t-0 is not found in any live log dir on broker 5."));
     }
 }

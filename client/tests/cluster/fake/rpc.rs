@@ -380,6 +380,7 @@ not_part_of_the_fake! {
     create_topic: CreateTopicRequest -> CreateTopicResponse;
     list_topics: ListTopicsRequest -> ListTopicsResponse;
     alter_topic: AlterTopicRequest -> AlterTopicResponse;
+    alter_replica_log_dir: AlterReplicaLogDirRequest -> AlterReplicaLogDirResponse;
     alter_cluster: AlterClusterRequest -> AlterClusterResponse;
     alter_group_configs: AlterGroupConfigsRequest -> AlterGroupConfigsResponse;
     describe_group_configs: DescribeGroupConfigsRequest -> DescribeGroupConfigsResponse;

@@ -30,6 +30,7 @@ pub struct Asked {
     leads: HashMap<(Bytes, i32), i32>,
     /// Absent from older brokers.
     throughput: Option<v1::Throughput>,
+    has_offline_log_dir: bool,
 }
 
 /// What clients write to and read from all brokers, in a second.
@@ -102,6 +103,7 @@ impl Asked {
                 clock: None,
                 leads: HashMap::new(),
                 throughput: None,
+                has_offline_log_dir: false,
             };
         };
         let leads = answer.replicas.into_iter().filter(|replica| replica.leader);
@@ -121,6 +123,7 @@ impl Asked {
             clock: clock.map(|clock| clock.saturating_sub(asked_at_ms)),
             leads: leads.collect(),
             throughput: answer.throughput,
+            has_offline_log_dir: answer.log_dirs.iter().any(|it| !it.error.is_empty()),
         }
     }
 
@@ -144,6 +147,11 @@ pub fn answered_by_others(asked: &BTreeMap<i32, Asked>) -> BTreeMap<i32, i32> {
     others
         .filter_map(|(id, it)| Some((*id, it.answered_by?)))
         .collect()
+}
+
+pub fn with_offline_log_dirs(asked: &BTreeMap<i32, Asked>) -> BTreeSet<i32> {
+    let affected = asked.iter().filter(|(_, it)| it.has_offline_log_dir);
+    affected.map(|(id, _)| *id).collect()
 }
 
 /// Each broker's clock less this machine's.

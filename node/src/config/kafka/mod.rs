@@ -9,7 +9,7 @@ mod settings;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use ottla_access::Policy;
 use ottla_model::TopicName;
@@ -194,24 +194,22 @@ impl Translation {
             .settings
             .first_of(&["log.dirs", "log.dir", "metadata.log.dir"]);
         let given = self.take(name, KEY).unwrap_or_default();
-        let mut dirs = settings::list(&given).map(PathBuf::from);
-        let dir = dirs
-            .next()
-            .unwrap_or_else(|| self.settings.image_data_dir());
-        if dirs.next().is_some() {
-            let origin = self.settings.origin(name);
-            self.warnings.push(format!(
-                "{origin}: a node has one data directory; all data goes to {}",
-                dir.display()
-            ));
+        let mut dirs: Vec<_> = settings::list(&given).map(PathBuf::from).collect();
+        if dirs.is_empty() {
+            dirs.push(self.settings.image_data_dir());
         }
-        if Path::new(&dir).join("meta.properties").exists() {
+        if let Some(dir) = dirs.iter().find(|it| it.join("meta.properties").exists()) {
             return Err(self.settings.refuse(name, format!(
                 "{} has the data of Apache Kafka, which Ottla cannot read; use an empty directory or volume",
                 dir.display()
             )));
         }
-        self.file.node.data_dir = Some(dir);
+        self.file.node.data_dir = dirs.first().cloned();
+        if dirs.len() > 1 {
+            let origin = self.settings.origin(name);
+            self.origins.insert("log.dirs".to_owned(), origin);
+            self.file.log.dirs = Some(dirs);
+        }
         Ok(())
     }
 

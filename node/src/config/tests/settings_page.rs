@@ -65,6 +65,7 @@ fn defaults() -> BTreeMap<String, serde_json::Value> {
     file.traces.ca = Some("the system's CAs".into());
     file.traces.certificate = Some("none".into());
     file.traces.key = Some("none".into());
+    file.log.dirs = Some(Vec::new());
     file.traces.headers = Some(Vec::new());
     file.listeners = vec![Default::default()];
     file.console.drills = Some("none".into());

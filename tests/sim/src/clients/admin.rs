@@ -1,7 +1,8 @@
 //! What administrators do meanwhile. Any of it may be refused or time out.
 
 use ottla_kafka::messages::cluster::{
-    AddRaftVoterRequest, AddRaftVoterResponse, DescribedTopic, QuorumListener,
+    AddRaftVoterRequest, AddRaftVoterResponse, AlterReplicaLogDirsRequest,
+    AlterReplicaLogDirsResponse, AlteredLogDir, DescribedTopic, LogDirsTopic, QuorumListener,
     RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
 use ottla_kafka::messages::configs::{
@@ -24,7 +25,7 @@ use ottla_model::ErrorCode as E;
 
 use super::{Client, back_off, metadata};
 use crate::check::TopicKind;
-use crate::plan::INTERNAL_PORT;
+use crate::plan::{DATA_DIR, INTERNAL_PORT, LOG_DIRS};
 use crate::world::socket::address;
 use crate::world::{dice, sleep_ms, trace};
 
@@ -396,5 +397,27 @@ pub async fn change_quorum(mut client: Client) {
                 .administer::<RemoveRaftVoterResponse>("voter removed", node, 0, request, &[])
                 .await;
         }
+    }
+}
+
+/// Moves replicas between the log directories of the machine that has several.
+pub async fn move_between_dirs(mut client: Client) {
+    let host = client.run.plan.unreliable;
+    while client.run.plan.brokers.contains(&host) && client.rest(3_000).await {
+        let Some(topic) = client.any_topic().await else {
+            continue;
+        };
+        let topics = vec![LogDirsTopic {
+            topic: topic.name.unwrap_or_default(),
+            partitions: (0..).take(topic.partitions.len().min(3)).collect(),
+        }];
+        let path = dice::pick(&[DATA_DIR, LOG_DIRS[0], LOG_DIRS[1]]).into();
+        let request = AlterReplicaLogDirsRequest {
+            dirs: vec![AlteredLogDir { path, topics }],
+        };
+        let what = "move to another log directory begun";
+        client
+            .administer::<AlterReplicaLogDirsResponse>(what, host.into(), 2, request, &[])
+            .await;
     }
 }

@@ -257,6 +257,14 @@ fn admin_rows() -> Vec<(&'static str, Row)> {
             ),
         ),
         (
+            "AdminService/AlterReplicaLogDir",
+            row(
+                IsRefused,
+                &[cluster(Alter)],
+                &v1::AlterReplicaLogDirRequest::default(),
+            ),
+        ),
+        (
             "AdminService/ElectLeaders",
             row(
                 IsRefused,

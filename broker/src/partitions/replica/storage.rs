@@ -1,0 +1,154 @@
+//! Where a replica is stored, and how it changes its directory without a pause. At the end of a
+//! move, every change goes to both logs and counts as durable when both have it. So either may be
+//! the replica after a crash.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use ottla_broker_core::partition::Input;
+use ottla_log::{LogError, PartitionLog, ReadOutcome};
+use ottla_model::{DirectoryId, Offset};
+
+use super::Replica;
+use crate::partitions::dirs::LogDir;
+
+/// A log, and its directory.
+#[derive(Clone)]
+pub struct Stored {
+    pub dir: Arc<LogDir>,
+    pub log: Arc<PartitionLog>,
+}
+
+/// How far a replica's changes are durable. Kept under the lock of its core.
+#[derive(Default)]
+pub(super) struct Durability {
+    /// The ticket of the last change.
+    pub issued: u64,
+    flushed: u64,
+    mirror: Option<Box<Mirror>>,
+}
+
+/// The second log.
+struct Mirror {
+    stored: Stored,
+    flushed: u64,
+    has_failed: bool,
+}
+
+impl Durability {
+    /// Makes a change in the mirror, if there is one. After a failure nothing becomes durable until
+    /// the mirror is removed.
+    pub fn mirror(&mut self, change: impl FnOnce(&PartitionLog) -> Result<(), LogError>) {
+        if let Some(mirror) = self.mirror.as_mut().filter(|it| !it.has_failed) {
+            mirror.has_failed = change(&mirror.stored.log).is_err();
+        }
+    }
+
+    pub fn is_mirror(&self, log: &PartitionLog) -> bool {
+        let mut mirror = self.mirror.iter();
+        mirror.any(|it| !it.has_failed && std::ptr::eq(log, &*it.stored.log))
+    }
+
+    fn input(&self) -> Input {
+        let mirrored = self.mirror.as_ref().map_or(u64::MAX, |it| it.flushed);
+        let ticket = self.flushed.min(mirrored);
+        Input::Flushed { ticket }
+    }
+}
+
+/// The right to rewrite or to copy a replica's segments, which compaction and a move exclude each
+/// other from.
+pub struct Claim(Arc<Replica>);
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.0.is_claimed.store(false, Ordering::Release);
+    }
+}
+
+impl Replica {
+    pub fn stored(&self) -> Stored {
+        self.stored.read().clone()
+    }
+
+    pub fn log(&self) -> Arc<PartitionLog> {
+        Arc::clone(&self.stored.read().log)
+    }
+
+    pub fn dir(&self) -> Arc<LogDir> {
+        Arc::clone(&self.stored.read().dir)
+    }
+
+    /// `None` while somebody else has the claim.
+    pub fn claim(self: &Arc<Self>) -> Option<Claim> {
+        (!self.is_claimed.swap(true, Ordering::AcqRel)).then(|| Claim(Arc::clone(self)))
+    }
+
+    pub fn is_claimed(&self) -> bool {
+        self.is_claimed.load(Ordering::Acquire)
+    }
+
+    /// The log of this partition in a directory is durable up to a ticket.
+    pub fn flushed(&self, dir: DirectoryId, ticket: u64) {
+        let now = self.context.clock.now();
+        self.step_with(
+            |inner, _| {
+                let durability = &mut inner.durability;
+                let flushed = match &mut durability.mirror {
+                    _ if self.stored.read().dir.id == dir => &mut durability.flushed,
+                    Some(mirror) if mirror.stored.dir.id == dir => &mut mirror.flushed,
+                    _ => return None,
+                };
+                *flushed = ticket;
+                Some(durability.input())
+            },
+            now,
+        );
+    }
+
+    /// Completes a copy of the log from memory, and makes it the mirror. Returns false if it lacks
+    /// more than that, or the log was truncated more often than the copy knows.
+    pub fn begin_mirror(&self, copy: &Stored, truncations: u64) -> Result<bool, LogError> {
+        let (mut inner, log) = (self.inner.lock(), self.log());
+        let rest = log.read(copy.log.log_end(), Offset(i64::MAX), usize::MAX);
+        let is_usable = !inner.broken && log.truncations() == truncations;
+        let (true, Ok(ReadOutcome::Cached(rest))) = (is_usable, rest) else {
+            return Ok(false);
+        };
+        for batches in rest {
+            copy.log.append_replicated(0, batches)?;
+        }
+        copy.log.skip_to(log.log_end())?;
+        let issued = inner.durability.issued;
+        copy.log.advance_log_start_told(issued, log.log_start())?;
+        inner.durability.mirror = Some(Box::new(Mirror {
+            stored: copy.clone(),
+            flushed: 0,
+            has_failed: false,
+        }));
+        Ok(true)
+    }
+
+    /// Continues with the mirror alone if `switches`, else without it. Returns whether it switched,
+    /// which it does not after one of the logs has failed.
+    pub fn end_mirror(&self, switches: bool) -> bool {
+        let (now, mut has_switched) = (self.context.clock.now(), false);
+        self.step_with(
+            |inner, _| {
+                let mirror = inner
+                    .durability
+                    .mirror
+                    .take_if(|it| !switches || !it.has_failed)?;
+                if switches {
+                    let mut stored = self.stored.write();
+                    mirror.stored.log.set_settings(stored.log.settings());
+                    (*stored, inner.durability.flushed) = (mirror.stored, mirror.flushed);
+                    has_switched = true;
+                }
+                Some(inner.durability.input())
+            },
+            now,
+        );
+        has_switched
+    }
+}
