@@ -71,7 +71,7 @@ pub struct StoreConfig {
 
 /// The default of [`StoreConfig::place_from_bytes`]. Smaller appends are cheaper in the journal,
 /// where one sync is enough for all logs.
-pub const PLACE_FROM_BYTES: usize = 32 * 1024;
+pub const PLACE_FROM_BYTES: usize = 96 * 1024;
 
 /// The number of journal bytes per file to sync that makes a checkpoint worthwhile.
 const CHECKPOINT_BYTES_PER_FILE: u64 = 256 * 1024;

@@ -80,7 +80,7 @@ impl Records {
     pub fn add(&mut self, partition: Partition, transaction: Option<TransactionId>) -> RecordId {
         // A large append goes straight to its segment.
         let bytes = if dice::range(0..300) == 0 {
-            40_000
+            100_000
         } else {
             dice::range(0..300)
         };
