@@ -131,6 +131,8 @@ class Turn:
 def turn(row: Row, bench: Bench, topic: str, seconds: float) -> Turn:
     system: System = bench.system
     os.sync()
+    if row.unit == "MB/s" and not row.reads:
+        machine.occupy_free_memory(bench.franzload.parent)
     before, threads = system.cpu_seconds(), machine.thread_seconds(system.nodes[0].pid)
     measured = row.load(bench, topic, seconds)
     cpu, began = system.cpu_seconds() - before, time.monotonic()

@@ -94,6 +94,7 @@ def main() -> None:
             for name in names:
                 disk = machine.write_speed(data)
                 results.append(report.Result(ROWS[name], disk, measure(name, benches, options)))
+    (downloads / "holes").unlink(missing_ok=True)
     print(f"{machine.description()}\n\n{report.table(results)}")
     if options.json:
         options.json.write_text(json.dumps({

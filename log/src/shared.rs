@@ -1,6 +1,7 @@
 //! State that the logs of a store and its units share.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -64,7 +65,8 @@ pub(crate) struct Ticket {
 #[derive(Debug, Default)]
 pub(crate) struct Dirty {
     pub files: BTreeMap<u64, DirtyFile>,
-    pub dirs: BTreeSet<PathBuf>,
+    /// Not paths, which compare slowly.
+    pub dirs: BTreeSet<OsString>,
 }
 
 /// A file that was written since the last checkpoint.
@@ -347,8 +349,8 @@ impl Shared {
 
     pub fn mark_dir(&self, dir: &Path) {
         let mut dirty = self.dirty.lock();
-        if !dirty.dirs.contains(dir) {
-            dirty.dirs.insert(dir.to_owned());
+        if !dirty.dirs.contains(dir.as_os_str()) {
+            dirty.dirs.insert(dir.into());
         }
     }
 

@@ -80,6 +80,7 @@ pub(super) fn rebuild(
         false => BTreeSet::new(),
     };
     placed::adopt(shared, &dir, &mut folded, &begun, placed_durable)?;
+    let has_files = folded.kept.is_some();
     let mut physical = match folded.kept {
         None => {
             shared.discard(&dir)?;
@@ -107,7 +108,7 @@ pub(super) fn rebuild(
         }
     };
     physical.applied = folded.applied;
-    if folded.changed {
+    if folded.changed && has_files {
         // The process that ended may have changed these without a sync. The next checkpoint must
         // not count on it.
         shared.mark_dir(&dir);
@@ -127,7 +128,9 @@ pub(super) fn rebuild(
         .max()
         .map_or(folded.log_start, |end| end.max(folded.log_start));
     let saved_to = folded.cut_to.unwrap_or(folded.log_end).min(folded.log_end);
-    log.find_saved_producers(saved_from, saved_to)?;
+    if has_files {
+        log.find_saved_producers(saved_from, saved_to)?;
+    }
     if !folded.appends.is_empty() {
         let appends = folded.appends.into_iter();
         let appends: Vec<_> = appends.map(|it| (it.bytes, it.metas)).collect();

@@ -193,7 +193,7 @@ fn make_durable(shared: &Shared, dirty: &Dirty) -> Result<(), LogError> {
     }
     by_portions(shared, &dirty.files, |file| file.sync_data())?;
     for dir in &dirty.dirs {
-        match shared.sync_dir(dir) {
+        match shared.sync_dir(dir.as_ref()) {
             Err(error) if !error.is_not_found() => return Err(error),
             _ => {}
         }
