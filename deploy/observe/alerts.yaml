@@ -81,6 +81,14 @@ groups:
           summary: "{{ $labels.instance }} found damaged data within the last hour"
           runbook: docs/alerts.md#ottlareplicadamaged
 
+      - alert: OttlaLogDirOffline
+        expr: ottla_log_dirs_offline > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "A log directory of {{ $labels.instance }} is offline"
+          runbook: docs/alerts.md#ottlalogdiroffline
+
       - alert: OttlaDiskFull
         expr: ottla_disk_full == 1
         labels:

@@ -119,6 +119,11 @@ impl DiskSpace {
         self.free_bytes.load(Ordering::Relaxed)
     }
 
+    /// Whether so many more bytes would leave the reserve alone.
+    pub fn fits(&self, bytes: u64) -> bool {
+        self.free_bytes().saturating_sub(bytes) > needed(self.reserve_bytes, true)
+    }
+
     pub fn is_short(&self) -> bool {
         *self.room.borrow() != Room::Enough
     }
@@ -227,6 +232,8 @@ mod tests {
     #[test]
     fn below_the_reserve_nothing_is_taken_until_there_is_clearly_more() {
         let space = DiskSpace::new(800);
+        space.measured(1_000, false);
+        assert!(space.fits(99) && !space.fits(100) && !space.fits(u64::MAX));
         space.measured(800, false);
         assert_eq!(space.admit(0), Ok(()));
         space.measured(799, false);

@@ -95,8 +95,18 @@ fn check(
     let dir = dirs.named(path).ok_or(MoveError::UnknownDir)?;
     let id = find(&broker.image.current(), at).map_err(MoveError::Other)?;
     let replica = broker.manager.get(id).ok_or(MoveError::NoReplica)?;
-    match dir.takes_replicas || replica.dir().id == dir.id {
-        true => Ok((id, dir.id)),
-        false => Err(MoveError::UnknownDir),
+    if replica.dir().id == dir.id {
+        return Ok((id, dir.id));
     }
+    if !dir.takes_replicas {
+        return Err(MoveError::UnknownDir);
+    }
+    let bytes = replica.log().size_bytes();
+    if !dir.space.fits(bytes) && !dirs.is_moving(id, dir) {
+        let path = path.display();
+        let message = format!("{path} has no room for {bytes} bytes beside log.disk_reserve_bytes");
+        let error = ApiError::new(ErrorCode::DiskFull, message);
+        return Err(MoveError::Other(error));
+    }
+    Ok((id, dir.id))
 }

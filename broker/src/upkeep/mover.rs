@@ -77,7 +77,8 @@ impl Mover {
                     dirs.request_moves(&[(id, to.id)]);
                     return None;
                 }
-                let replica = self.manager.get(id).filter(|_| !to.space.is_short())?;
+                let replica = self.manager.get(id)?;
+                to.space.fits(replica.log().size_bytes()).then_some(())?;
                 let (claim, from) = (replica.claim()?, replica.stored());
                 let log = dirs.begin_move(id, &to, from.log.settings())?;
                 Some(Move {
@@ -103,8 +104,12 @@ impl Mover {
     /// Returns the pause before the next step; `None` when the move has ended.
     fn advance(&self, it: &mut Move) -> Result<Option<Duration>, LogError> {
         let (began, limit) = (Instant::now(), &self.manager.refill_limit);
+        if it.to.dir.space.is_short() {
+            tracing::warn!(partition = %it.replica.id, to = %it.to.dir.path.display(),
+                "the target of a move is full; the copy is deleted, and begins again when it fits");
+            return Ok(None);
+        }
         let room = match limit.room(began) {
-            Ok(_) if it.to.dir.space.is_short() => return Ok(Some(INTERVAL)),
             Ok(room) => room.min(STEP_BYTES),
             Err(at) => return Ok(Some(at - began)),
         };

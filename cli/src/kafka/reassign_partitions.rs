@@ -74,7 +74,7 @@ static SYNTAX: Syntax = Syntax {
         Flag::switch("preserve-throttles", "Keep the limit"),
         Flag::refused(
             "replica-alter-log-dirs-throttle",
-            "a broker has one directory",
+            "--throttle also limits moves between directories",
         ),
     ],
     abbreviates: true,
@@ -492,7 +492,8 @@ async fn verify(client: &Client, plan: &Plan, keeps_limit: bool) -> CommandResul
     }
     print_text(&text)?;
     print_text(&directories::verify(client, &plan.directories).await)?;
-    if moving.is_empty() && !keeps_limit {
+    let between_dirs = directories::moving(client, &plan.directories).await;
+    if moving.is_empty() && between_dirs.is_empty() && !keeps_limit {
         remove_limit(client, plan).await?;
     }
     Ok(())

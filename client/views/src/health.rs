@@ -278,7 +278,8 @@ fn broker_findings(view: &ClusterView, observed: &Observed, findings: &mut Vec<F
         &observed.offline_log_dirs,
         "broker",
         "without one of its log directories: `ottla broker describe` says which is offline, and \
-         why; repair the disk or remove it from log.dirs, and restart the broker",
+         why; restart the broker when the disk works again. Partitions whose last replica it has \
+         wait for that; removing it from log.dirs gives them up for good",
     );
     findings.extend(clocks::findings(&observed.clocks));
     shared_addresses(view, observed, findings);

@@ -40,7 +40,7 @@ impl Failure {
             OnFailure::Report(found) => {
                 if self.reason.set(reason.clone()).is_ok() {
                     tracing::error!(dir = %self.path.display(), reason,
-                        "a log directory is offline; its replicas are rebuilt in the others");
+                        "a log directory is offline; replicas that other brokers have are rebuilt");
                     found.wake();
                 }
             }

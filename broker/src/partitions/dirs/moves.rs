@@ -78,6 +78,8 @@ impl LogDirs {
         for (id, at) in copies {
             if let Some(dir) = self.by_id(at) {
                 self.delete_spare_copy(id.0, dir);
+                // Its space is free after that.
+                dir.store.request_checkpoint();
             }
         }
     }

@@ -99,6 +99,10 @@ impl Opening<'_> {
         let removed = &mut state.unreported.removed;
         (state.ledger).forget(|id| removed.contains(&id) && is_reported(id));
         removed.retain(|id| !is_reported(*id));
+        for known in removed.iter().filter_map(|id| before.known(*id)) {
+            tracing::warn!(dir = %known.path.display(),
+                "a log directory is given up for good; replicas that it still had count as lost");
+        }
         let failed = |error: LogError| format!("cannot open the logs: {}", told(&error));
         for dir in &dirs.opened {
             take_back(dir, &mut state.ledger).map_err(failed)?;

@@ -71,7 +71,7 @@ impl Directories {
                     "Partition {partition} is not found in any live log dir on broker {broker}. \
                      There is likely an offline log directory on the broker."
                 ),
-                (_, Some(future)) if future == expected => writeln!(
+                (_, Some(future)) if is_same(future, expected) => writeln!(
                     text,
                     "Reassignment of replica {partition}-{broker} is still in progress."
                 ),
@@ -80,7 +80,7 @@ impl Directories {
                     "Partition {partition} on broker {broker} is being moved to log dir {future} \
                      instead of {expected}."
                 ),
-                (Some(path), None) if path == expected => writeln!(
+                (Some(path), None) if is_same(path, expected) => writeln!(
                     text,
                     "Reassignment of replica {partition}-{broker} completed successfully."
                 ),
@@ -93,6 +93,11 @@ impl Directories {
         }
         text
     }
+}
+
+/// As a broker compares them: a slash at the end makes no difference.
+fn is_same(one: &str, other: &str) -> bool {
+    Path::new(one) == Path::new(other)
 }
 
 fn brokers(expected: &BTreeMap<Copy, String>) -> BTreeSet<i32> {
@@ -147,7 +152,7 @@ pub async fn wait(
                 missing.insert(copy, wanted);
                 continue;
             };
-            let stays = path == wanted && directories.future(broker, &copy.at).is_none();
+            let stays = is_same(path, &wanted) && directories.future(broker, &copy.at).is_none();
             if !stays && let Err(error) = alter(client, &copy, &wanted).await {
                 let replica = format!("{partition}-{broker}");
                 return Err(failed(format_args!(
@@ -189,7 +194,7 @@ mod tests {
         let has = [(0, None), (1, None), (2, Some("/b"))];
         let has = BTreeMap::from(has.map(|(partition, future)| (at(partition), place(future))));
         let directories = Directories(BTreeMap::from([(4, has)]));
-        let expected = [(4, 0, "/a"), (4, 1, "/b"), (4, 2, "/b"), (5, 0, "/a")].map(
+        let expected = [(4, 0, "/a/"), (4, 1, "/b"), (4, 2, "/b"), (5, 0, "/a")].map(
             |(broker, partition, path)| {
                 let at = at(partition);
                 (Copy { broker, at }, path.to_owned())
