@@ -38,10 +38,12 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is_stdout_closed() => ExitCode::SUCCESS,
         Err(error) => {
+            // Held until the exit, so that no other thread logs after the error.
+            let _stderr = std::io::stderr().lock();
             if !error.told {
                 output::note(format_args!("error: {error}"));
             }
-            ExitCode::from(error.exit as u8)
+            std::process::exit(error.exit as i32)
         }
     }
 }
