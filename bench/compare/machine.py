@@ -60,17 +60,6 @@ def fill_page_cache(folder):
             pass
 
 
-def occupy_free_memory(folder: Path) -> None:
-    """Like `fill_page_cache`, for the memory that is free now."""
-    free = os.sysconf("SC_AVPHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    with open(folder / "holes", "a+b", buffering=0) as file:
-        end = file.seek(0, os.SEEK_END)
-        file.truncate(end + free)
-        buffer = bytearray(2**20)
-        while file.readinto(buffer):
-            pass
-
-
 def description():
     """A description of the machine in one sentence, without its name."""
     model = "unknown"

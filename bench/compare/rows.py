@@ -7,6 +7,7 @@ import os
 import re
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -93,23 +94,36 @@ def grpc(bench: Bench, topic: str, seconds: float) -> Measured:
     return {"records": records, "seconds": records / done["acknowledged"]["records_per_second"]}
 
 
+def mixed(bench: Bench, topic: str, seconds: float) -> Measured:
+    """Three kinds of producers and consumers at once. The records are those that were written."""
+    loads = [franz("consume", clients=8), franz("produce", clients=4),
+             franz("produce", clients=8, batch_bytes=16 * KIB, keys=True), franz("single", clients=32)]
+    with ThreadPoolExecutor(len(loads)) as pool:
+        _, *written = pool.map(lambda load: load(bench, topic, seconds), loads)
+    return {"records": sum(it["records"] for it in written), "seconds": max(it["seconds"] for it in written)}
+
+
 ROWS = {
-    "large": Row("batches of 128 KiB", franz("produce")),
-    "medium": Row("batches of 16 KiB, keys", franz("produce", batch_bytes=16 * KIB, keys=True)),
-    "small": Row("records of 100 B, keys", franz("produce", record_bytes=100, keys=True), record_bytes=100),
-    "zstd": Row("zstd", franz("produce", zstd=True)),
+    # First, because it leaves the JIT compiler the most CPU time.
     "single": Row("one record of 200 B at a time", franz("single", record_bytes=200), "records/s", 200),
     "singles": Row("64 such producers", franz("single", record_bytes=200, clients=64), "records/s", 200),
     "latency": Row("producer to consumer at 5 MB/s, p99", franz("latency"), "ms"),
+    "medium": Row("batches of 16 KiB, keys", franz("produce", batch_bytes=16 * KIB, keys=True)),
+    "large": Row("batches of 128 KiB", franz("produce")),
+    "grpc": Row("the same with gRPC and `ottla bench`", grpc),
+    "small": Row("records of 100 B, keys", franz("produce", record_bytes=100, keys=True), record_bytes=100),
+    "zstd": Row("zstd", franz("produce", zstd=True)),
     "read": Row("four consumers, warm", franz("consume", clients=4), reads=True),
     "java": Row("`kafka-producer-perf-test`", java_produce),
     "java-read": Row("`kafka-consumer-perf-test`", java_consume, reads=True),
-    "grpc": Row("batches of 128 KiB, gRPC", grpc),
+    "mixed": Row("mixed load", mixed, partitions=48, reads=True),
     # Last, because deleting its files slows the file system down for a minute.
     "partitions": Row("1,000 partitions, keys", franz("produce", keys=True), partitions=1_000),
     "tls": Row("batches of 128 KiB, TLS", franz("produce"), tls=True),
 }
-ONLY_OTTLA = {"grpc"}
+ONLY_OTTLA = {"grpc", "mixed"}
+# It is for the shares of threads, and compares nothing.
+ON_REQUEST = {"mixed"}
 # How long the topic of a reader is filled, in seconds.
 FILL_SECONDS = 4
 
@@ -131,8 +145,6 @@ class Turn:
 def turn(row: Row, bench: Bench, topic: str, seconds: float) -> Turn:
     system: System = bench.system
     os.sync()
-    if row.unit == "MB/s" and not row.reads:
-        machine.occupy_free_memory(bench.franzload.parent)
     before, threads = system.cpu_seconds(), machine.thread_seconds(system.nodes[0].pid)
     measured = row.load(bench, topic, seconds)
     cpu, began = system.cpu_seconds() - before, time.monotonic()

@@ -9,6 +9,7 @@ import contextlib
 import dataclasses
 import json
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -16,14 +17,16 @@ import encrypted
 import machine
 import peers
 import report
-from rows import ONLY_OTTLA, ROWS, Bench, Turn, turns
+from rows import ON_REQUEST, ONLY_OTTLA, ROWS, Bench, Turn, turns
 from systems import NODES, Kafka, Ottla
 
 ROOT = Path(__file__).resolve().parents[2]
 PLAIN = {"kafka": Kafka, "ottla": Ottla}
 TLS = {"kafka": encrypted.KafkaTls, "ottla": encrypted.OttlaTls}
-# A JVM counts as warm when a turn is less than this much better than the best before it.
+# A JVM is warm when a turn is less than this much better than the best before it, and its JIT
+# compiler took less than this share of its CPU time.
 IMPROVEMENT = 1.05
+COMPILING = 0.1
 
 
 def parse() -> argparse.Namespace:
@@ -34,11 +37,12 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--ottla", type=Path, default=ROOT / "target" / "release" / "ottla")
     parser.add_argument("--data", type=Path, default=ROOT / "target" / "compare",
                         help="where the nodes store; on tmpfs, the CPUs are the limit")
-    parser.add_argument("--rows", type=names, default=list(ROWS), help=", ".join(ROWS))
+    parser.add_argument("--rows", type=names, default=[name for name in ROWS if name not in ON_REQUEST],
+                        help=", ".join(ROWS))
     parser.add_argument("--systems", type=names, default=list(PLAIN), help=", ".join(PLAIN))
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=20, help="the length of a turn")
-    parser.add_argument("--warm-ups", type=int, default=10, help="the most turns of a row that warm Kafka up")
+    parser.add_argument("--warm-ups", type=int, default=20, help="the most turns of a row that warm Kafka up")
     parser.add_argument("--cores", type=int, help="node.cores of Ottla's nodes")
     parser.add_argument("--json", type=Path, help="a file for the figures of every turn")
     options = parser.parse_args()
@@ -47,19 +51,26 @@ def parse() -> argparse.Namespace:
     return options
 
 
+def warm_up(name: str, run: Callable[[float], Turn], options: argparse.Namespace) -> None:
+    unit, best = ROWS[name].unit, 0.0
+    for _ in range(options.warm_ups):
+        turn = run(options.seconds)
+        compiling = sum(share for thread, share in turn.threads.items() if "Compiler" in thread)
+        print(f"{name}, kafka warms up: {turn.value:.1f} {unit}, {compiling:.0%} compiling", file=sys.stderr)
+        score = 1 / turn.value if unit == "ms" else turn.value
+        if score < best * IMPROVEMENT and compiling < COMPILING:
+            return
+        best = max(best, score)
+    print(f"{name}: Kafka may not be warm after {options.warm_ups} turns", file=sys.stderr)
+
+
 def measure(name: str, benches: dict[str, Bench], options: argparse.Namespace) -> dict[str, list[Turn]]:
     row = ROWS[name]
     with contextlib.ExitStack() as stack:
         run = {system: stack.enter_context(turns(row, bench)) for system, bench in benches.items()
                if system == "ottla" or name not in ONLY_OTTLA}
-        best = 0.0
-        for _ in range(options.warm_ups if "kafka" in run else 0):
-            value = run["kafka"](options.seconds).value
-            print(f"{name}, kafka warms up: {value:.1f} {row.unit}", file=sys.stderr)
-            score = 1 / value if row.unit == "ms" else value
-            if score < best * IMPROVEMENT:
-                break
-            best = score
+        if "kafka" in run:
+            warm_up(name, run["kafka"], options)
         done: dict[str, list[Turn]] = {system: [] for system in run}
         for number in range(options.rounds):
             # Every other round runs backwards, so that no system always follows the other.
@@ -94,7 +105,6 @@ def main() -> None:
             for name in names:
                 disk = machine.write_speed(data)
                 results.append(report.Result(ROWS[name], disk, measure(name, benches, options)))
-    (downloads / "holes").unlink(missing_ok=True)
     print(f"{machine.description()}\n\n{report.table(results)}")
     if options.json:
         options.json.write_text(json.dumps({

@@ -113,7 +113,8 @@ pub(crate) fn encode(id: TopicIdPartition, op: &Op) -> Vec<Bytes> {
         Op::Swap { .. } => (SWAP, None),
         Op::Skip(to) => (SKIP, Some(*to)),
     };
-    let mut header = Vec::with_capacity(HEADER_BYTES + 8);
+    // Exact, or `Bytes` would allocate once more.
+    let mut header = Vec::with_capacity(HEADER_BYTES + offset.map_or(0, |_| 8));
     push_head(&mut header, kind, id);
     if let Some(offset) = offset {
         header.extend(offset.0.to_be_bytes());

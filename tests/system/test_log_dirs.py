@@ -15,13 +15,6 @@ def disk(node, name):
     return Path(node["data_dir"]).parent / name
 
 
-def set_log_dirs(node, names):
-    config = Path(node["config"])
-    lines = [it for it in config.read_text().splitlines() if not it.startswith("dirs = ")]
-    lines.insert(lines.index("[log]") + 1, f"dirs = {json.dumps([str(disk(node, it)) for it in names])}")
-    config.write_text("\n".join(lines) + "\n")
-
-
 def restart(cluster, node):
     cluster.kill(node["id"])
     cluster.restart_broker(node)
@@ -43,8 +36,7 @@ def cluster(start_cluster):
     cluster = start_cluster("--nodes", "3")
     cluster.run("cluster", "alter", "--config", "balancer.enable=false")
     for node in cluster.nodes:
-        set_log_dirs(node, DISKS)
-        restart(cluster, node)
+        cluster.set_log_dirs(node, DISKS)
     cluster.healthy()
     cluster.run("topic", "create", TOPIC, "--partitions", "6", "--config", "segment.bytes=1MiB")
     return cluster

@@ -325,3 +325,15 @@ def test_full_disk(cluster, prometheus):
         if reserve != before:
             prometheus.fires("OttlaDiskFull")
     prometheus.is_quiet()
+
+
+def test_failed_disk(cluster, prometheus):
+    """One of a broker's two log directories disappears, and comes back."""
+    node = cluster.with_role("broker")[0]
+    names = [Path(node["data_dir"]).name, "second"]
+    second = cluster.set_log_dirs(node, names)["second"]
+    second.rename(second.with_name("unmounted"))
+    prometheus.fires("OttlaLogDirOffline")
+    second.with_name("unmounted").rename(second)
+    cluster.set_log_dirs(node, names)
+    prometheus.is_quiet()

@@ -20,7 +20,7 @@ use crate::base::identity::BrokerIdentity;
 use crate::cluster::image::ImageChange;
 use crate::partitions::dirs::LogDirs;
 use crate::partitions::replica::{Replica, ReplicaContext, Stored, load_producers};
-use crate::partitions::replication::RefillLimit;
+use crate::partitions::replication::{ProducerLatency, RefillLimit};
 
 /// The first version that opens a store with placed appends. A broker can go back to its version
 /// while others have not been upgraded.
@@ -38,6 +38,7 @@ pub struct ReplicaManager {
     replicas: RwLock<HashMap<TopicIdPartition, Arc<Replica>>>,
     /// What this broker may send to replicas that are far behind.
     pub refill_limit: RefillLimit,
+    pub producer_latency: ProducerLatency,
     /// Locked while an image is applied, so that they are applied in order.
     applied: Mutex<Applied>,
 }
@@ -77,6 +78,7 @@ impl ReplicaManager {
             context,
             replicas: RwLock::new(HashMap::new()),
             refill_limit: RefillLimit::default(),
+            producer_latency: ProducerLatency::default(),
             applied: Mutex::default(),
         }
     }

@@ -140,6 +140,8 @@ impl Mover {
                     to = %to.path.display(), "moved a replica to another log directory");
                 return;
             }
+            tracing::warn!(partition = %id, to = %to.path.display(),
+                "cancelled the move of a replica, because one of its two logs failed");
             if !dirs.commit_move(id, to, from) {
                 return;
             }

@@ -183,7 +183,10 @@ pub fn verdict(view: &ClusterView, observed: &Observed) -> Verdict {
         &mut findings,
         FindingKind::NotLedYet,
         &observed.not_led_yet,
-        "a leader that does not serve clients yet",
+        match observed.offline_log_dirs.is_empty() {
+            true => "a leader that does not serve clients yet",
+            false => "a leader that does not serve clients yet, or waits for its log directory",
+        },
     );
     partition_finding(
         &mut findings,

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 
 use ottla_model::{Offset, TopicIdPartition};
 
-use crate::entry::Op;
+use crate::entry::{Op, encoded_bytes};
 use crate::error::{IoContext as _, LogError};
 use crate::partition::{NamedFile, PartitionLog};
 use crate::planted::{self, Bug};
@@ -26,6 +26,10 @@ pub(super) fn choose(shared: &Shared, items: &[Queued]) -> BTreeMap<TopicIdParti
         from: Offset,
         bytes: usize,
         has_other_changes: bool,
+    }
+    let least = shared.place_from_bytes.load(Ordering::Relaxed);
+    if items.iter().map(|it| encoded_bytes(&it.op)).sum::<usize>() < least {
+        return BTreeMap::new();
     }
     let mut logs: BTreeMap<TopicIdPartition, Appended<'_>> = BTreeMap::new();
     for Queued { log, op, .. } in items {
@@ -44,7 +48,6 @@ pub(super) fn choose(shared: &Shared, items: &[Queued]) -> BTreeMap<TopicIdParti
             _ => appended.has_other_changes = true,
         }
     }
-    let least = shared.place_from_bytes.load(Ordering::Relaxed);
     let is_reckless = planted::in_disk(&*shared.disk, Bug::PlacedOverThePast);
     let chosen = logs.into_iter().filter(|(_, it)| {
         it.bytes >= least && !it.has_other_changes && (is_reckless || it.log.may_place())

@@ -133,6 +133,16 @@ class Cluster(contextlib.ExitStack):
             self.restart(node)
         self.healthy()
 
+    def set_log_dirs(self, node, names):
+        """Restarts a broker with log directories of these names. Returns their paths by name."""
+        config, paths = Path(node["config"]), {it: Path(node["data_dir"]).parent / it for it in names}
+        lines = [it for it in config.read_text().splitlines() if not it.startswith("dirs = ")]
+        lines.insert(lines.index("[log]") + 1, f"dirs = {json.dumps([str(it) for it in paths.values()])}")
+        config.write_text("\n".join(lines) + "\n")
+        self.kill(node["id"])
+        self.restart_broker(node)
+        return paths
+
     def restart_broker(self, node, within=60):
         """Starts a broker that has ended, and waits until it serves under a new epoch."""
         identity = Path(node["data_dir"]) / "broker" / "identity.json"

@@ -19,7 +19,7 @@ IGNORED = {"ErrorMessage", "BatchIndexErrorMessage", "Documentation", "ThrottleT
 # Their numbers of partitions differ.
 INTERNAL = ("__consumer_offsets", "__transaction_state")
 # Of these, only whether they are set is compared.
-MASKED = {"Host", "Port", "ClusterId", "LogDir", "TotalBytes", "UsableBytes", "FinalizedFeaturesEpoch",
+MASKED = {"Host", "Port", "ClusterId", "TotalBytes", "UsableBytes", "FinalizedFeaturesEpoch",
           "GroupEpoch", "AssignmentEpoch", "ReplicaDirectoryId", "LogEndOffset", "LastFetchTimestamp",
           "LastCaughtUpTimestamp", "DescribeQuorum.HighWatermark", "DescribeQuorum.LeaderEpoch"}
 # Ids that a server invents.
@@ -27,7 +27,7 @@ IDS = {"ProducerId": "producer", "MemberId": "member", "Leader": "member", "Sess
 # The first of these that an item has identifies it in its list.
 KEYS = ("ApiKey", "Name", "Topic", "TopicName", "TopicId", "GroupId", "TransactionalId", "ResourceName",
         "Key", "User", "MemberId", "PartitionIndex", "Partition", "Index", "PartitionId", "FirstOffset",
-        "ProducerId", "BaseOffset")
+        "ProducerId", "BaseOffset", "LogDir")
 ORDERED = {"Synonyms", "Records", "FilterResults", "CreateAcls.Results"}
 # The path of a difference names the item of these lists.
 NAMED = {"ApiKeys", "SupportedFeatures", "FinalizedFeatures", "Configs"}
@@ -80,6 +80,8 @@ class Names:
             return self.apis.get(value, value)
         if field == "TopicId":
             return self.placeholders.get(("topic", value), "<topic id>")
+        if field == "LogDir":
+            return self.placeholders.get(("directory", value), "<set>")
         if field == "ProducerId" and parent.get("ErrorCode", "NONE") != "NONE":
             return value
         if field in IDS and (field, value) != ("SessionId", 0):

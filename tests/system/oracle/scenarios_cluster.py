@@ -1,7 +1,7 @@
 """Scenarios for the cluster, topics, ACLs, users and quotas."""
 
 from oracle import calls as c
-from oracle.servers import PASSWORD, USER, credential, succeeded
+from oracle.servers import PASSWORD, USER, credential, find, succeeded
 from oracle.session import scenario
 
 
@@ -106,6 +106,49 @@ def replicas(s):
             s.send("AlterPartitionReassignments", f"{tag} to {brokers}".strip(),
                    Topics=[{"Name": topic, "Partitions": [{"PartitionIndex": n, "Replicas": brokers}]}])
         s.send("ListPartitionReassignments", tag, Topics=c.indexes(topic, n))
+
+
+@scenario
+def disks_moves(s):
+    t = c.create(s, s / "t")
+    c.produce(s, t)
+    both = [{"Topic": t, "Partitions": [0, 1]}]
+
+    def move(tag, *targets, topic=t):
+        s.send("AlterReplicaLogDirs", tag,
+               Dirs=[{"Path": path, "Topics": [{"Name": topic, "Partitions": partitions}]}
+                     for path, partitions in targets])
+
+    def settled(tag, **counts):
+        """Waits until the directories have so many of the replicas, and no copies."""
+        def done(answer):
+            found = {it["LogDir"].rpartition("/")[2]: find(it, "IsFutureKey") for it in answer["Results"]}
+            return found == {name: [False] * count for name, count in counts.items()}
+        s.wait("DescribeLogDirs", done, Topics=both)
+        s.send("DescribeLogDirs", tag, Topics=both)
+        c.produce(s, t, tag=tag)
+        c.fetch(s, t, tag=tag)
+
+    a, b = "<directory a>", "<directory b>"
+    move("to one", (b, [0, 1]))
+    settled("in one", a=0, b=2)
+    move("where it is", (b, [0]))
+    move("to both", (a, [0]), (b, [1]))
+    settled("in both", a=1, b=1)
+    move("named twice", (a, [1]), (a, [1]))
+    settled("named twice", a=2, b=0)
+    move("unknown partition", (a, [9]))
+    move("unknown topic", (a, [0]), topic=s / "unknown")
+    for path in ("/nonexistent", "relative", ""):
+        move(f"path '{path}'", (path, [0]))
+    move("nothing")
+    s.who = "user"
+    move("denied", (b, [0]))
+    s.who = "admin"
+    settled("denied", a=2, b=0)
+    move("before a deletion", (b, [0]))
+    c.delete(s, t)
+    s.wait("DescribeLogDirs", lambda it: not find(it, "IsFutureKey"), Topics=both)
 
 
 @scenario

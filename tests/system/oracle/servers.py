@@ -23,7 +23,7 @@ MARKERS = itertools.count(10**9)
 PROPERTIES = """
 process.roles=broker,controller
 node.id=1
-log.dirs={directory}/data
+log.dirs={log_dirs}
 listeners=PLAINTEXT://127.0.0.1:{0},SASL_PLAINTEXT://127.0.0.1:{1},CONTROLLER://127.0.0.1:{2}
 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT
 controller.listener.names=CONTROLLER
@@ -106,10 +106,11 @@ class Connection:
 
 
 class Server:
-    """`admin` and `user` are the port and TLS context for a super user and for SASL."""
+    """`admin` and `user` are the port and TLS context for a super user and for SASL. `log_dirs` has
+    the paths of the directories by name, if there are several."""
 
-    def __init__(self, protocol, admin, user):
-        self.protocol, self.admin, self.user = protocol, admin, user
+    def __init__(self, protocol, admin, user, log_dirs):
+        self.protocol, self.admin, self.user, self.log_dirs = protocol, admin, user, log_dirs
         self.call = self.connect("admin").call
         self.versions = {protocol.apis[it["ApiKey"]]: range(it["MinVersion"], it["MaxVersion"] + 1)
                          for it in self.call("ApiVersions", 0)["ApiKeys"]}
@@ -164,13 +165,13 @@ def jars():
 
 
 @contextlib.contextmanager
-def kafka(directory):
-    libs = jars()
+def kafka(directory, disks=()):
+    libs, log_dirs = jars(), {it: Path(directory, it) for it in disks}
     java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dlog4j2.level=INFO",
             "-cp", f"{libs}/*"]
     ports, config, log = free_ports(3), Path(directory, "server.properties"), Path(directory, "log")
-    config.write_text(PROPERTIES.format(*ports, directory=directory, user=USER, password=PASSWORD,
-                                        scram=SCRAM))
+    config.write_text(PROPERTIES.format(*ports, user=USER, password=PASSWORD, scram=SCRAM,
+                                        log_dirs=",".join(f"{directory}/{it}" for it in disks or ["data"])))
     peers.run(*java, "kafka.tools.StorageTool", "format", "-t", "b3R0bGEtb3JhY2xlLTAwMQ", "-c", config)
     with log.open("w") as output:
         process = subprocess.Popen([*java, "kafka.Kafka", config], stdout=output, stderr=output)
@@ -179,20 +180,21 @@ def kafka(directory):
         until("Kafka", lambda: process.poll() is not None or "Kafka Server started" in log.read_text())
         if process.poll() is not None:
             fail(f"Kafka did not start:\n{log.read_text()[-3000:]}")
-        yield Server(protocol, (ports[0], None), (ports[1], None))
+        yield Server(protocol, (ports[0], None), (ports[1], None), log_dirs)
     finally:
         process.kill()
         process.wait()
 
 
-def ottla(start_cluster, protocol, secure):
+def ottla(start_cluster, protocol, secure, disks=()):
     port, admin, user = free_ports(2)[0], None, None
     cluster = start_cluster("--nodes", "1", "--base-port", str(port), *["--secure"] * secure)
     if secure:
         certs = Path(cluster.client_config).parent
         admin, user = (ssl.create_default_context(cafile=certs / "ca.crt") for _ in range(2))
         admin.load_cert_chain(certs / "client.crt", certs / "client.key")
-    server = Server(protocol, (port, admin), (port, user))
+    log_dirs = cluster.set_log_dirs(cluster.nodes[0], disks) if disks else {}
+    server = Server(protocol, (port, admin), (port, user), log_dirs)
     server.call("IncrementalAlterConfigs", 1, Resources=[{"ResourceType": 4, "ResourceName": "", "Configs": [
         {"Name": name, "ConfigOperation": 0, "Value": value} for name, value in AS_KAFKA.items()]}])
     if secure:

@@ -14,7 +14,8 @@ READS = ("Describe", "List", "Fetch", "Metadata", "OffsetFetch", "OffsetFor", "C
 
 
 def scenario(function):
-    """Registers a written scenario. Those named `acl_*` run against the closed cluster."""
+    """Registers a written scenario. Those named `acl_*` run against the closed cluster, and those named
+    `disks_*` against one with two log directories."""
     SCENARIOS[function.__name__] = function
     return function
 
@@ -40,6 +41,9 @@ class Session:
         self.name, self.servers, self.tally, self.pick = name, servers, tally, pick
         self.prefix = f"s{next(tally.sessions)}-"
         self.names = [Names(self.prefix, it.protocol.apis) for it in servers]
+        for server, names in zip(servers, self.names):
+            for directory, path in server.log_dirs.items():
+                names.learn("directory", str(path), f"<directory {directory}>")
         self.who, self.connections, self.history, self.diverged = "admin", {}, [], False
 
     def __truediv__(self, name):

@@ -15,6 +15,8 @@ from oracle import generator, servers
 from oracle.compare import KINDS
 from oracle.session import SCENARIOS, Over, Session, Tally, Unlisted
 
+DISKS = ("a", "b")
+
 for area in ("cluster", "configs", "records", "groups"):
     importlib.import_module(f"oracle.scenarios_{area}")
 
@@ -53,11 +55,15 @@ def test_same_answers(directory, start_cluster, pytestconfig, seconds, requests)
                               seconds=given.seconds or seconds, requests=requests)
     tally, passed, failures = Tally(options.triage), 0, []
 
-    with servers.kafka(directory) as kafka:
+    (directory / "disks").mkdir()
+    with servers.kafka(directory) as kafka, servers.kafka(directory / "disks", DISKS) as kafka_with_disks:
         ottla, closed = (servers.ottla(start_cluster, kafka.protocol, secure) for secure in (False, True))
+        pairs = {"acl": (kafka, closed),
+                 "disks": (kafka_with_disks, servers.ottla(start_cluster, kafka.protocol, True, DISKS))}
         began = time.monotonic()
         for name, case, function, pick in itertools.chain(written(options), generated(options, tally)):
-            session = Session(case, (kafka, closed if "acl" in case.split("_") else ottla), tally, pick)
+            pair = next((pairs[it] for it in case.split("_") if it in pairs), (kafka, ottla))
+            session = Session(case, pair, tally, pick)
             try:
                 with contextlib.closing(session), contextlib.suppress(Over):
                     function(session)

@@ -400,7 +400,8 @@ fn hand_over(
         let Ok(id) = topic_id_partition(&ack.topic_id, ack.partition, "acks") else {
             continue;
         };
-        link.synced(id, Offset(ack.durable_end));
+        let producers = &broker.manager.producer_latency;
+        link.synced(id, Offset(ack.durable_end), producers);
         if let Some(replica) = broker.manager.get(id) {
             replica.step(Input::FollowerAck(FollowerAck {
                 follower,

@@ -103,15 +103,22 @@ pub async fn alter(call: Call, request: AlterReplicaLogDirsRequest) -> Answer {
         Err(MoveError::NoReplica) => REPLICA_NOT_AVAILABLE,
         Err(MoveError::Other(error)) => number(error.code),
     });
-    let results = topics().map(|(_, topic)| {
-        let partitions = topic.partitions.iter().zip(&mut codes);
-        let partitions = partitions.map(|(partition, error_code)| AlteredLogDirPartition {
-            partition_index: *partition,
+    // As in Kafka, a partition that is named twice has one result, the last.
+    let mut by_topic: BTreeMap<&str, BTreeMap<i32, i16>> = BTreeMap::new();
+    for (_, topic) in topics() {
+        for (partition, code) in topic.partitions.iter().zip(&mut codes) {
+            let partitions = by_topic.entry(&topic.topic).or_default();
+            partitions.insert(*partition, code);
+        }
+    }
+    let results = by_topic.into_iter().map(|(topic, partitions)| {
+        let altered = |(partition_index, error_code)| AlteredLogDirPartition {
+            partition_index,
             error_code,
-        });
+        };
         AlteredLogDirTopic {
-            topic_name: topic.topic.clone(),
-            partitions: partitions.collect(),
+            topic_name: Text::from(topic.to_owned()),
+            partitions: partitions.into_iter().map(altered).collect(),
         }
     });
     call.answer(&AlterReplicaLogDirsResponse {

@@ -24,15 +24,37 @@ pub struct Stored {
 pub(super) struct Durability {
     /// The ticket of the last change.
     pub issued: u64,
-    flushed: u64,
+    flushed: Flushed,
     mirror: Option<Box<Mirror>>,
 }
 
 /// The second log.
 struct Mirror {
     stored: Stored,
-    flushed: u64,
     has_failed: bool,
+}
+
+/// The tickets that the replica's log and its mirror have reported.
+#[derive(Default)]
+struct Flushed {
+    own: u64,
+    mirror: Option<u64>,
+}
+
+impl Flushed {
+    /// The mirror may report 0 again, which is the ticket of all that was copied to it.
+    fn in_mirror(&mut self, ticket: u64) {
+        self.mirror = self.mirror.map(|known| known.max(ticket));
+    }
+
+    fn end_mirror(&mut self, switches: bool) {
+        let mirror = self.mirror.take().filter(|_| switches);
+        self.own = mirror.unwrap_or(self.own);
+    }
+
+    fn durable(&self) -> u64 {
+        self.own.min(self.mirror.unwrap_or(u64::MAX))
+    }
 }
 
 impl Durability {
@@ -50,8 +72,7 @@ impl Durability {
     }
 
     fn input(&self) -> Input {
-        let mirrored = self.mirror.as_ref().map_or(u64::MAX, |it| it.flushed);
-        let ticket = self.flushed.min(mirrored);
+        let ticket = self.flushed.durable();
         Input::Flushed { ticket }
     }
 }
@@ -94,12 +115,11 @@ impl Replica {
         self.step_with(
             |inner, _| {
                 let durability = &mut inner.durability;
-                let flushed = match &mut durability.mirror {
-                    _ if self.stored.read().dir.id == dir => &mut durability.flushed,
-                    Some(mirror) if mirror.stored.dir.id == dir => &mut mirror.flushed,
+                match &durability.mirror {
+                    _ if self.stored.read().dir.id == dir => durability.flushed.own = ticket,
+                    Some(it) if it.stored.dir.id == dir => durability.flushed.in_mirror(ticket),
                     _ => return None,
-                };
-                *flushed = ticket;
+                }
                 Some(durability.input())
             },
             now,
@@ -123,9 +143,9 @@ impl Replica {
         copy.log.advance_log_start_told(issued, log.log_start())?;
         inner.durability.mirror = Some(Box::new(Mirror {
             stored: copy.clone(),
-            flushed: 0,
             has_failed: false,
         }));
+        inner.durability.flushed.mirror = Some(0);
         Ok(true)
     }
 
@@ -139,10 +159,11 @@ impl Replica {
                     .durability
                     .mirror
                     .take_if(|it| !switches || !it.has_failed)?;
+                inner.durability.flushed.end_mirror(switches);
                 if switches {
                     let mut stored = self.stored.write();
                     mirror.stored.log.set_settings(stored.log.settings());
-                    (*stored, inner.durability.flushed) = (mirror.stored, mirror.flushed);
+                    *stored = mirror.stored;
                     has_switched = true;
                 }
                 Some(inner.durability.input())
@@ -150,5 +171,42 @@ impl Replica {
             now,
         );
         has_switched
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mirrored(own: u64, mirror: u64) -> Flushed {
+        let mirror = Some(mirror);
+        Flushed { own, mirror }
+    }
+
+    #[test]
+    fn a_change_is_durable_when_both_logs_have_it() {
+        let mut flushed = mirrored(7, 0);
+        assert_eq!(flushed.durable(), 0);
+        flushed.in_mirror(5);
+        assert_eq!(flushed.durable(), 5);
+        flushed.in_mirror(9);
+        assert_eq!(flushed.durable(), 7);
+    }
+
+    #[test]
+    fn the_ticket_of_copied_batches_takes_nothing_back() {
+        let mut flushed = mirrored(7, 7);
+        flushed.in_mirror(0);
+        assert_eq!(flushed.durable(), 7);
+    }
+
+    #[test]
+    fn after_a_move_only_the_remaining_log_counts() {
+        for (switches, durable) in [(true, 5), (false, 7)] {
+            let mut flushed = mirrored(7, 5);
+            flushed.end_mirror(switches);
+            flushed.in_mirror(9);
+            assert_eq!(flushed.durable(), durable);
+        }
     }
 }

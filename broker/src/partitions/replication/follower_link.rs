@@ -19,6 +19,7 @@ use crate::base::blocking::read_blocking;
 use crate::partitions::manager::ReplicaManager;
 use crate::partitions::replica::{FollowerRead, Replica};
 use crate::partitions::replication::message::{pieces, portions};
+use crate::partitions::replication::producer_latency::ProducerLatency;
 use crate::partitions::replication::refill::RefillPace;
 
 /// The most bytes that a partition takes in a message besides its batches.
@@ -225,12 +226,13 @@ impl FollowerLink {
     }
 
     /// The follower has synced its log up to `durable_end`.
-    pub fn synced(&self, id: TopicIdPartition, durable_end: Offset) {
+    pub fn synced(&self, id: TopicIdPartition, durable_end: Offset, producers: &ProducerLatency) {
         let now = Instant::now();
         let mut state = self.state.lock();
         let is_synced = |timed: &mut Timed| timed.id == id && timed.offset < durable_end;
         if let Some(timed) = state.timed.take_if(is_synced) {
             self.measures.replication.observe(now - timed.since);
+            producers.sample(now - timed.since, now);
         }
         let has_room = state.refill.synced(id, durable_end, now);
         drop(state);
@@ -307,7 +309,10 @@ impl FollowerLink {
                 continue;
             };
             if let Some(end) = replica.refills_up_to(self.follower, cursor.next) {
-                self.state.lock().refill.grew(id, end);
+                let mut state = self.state.lock();
+                // No producer waits for it.
+                state.timed.take_if(|timed| timed.id == id);
+                state.refill.grew(id, end);
                 refills.push((replica, cursor));
                 continue;
             }
@@ -318,13 +323,17 @@ impl FollowerLink {
         }
         // Room of their own, so that the others cannot keep a refill from ending.
         let mut room = REFILL_MESSAGE_BYTES;
-        let mut held_until = None;
+        let (mut held_until, latency) = (None, &manager.producer_latency);
         for (replica, cursor) in refills {
             let id = replica.id;
             let began = Instant::now();
             let limited = manager.refill_limit.room(began);
             let max_bytes = {
                 let mut state = self.state.lock();
+                state.refill.consider(latency.producers(began));
+                if !state.refill.is_slowest() {
+                    latency.note_fast_refill();
+                }
                 let max_bytes = room.min(state.refill.room(began));
                 let max_bytes = max_bytes.min(limited.unwrap_or(0));
                 if max_bytes == 0 {

@@ -1,8 +1,9 @@
 //! The pace at which a leader refills a follower that is far behind. A refill competes with
 //! producers: for syncs on the same disks, and for the stream and the journal of the follower,
 //! whose other partitions may be in sync. So only a little is sent ahead of what the follower has
-//! synced, and while producers write, the refill pauses after each sync for as long as that took. A
-//! refill always ends: it speeds up if it does not send at least twice as much as producers add.
+//! synced, and while producers write, the refill pauses after each sync. It slows down while their
+//! appends take longer than usual. A refill always ends: it speeds up if it does not send at least
+//! twice as much as producers add.
 //!
 //! Whoever needs the network or the disks for something else limits all refills of a broker
 //! together with a setting of the cluster, and has to leave them enough to end.
@@ -14,17 +15,19 @@ use ottla_model::{Offset, TopicIdPartition};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::producer_latency::{Producers, QUIET};
+
 /// The most bytes that are sent ahead of what the follower has synced, at the slowest pace.
-const UNSYNCED_BYTES: usize = 1024 * 1024;
+const UNSYNCED_BYTES: usize = 256 * 1024;
 /// The longest pause: with [`UNSYNCED_BYTES`], the floor of the pace.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
-/// How long after an append producers still count as writing.
-const QUIET: Duration = Duration::from_millis(100);
 /// The fastest pace, as a multiple of the slowest; there are no pauses at it. It applies while no
 /// producer writes.
-const SPEED_MAX: usize = 4;
+const SPEED_MAX: usize = 16;
+/// The pace while producers feel nothing of it. A pause is then as long as the sync before it.
+const SPEED_NORMAL: usize = 4;
 /// How often the pace is chosen anew.
-const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How much of the limit may be used later than it was granted.
 const LIMIT_CREDIT: Duration = Duration::from_millis(100);
@@ -105,6 +108,8 @@ pub(super) struct RefillPace {
     /// Nothing is sent before this time.
     next_at: Option<Instant>,
     last_append: Option<Instant>,
+    /// Those of the whole broker, at the last look.
+    producers: Producers,
     /// The current pace, as a multiple of the slowest.
     speed: usize,
     reviewed_at: Option<Instant>,
@@ -120,6 +125,7 @@ impl Default for RefillPace {
             unsynced_bytes: 0,
             next_at: None,
             last_append: None,
+            producers: Producers::Quiet,
             speed: 1,
             reviewed_at: None,
             sent: 0,
@@ -144,8 +150,8 @@ impl RefillPace {
 
     /// Whether no producer has written for a while, so that a refill delays nobody.
     fn is_quiet(&self, now: Instant) -> bool {
-        self.last_append
-            .is_none_or(|at| now.saturating_duration_since(at) > QUIET)
+        let is_past = |at| now.saturating_duration_since(at) > QUIET;
+        self.producers == Producers::Quiet && self.last_append.is_none_or(is_past)
     }
 
     /// The end of the pause that [`RefillPace::room`] found.
@@ -156,6 +162,15 @@ impl RefillPace {
     /// A producer wrote to a partition that the follower follows.
     pub fn appended(&mut self, now: Instant) {
         self.last_append = Some(now);
+    }
+
+    /// Notes how the broker's producers fare.
+    pub fn consider(&mut self, producers: Producers) {
+        self.producers = producers;
+    }
+
+    pub fn is_slowest(&self) -> bool {
+        self.speed == 1
     }
 
     /// A partition that is refilled has this high watermark now.
@@ -208,10 +223,11 @@ impl RefillPace {
         true
     }
 
-    /// Sends nothing for so long, or less at a faster pace.
+    /// Sends nothing for so long at the normal pace; longer at a slower one.
     pub fn pause(&mut self, pause: Duration, now: Instant) {
         if self.speed < SPEED_MAX && !pause.is_zero() {
-            let pause = pause.min(PAUSE_MAX) / u32::try_from(self.speed).unwrap_or(1);
+            let scale = (SPEED_NORMAL as f64 / self.speed as f64).powi(2);
+            let pause = pause.mul_f64(scale).min(PAUSE_MAX.mul_f64(scale.min(1.0)));
             self.next_at = self.next_at.max(Some(now + pause));
         }
     }
@@ -224,16 +240,18 @@ impl RefillPace {
         }
     }
 
-    /// Speeds up if the follower gets less than twice what producers add, and slows down otherwise.
+    /// Speeds up if the follower gets less than twice what producers add. Otherwise slows down if
+    /// they are delayed, and else returns to the normal pace.
     fn review(&mut self, now: Instant) {
         let reviewed_at = *self.reviewed_at.get_or_insert(now);
         if now.saturating_duration_since(reviewed_at) < REVIEW_INTERVAL {
             return;
         }
-        let gains = self.sent >= 2 * self.grown;
-        self.speed = match gains {
-            true => (self.speed / 2).max(1),
-            false => (self.speed * 2).min(SPEED_MAX),
+        let delays = self.producers == Producers::Delayed;
+        self.speed = match () {
+            () if self.sent < 2 * self.grown => (self.speed * 2).min(SPEED_MAX),
+            () if delays || self.speed > SPEED_NORMAL => (self.speed / 2).max(1),
+            () => (self.speed + 1).min(SPEED_NORMAL),
         };
         self.reviewed_at = Some(now);
         (self.sent, self.grown) = (0, 0);
@@ -277,6 +295,7 @@ mod tests {
     #[test]
     fn a_refill_pauses_for_as_long_as_a_sync_took_only_while_producers_write() {
         let (mut pace, mut now) = (RefillPace::default(), Instant::now());
+        pace.speed = SPEED_NORMAL;
         send(&mut pace, 0, 0, 100, now);
         now += MS * 7;
         pace.synced(id(0), Offset(10), now);
@@ -341,6 +360,26 @@ mod tests {
             send(&mut pace, 0, 10 * round, 2_000, now);
             now += MS * 100;
         }
-        assert_eq!(pace.speed, 1);
+        assert_eq!(pace.speed, SPEED_NORMAL);
+    }
+
+    #[test]
+    fn a_refill_slows_down_while_producers_are_delayed_also_those_of_other_followers() {
+        let (mut pace, mut now) = (RefillPace::default(), Instant::now());
+        // The room, and the pause after a sync of 2 ms.
+        let mut settled = |producers| {
+            pace.consider(producers);
+            for _ in 0..10 {
+                now += REVIEW_INTERVAL;
+                pace.room(now);
+                send(&mut pace, 0, 0, 100, now);
+                pace.synced(id(0), Offset(10), now + MS * 2);
+            }
+            let pause = pace.paused_until().map(|it| it - (now + MS * 2));
+            (pace.room(now + PAUSE_MAX * 2) / UNSYNCED_BYTES, pause)
+        };
+        assert_eq!(settled(Producers::Writing), (SPEED_NORMAL, Some(MS * 2)));
+        assert_eq!(settled(Producers::Delayed), (1, Some(MS * 32)));
+        assert_eq!(settled(Producers::Quiet), (SPEED_MAX, None));
     }
 }
