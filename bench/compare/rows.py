@@ -73,7 +73,7 @@ def franz(load: str, **options: object) -> Load:
 
 def java_produce(bench: Bench, topic: str, seconds: float) -> Measured:
     """kafka-producer-perf-test. It takes a number of records, not a time."""
-    records = int(seconds * 40_000)
+    records = int(seconds * 25_000)
     out = bench.java("ProducerPerformance", topic, "--num-records", records, "--record-size", KIB,
                      "--throughput", -1)
     return {"records": records, "seconds": records / float(re.findall(r"([\d.]+) records/sec", out)[-1])}

@@ -86,8 +86,9 @@ def main() -> None:
     options = parse()
     data, downloads = options.data.resolve(), ROOT / "target"
     data.mkdir(parents=True, exist_ok=True)
+    needs_java = "kafka" in options.systems or any(name.startswith("java") for name in options.rows)
     tools: dict[str, Any] = {"ottla": str(options.ottla.resolve()), "cores": options.cores,
-                             "kafka": f"{peers.server_jars(downloads)}/*"}
+                             "kafka": f"{peers.server_jars(downloads)}/*" if needs_java else ""}
     franzload = peers.franzload(downloads)
     results: list[report.Result] = []
     for kinds in (PLAIN, TLS):
