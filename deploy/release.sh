@@ -2,7 +2,8 @@
 # Builds everything that a release has for this machine's platform, into target/dist-files/:
 #   deploy/release.sh [BINARY]
 # Without a finished binary, one is built: static on Linux. The Debian package needs dpkg-deb, and the
-# images need a Docker engine; what is left out is named.
+# images need a Docker engine; what is left out is named. With PGO=1, the build is optimised with the
+# profile of pgo.sh.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(dirname "$here")
@@ -17,6 +18,10 @@ else
     # With an explicit target, the flag does not reach proc macros, which cannot be static.
     triple=$(rustc -vV | sed -n 's/^host: //p')
     if [ "$system" = linux ]; then export RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=+crt-static"; fi
+    if [ "${PGO:-}" = 1 ]; then
+        profile=$("$here/pgo.sh")
+        export RUSTFLAGS="${RUSTFLAGS:-} -C profile-use=$profile"
+    fi
     cargo build --manifest-path "$root/Cargo.toml" --target-dir "$target" --target "$triple" \
         --profile dist --locked --bin ottla
     binary=$target/$triple/dist/ottla
