@@ -11,10 +11,10 @@ import time
 from collections import Counter
 from pathlib import Path
 
-from harness import ROOT, TARGET, Writer
+from harness import ROOT, TARGET, Writer, wait_for
 from harness.java import compile_client, kafka_classpath
 
-from delivery.outputs import INPUT, PARTITIONS, audit_output, settle
+from delivery.outputs import INPUT, PARTITIONS, TIMEOUT, audit_output, settle
 
 HERE = Path(__file__).resolve().parent
 
@@ -111,6 +111,11 @@ def test_delivery(start_cluster, seed):
     copiers = [Copier(cluster, command, strategy, name, number)
                for name, (strategy, command) in groups.items() for number in range(COPIES)]
     try:
+        # On a busy machine, a JVM may take longer to start than the kills last.
+        for name in groups:
+            wait_for(f"{name} has joined its group",
+                     lambda name=name: cluster.attempt("group", "describe", f"group-{name}").returncode == 0,
+                     TIMEOUT, 0.5)
         until = time.monotonic() + SECONDS
         writer = Writer(cluster, command=cluster.command("produce", INPUT, "--linger", "20ms"), line=str,
                         burst=1_000, interval=SECONDS * 1_000 / RECORDS, count=RECORDS)
