@@ -17,8 +17,9 @@ fn a_checkpoint_keeps_the_journal_for_a_lane_that_is_behind() {
     };
     let store = try_open(&disk, config).unwrap();
     let [slow, fast] = apart().map(|id| store.get_or_create(id, settings()).unwrap());
-    // Something for the checkpoint.
-    while store.stats().journal_bytes == 0 {
+    // A checkpoint needs a change that the lanes have finished before one of them is held.
+    let is_applied = |stats: StoreStats| stats.journal_bytes > 0 && stats.backlog_bytes == 0;
+    while !is_applied(store.stats()) {
         std::thread::yield_now();
     }
     let hold = disk.hold(Call::Write, &format!("{}/", slow.id()));
