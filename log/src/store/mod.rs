@@ -250,12 +250,15 @@ impl LogStore {
     }
 
     /// The free space of the store's file system, in bytes.
+    ///
+    /// # Errors
+    /// One that [`LogError::is_not_found`] if the store was removed.
     pub fn free_space(&self) -> Result<u64, LogError> {
-        let root = &self.shared.dirs.root;
-        self.shared
-            .disk
-            .free_space(root)
-            .or_log("get the free space of", root)
+        let Shared { disk, dirs, .. } = &*self.shared;
+        let of = |dir| disk.free_space(dir).or_log("get the free space of", dir);
+        // A new log creates the path of the root again, but nothing that of the journal.
+        of(&dirs.journal)?;
+        of(&dirs.root)
     }
 
     /// Changes [`StoreConfig::place_from_bytes`]. Versions before 0.2 do not open a store with
