@@ -179,6 +179,8 @@ pub(crate) struct Shared {
     pub place_from_bytes: AtomicUsize,
     /// The size of the placed batches since the last checkpoint.
     pub placed_bytes: AtomicU64,
+    /// The size of the batches since then that another checkpoint would have let be placed.
+    pub unplaced_bytes: AtomicU64,
     /// The journal may be trimmed up to this position.
     pub trim_to: AtomicU64,
     /// The journal is waiting until it may be trimmed further.
@@ -262,6 +264,7 @@ impl Shared {
             catalog: Mutex::default(),
             journal_end: AtomicU64::new(0),
             placed_bytes: AtomicU64::new(0),
+            unplaced_bytes: AtomicU64::new(0),
             trim_to: AtomicU64::new(0),
             awaits_checkpoint: AtomicBool::new(false),
             awaits_lane: AtomicBool::new(false),
@@ -314,7 +317,9 @@ impl Shared {
         let since = applied.saturating_sub(self.trim_to.load(Ordering::Acquire))
             + self.placed_bytes.load(Ordering::Relaxed);
         let dirty = self.dirty.lock().files.len();
+        let unplaced = self.unplaced_bytes.load(Ordering::Relaxed);
         self.config.is_checkpoint_due(since, dirty)
+            || self.config.is_checkpoint_due_for_placing(unplaced, dirty)
     }
 
     pub fn mark_file(&self, serial: u64, path: &Path) {

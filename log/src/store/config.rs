@@ -81,6 +81,9 @@ const CHECKPOINT_BYTES_PER_FILE: u64 = 256 * 1024;
 /// about ten seconds on a busy disk.
 const JOURNAL_CHECKPOINTS_MAX: u64 = 8;
 
+/// Checkpoints for the sake of placing are at most this many times as frequent as others.
+const EARLY_CHECKPOINTS_MAX: u64 = 64;
+
 /// The maximum number of spare journal files.
 const SPARE_FILES_MAX: usize = 16;
 
@@ -92,6 +95,13 @@ impl StoreConfig {
         let worth_it = CHECKPOINT_BYTES_PER_FILE.saturating_mul(dirty_files as u64);
         let early = worth_it.max(self.checkpoint_bytes / 2);
         journal_bytes >= early.min(self.checkpoint_bytes)
+    }
+
+    /// Whether a checkpoint is due early, because this many bytes were written twice for want of
+    /// one. That happens to new logs and after a truncation.
+    pub(crate) fn is_checkpoint_due_for_placing(&self, unplaced: u64, dirty_files: usize) -> bool {
+        let worth_it = CHECKPOINT_BYTES_PER_FILE.saturating_mul(dirty_files as u64);
+        unplaced > worth_it.max(self.checkpoint_bytes / EARLY_CHECKPOINTS_MAX)
     }
 
     /// The maximum size of the journal since the last checkpoint, in bytes. Further appends wait.
@@ -260,6 +270,17 @@ mod tests {
         assert!(due(128, 12) && !due(127, 12));
         assert!(due(200, 800) && !due(199, 800));
         assert!(due(256, 1_000_000) && !due(255, 1_000_000));
+    }
+
+    #[test]
+    fn a_checkpoint_for_placing_must_save_more_than_it_costs() {
+        let config = StoreConfig {
+            checkpoint_bytes: 256 << 20,
+            ..StoreConfig::default()
+        };
+        let due = |mib: u64, files| config.is_checkpoint_due_for_placing(mib << 20, files);
+        assert!(due(5, 12) && !due(4, 12));
+        assert!(due(201, 800) && !due(200, 800));
     }
 
     #[test]

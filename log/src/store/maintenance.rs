@@ -172,6 +172,7 @@ impl Begun {
         shared
             .placed_bytes
             .fetch_sub(self.placed_bytes, Ordering::Relaxed);
+        shared.unplaced_bytes.store(0, Ordering::Relaxed);
         shared.counters.checkpoints.fetch_add(1, Ordering::Relaxed);
         shared.journal.consumer.set();
         Ok(())

@@ -5,7 +5,7 @@
 //!
 //! Placed batches are found again by their position behind what the log had before. Therefore a log
 //! whose records were truncated or removed otherwise gets no placed batches until a checkpoint
-//! contains its new state.
+//! contains its new state. Large appends to such a log make that checkpoint due early.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,10 +49,17 @@ pub(super) fn choose(shared: &Shared, items: &[Queued]) -> BTreeMap<TopicIdParti
         }
     }
     let is_reckless = planted::in_disk(&*shared.disk, Bug::PlacedOverThePast);
-    let chosen = logs.into_iter().filter(|(_, it)| {
-        it.bytes >= least && !it.has_other_changes && (is_reckless || it.log.may_place())
-    });
-    chosen.map(|(id, it)| (id, it.from)).collect()
+    logs.retain(|_, it| it.bytes >= least && !it.has_other_changes);
+    let mut chosen = BTreeMap::new();
+    for (id, it) in logs {
+        if is_reckless || it.log.may_place() {
+            chosen.insert(id, it.from);
+        } else {
+            let unplaced = &shared.unplaced_bytes;
+            unplaced.fetch_add(it.bytes as u64, Ordering::Relaxed);
+        }
+    }
+    chosen
 }
 
 /// Makes placed batches durable. The write-back of all files starts before the first wait, so that

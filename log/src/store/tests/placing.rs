@@ -37,6 +37,27 @@ fn large_appends_are_in_their_segment_only_and_survive_a_crash() {
 }
 
 #[test]
+fn large_appends_to_a_new_log_bring_on_the_checkpoint_that_they_need() {
+    let disk = SimDisk::new();
+    let config = StoreConfig {
+        checkpoint_bytes: 64 << 20,
+        ..placing_from(10_000)
+    };
+    let store = try_open(&disk, config).unwrap();
+    let one_segment = LogSettings::default();
+    let log = store.get_or_create(id(1), one_segment).unwrap();
+    for (ticket, base) in (1..).zip(0..60) {
+        log.append(ticket, batch(base, 1, 20_000)).unwrap();
+        assert!(store.told.wait_for(id(1), ticket));
+    }
+    let deadline = Instant::now() + PATIENCE;
+    while !log.may_place() {
+        assert!(Instant::now() < deadline, "no checkpoint is made");
+        std::thread::yield_now();
+    }
+}
+
+#[test]
 fn a_torn_append_leaves_nothing_although_a_checkpoint_has_a_part_of_it() {
     let disk = SimDisk::new();
     let store = try_open(&disk, placing_from(0)).unwrap();
