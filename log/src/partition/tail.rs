@@ -7,6 +7,9 @@ use ottla_model::Offset;
 
 use crate::segment::BatchMeta;
 
+/// A reader's position is first looked for among this many batches at the end.
+const NEWEST_BATCHES: usize = 8;
+
 /// A batch in memory.
 #[derive(Debug, Clone)]
 pub(crate) struct CachedBatch {
@@ -37,9 +40,13 @@ impl Tail {
 
     /// The batches from the one that contains `from`.
     pub fn from(&self, from: Offset) -> impl Iterator<Item = &CachedBatch> {
-        let first = self
-            .batches
-            .partition_point(|batch| batch.meta.next <= from);
+        let is_before = |batch: &CachedBatch| batch.meta.next <= from;
+        // Most readers are at the end, and a binary search would touch memory that is not cached.
+        let mut newest = self.batches.iter().rev().take(NEWEST_BATCHES);
+        let first = match newest.position(is_before) {
+            Some(after) => self.batches.len() - after,
+            None => self.batches.partition_point(is_before),
+        };
         self.batches.range(first..)
     }
 

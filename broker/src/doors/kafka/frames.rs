@@ -3,14 +3,15 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
-use std::pin::pin;
+use std::mem::MaybeUninit;
+use std::pin::Pin;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use ottla_kafka::Message as _;
 use ottla_kafka::messages::produce::ProduceRequest;
 use ottla_model::error::ApiError;
 use ottla_model::limits::CLIENT_MESSAGE_BYTES_MAX;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 
 use crate::base::memory::{CallBudget, Unread};
 
@@ -111,12 +112,15 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Reads the start of a frame. An idle connection has no buffer meanwhile.
     async fn read_start(&mut self) -> io::Result<usize> {
         poll_fn(|context| {
-            self.buffer.reserve(READ_BYTES);
-            let read = pin!(self.stream.read_buf(&mut self.buffer)).poll(context);
-            if read.is_pending() && self.buffer.is_empty() {
+            // On the stack, because most requests are far smaller, and half the reads find nothing.
+            let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
+            let mut read = ReadBuf::uninit(&mut space);
+            let polled = Pin::new(&mut self.stream).poll_read(context, &mut read);
+            if polled.is_pending() && self.buffer.is_empty() {
                 self.buffer = BytesMut::new();
             }
-            read
+            self.buffer.extend_from_slice(read.filled());
+            polled.map_ok(|()| read.filled().len())
         })
         .await
     }

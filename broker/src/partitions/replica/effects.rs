@@ -174,7 +174,7 @@ impl Replica {
     /// they were decided; the partition may already be in a later one.
     pub(super) fn run_unordered(
         &self,
-        effects: Vec<Effect>,
+        effects: impl Iterator<Item = Effect>,
         replies: Vec<DueReply>,
         links: &[Arc<FollowerLink>],
         leader_epoch: LeaderEpoch,

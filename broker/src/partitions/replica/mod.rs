@@ -8,6 +8,7 @@ mod read;
 mod storage;
 mod waiters;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -42,6 +43,14 @@ use crate::partitions::DamageFound;
 use crate::partitions::isr::IsrUpdates;
 use crate::partitions::pending::PendingAppends;
 use crate::partitions::replication::{FollowerLink, LeaderLinks};
+
+/// The capacity that [`EFFECTS`] keeps.
+const EFFECTS_KEPT: usize = 64;
+
+thread_local! {
+    /// An empty list for the effects of the next step. A record takes ten steps in a cluster.
+    static EFFECTS: Cell<Vec<Effect>> = const { Cell::new(Vec::new()) };
+}
 
 /// The parts that all replicas of a broker share.
 pub struct ReplicaContext {
@@ -141,7 +150,6 @@ impl Replica {
         input: impl FnOnce(&mut Inner, Instant) -> Option<Input>,
         now: Instant,
     ) -> bool {
-        let mut effects = Vec::new();
         let mut inner = self.inner.lock();
         if inner.broken {
             return false;
@@ -149,6 +157,7 @@ impl Replica {
         let Some(input) = input(&mut inner, now) else {
             return false;
         };
+        let mut effects = EFFECTS.take();
         inner.core.step(now, input, &mut effects);
         self.run_ordered(&mut inner, &mut effects);
         let links = self.links_to_wake(&inner, &effects);
@@ -160,7 +169,9 @@ impl Replica {
         }
         let leader_epoch = inner.core.leader_epoch();
         drop(inner);
-        self.run_unordered(effects, replies, &links, leader_epoch);
+        self.run_unordered(effects.drain(..), replies, &links, leader_epoch);
+        effects.shrink_to(EFFECTS_KEPT);
+        EFFECTS.set(effects);
         true
     }
 

@@ -410,7 +410,7 @@ impl FollowerLink {
         self.measures.replicated_out.inc_by(bytes as u64);
         let compacted_offset = replica.all_compacted_to().0;
         let mut room = 0;
-        for portion in portions(batches, from, next) {
+        for portion in portions(&batches, from, next) {
             room += portion.batches.len() + ITEM_OVERHEAD;
             message.push(v1::ReplicaData {
                 high_watermark: high_watermark.0,

@@ -4,7 +4,6 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use ottla_model::Offset;
-use ottla_model::batch::joined;
 use ottla_proto::v1;
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
@@ -74,28 +73,23 @@ pub(super) struct Portion {
 /// Splits the batches of a read from `from` up to `to`: large batches are portions of their own,
 /// and small ones are joined. There is at least one portion, and together they cover the same
 /// range.
-pub(super) fn portions(batches: Vec<Bytes>, from: Offset, to: Offset) -> Vec<Portion> {
-    let mut grouped: Vec<Vec<Bytes>> = Vec::new();
-    let mut group_bytes = usize::MAX;
-    for batch in batches {
-        match grouped.last_mut() {
-            Some(group) if group_bytes.saturating_add(batch.len()) < LARGE_BYTES => {
-                group_bytes += batch.len();
-                group.push(batch);
-            }
-            _ => {
-                group_bytes = batch.len();
-                grouped.push(vec![batch]);
-            }
-        }
-    }
-    let mut portions: Vec<Portion> = Vec::with_capacity(grouped.len().max(1));
-    let mut at = from;
-    for group in grouped {
-        let end = end_of(&group).unwrap_or(to);
-        let batches = joined(group);
+pub(super) fn portions(batches: &[Bytes], from: Offset, to: Offset) -> Vec<Portion> {
+    let mut portions: Vec<Portion> = Vec::new();
+    let (mut at, mut rest) = (from, batches);
+    while !rest.is_empty() {
+        let mut bytes = 0;
+        let small = rest.iter().take_while(|batch| {
+            bytes += batch.len();
+            bytes < LARGE_BYTES
+        });
+        let group;
+        (group, rest) = rest.split_at(small.count().max(1));
+        let end = end_of(group).unwrap_or(to);
         portions.push(Portion {
-            batches,
+            batches: match group {
+                [batch] => batch.clone(),
+                _ => Bytes::from(group.concat()),
+            },
             from: at,
             to: end,
         });
@@ -177,7 +171,7 @@ mod tests {
             .zip(sizes)
             .map(|(n, size)| batch(2 * n, size))
             .collect();
-        let portions = portions(batches.clone(), Offset(0), Offset(20));
+        let portions = portions(&batches, Offset(0), Offset(20));
         let ranges: Vec<_> = portions
             .iter()
             .map(|part| (part.from.0, part.to.0))
@@ -195,6 +189,6 @@ mod tests {
             from: Offset(4),
             to: Offset(9),
         };
-        assert_eq!(portions(Vec::new(), Offset(4), Offset(9)), [expected]);
+        assert_eq!(portions(&[], Offset(4), Offset(9)), [expected]);
     }
 }
