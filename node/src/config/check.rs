@@ -393,7 +393,7 @@ fn log(file: &ConfigFile, machine: Machine) -> Result<LogSettings, Problem> {
             "log.tail_cache_bytes",
             given.tail_cache_bytes.unwrap_or(machine.tail_cache_bytes()),
             limits::ORDINARY_BATCH_BYTES_MAX as u64,
-            1_024 * GIB,
+            file.node.memory_bytes.unwrap_or(u64::MAX).min(1_024 * GIB),
         )?,
         disk_reserve_bytes: within(
             "log.disk_reserve_bytes",
@@ -439,6 +439,11 @@ fn log_dirs(file: &ConfigFile) -> Result<Vec<PathBuf>, Problem> {
         }
         if dirs[..index].contains(dir) {
             return problem(KEY, format!("{} is listed twice", dir.display()));
+        }
+        let mut others = dirs.iter().chain(&file.node.data_dir);
+        if let Some(other) = others.find(|it| dir.starts_with(it.join("broker"))) {
+            let (dir, other) = (dir.display(), other.display());
+            return problem(KEY, format!("{dir} is among the broker's files in {other}"));
         }
     }
     Ok(dirs)

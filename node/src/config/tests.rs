@@ -87,6 +87,26 @@ fn a_controller_must_be_among_the_controllers_and_a_broker_must_not() {
 }
 
 #[test]
+fn a_log_directory_may_be_below_another_but_not_among_its_files() {
+    let with = |dirs: &str| format!("{MINIMAL}[log]\ndirs = {dirs}\n");
+    assert!(parse(&with(r#"["/a", "/a/b", "/var/lib/ottla/disk"]"#)).is_ok());
+    assert!(refusal(&with(r#"["/a", "/a/"]"#)).contains("listed twice"));
+    for dirs in [r#"["/a/broker/b", "/a"]"#, r#"["/var/lib/ottla/broker"]"#] {
+        assert!(refusal(&with(dirs)).contains("is among the broker's files in"));
+    }
+}
+
+#[test]
+fn the_tail_cache_must_fit_into_the_memory_that_is_given() {
+    let text = MINIMAL.replace("[node]", "[node]\nmemory_bytes = 100_000_000");
+    let with = |bytes: u64| format!("{text}[log]\ntail_cache_bytes = {bytes}\n");
+    assert!(parse(&with(50_000_000)).is_ok());
+    assert!(
+        refusal(&with(200_000_000)).contains("log.tail_cache_bytes: 200000000 is out of range")
+    );
+}
+
+#[test]
 fn controllers_have_unique_ids_and_addresses() {
     let twice = format!("{MINIMAL}[[controllers]]\nid = 1\naddress = \"two:9093\"\n");
     assert!(refusal(&twice).starts_with("ottla.toml:12: controllers[1].id: 1 is listed twice"));
