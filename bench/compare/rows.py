@@ -12,7 +12,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import idle
 import machine
+import profiles
 from systems import System
 
 KIB = 1024
@@ -140,13 +142,22 @@ class Turn:
     resident_mib: float
     # The share of the servers' CPU time, by the name of a thread.
     threads: dict[str, float] = field(default_factory=dict)
+    # The share of the machine's time, by the kind of work. Empty unless the turn was profiled.
+    profile: dict[str, float] = field(default_factory=dict)
 
 
-def turn(row: Row, bench: Bench, topic: str, seconds: float) -> Turn:
+# Runs a turn of so many seconds, with a profile or without.
+Run = Callable[[float, bool], Turn]
+
+
+def turn(row: Row, bench: Bench, topic: str, seconds: float, profiled: bool) -> Turn:
     system: System = bench.system
-    os.sync()
+    idle.wait()
     before, threads = system.cpu_seconds(), machine.thread_seconds(system.nodes[0].pid)
-    measured = row.load(bench, topic, seconds)
+    with contextlib.ExitStack() as stack:
+        servers = {node.pid for node in system.nodes}
+        profile = stack.enter_context(profiles.recorded(servers)) if profiled else {}
+        measured = row.load(bench, topic, seconds)
     cpu, began = system.cpu_seconds() - before, time.monotonic()
     after = machine.thread_seconds(system.nodes[0].pid)
     os.sync()
@@ -155,21 +166,21 @@ def turn(row: Row, bench: Bench, topic: str, seconds: float) -> Turn:
     rate = measured["records"] / measured["seconds"]
     value = {"MB/s": rate * row.record_bytes / 1e6, "records/s": rate, "ms": measured.get("p99_ms", 0)}
     return Turn(value[row.unit], cpu * 1e6 / measured["records"], time.monotonic() - began,
-                system.resident_mib(), {name: it / total for name, it in used.items()})
+                system.resident_mib(), {name: it / total for name, it in used.items()}, profile)
 
 
 @contextlib.contextmanager
-def turns(row: Row, bench: Bench) -> Iterator[Callable[[float], Turn]]:
+def turns(row: Row, bench: Bench) -> Iterator[Run]:
     """Runs turns of a row. Writers of large amounts get a new topic each time, which frees the space."""
     if row.reads or row.partitions > 12 or row.unit == "records/s":
         with bench.topic(row.partitions) as topic:
             if row.reads:
                 bench.franz("produce", topic, seconds=FILL_SECONDS)
-            yield lambda seconds: turn(row, bench, topic, seconds)
+            yield lambda seconds, profiled: turn(row, bench, topic, seconds, profiled)
         return
 
-    def on_new_topic(seconds: float) -> Turn:
+    def on_new_topic(seconds: float, profiled: bool) -> Turn:
         with bench.topic(row.partitions) as topic:
-            return turn(row, bench, topic, seconds)
+            return turn(row, bench, topic, seconds, profiled)
 
     yield on_new_topic

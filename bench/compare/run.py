@@ -9,15 +9,15 @@ import contextlib
 import dataclasses
 import json
 import sys
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import encrypted
+import idle
 import machine
 import peers
 import report
-from rows import ON_REQUEST, ONLY_OTTLA, ROWS, Bench, Turn, turns
+from rows import ON_REQUEST, ONLY_OTTLA, ROWS, Bench, Run, Turn, turns
 from systems import NODES, Kafka, Ottla
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -44,6 +44,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, default=20, help="the length of a turn")
     parser.add_argument("--warm-ups", type=int, default=20, help="the most turns of a row that warm Kafka up")
     parser.add_argument("--cores", type=int, help="node.cores of Ottla's nodes")
+    parser.add_argument("--profile", action="store_true", help="add a turn of Ottla under perf to each row")
     parser.add_argument("--json", type=Path, help="a file for the figures of every turn")
     options = parser.parse_args()
     for name in {*options.rows, *options.systems} - {*ROWS, *PLAIN}:
@@ -51,10 +52,10 @@ def parse() -> argparse.Namespace:
     return options
 
 
-def warm_up(name: str, run: Callable[[float], Turn], options: argparse.Namespace) -> None:
+def warm_up(name: str, run: Run, options: argparse.Namespace) -> None:
     unit, best = ROWS[name].unit, 0.0
     for _ in range(options.warm_ups):
-        turn = run(options.seconds)
+        turn = run(options.seconds, False)
         compiling = sum(share for thread, share in turn.threads.items() if "Compiler" in thread)
         print(f"{name}, kafka warms up: {turn.value:.1f} {unit}, {compiling:.0%} compiling", file=sys.stderr)
         score = 1 / turn.value if unit == "ms" else turn.value
@@ -64,8 +65,10 @@ def warm_up(name: str, run: Callable[[float], Turn], options: argparse.Namespace
     print(f"{name}: Kafka may not be warm after {options.warm_ups} turns", file=sys.stderr)
 
 
-def measure(name: str, benches: dict[str, Bench], options: argparse.Namespace) -> dict[str, list[Turn]]:
+def measure(name: str, benches: dict[str, Bench], options: argparse.Namespace) -> report.Result:
     row = ROWS[name]
+    idle.wait()
+    disk = machine.write_speed(options.data)
     with contextlib.ExitStack() as stack:
         run = {system: stack.enter_context(turns(row, bench)) for system, bench in benches.items()
                if system == "ottla" or name not in ONLY_OTTLA}
@@ -75,11 +78,12 @@ def measure(name: str, benches: dict[str, Bench], options: argparse.Namespace) -
         for number in range(options.rounds):
             # Every other round runs backwards, so that no system always follows the other.
             for system in list(run)[::-1] if number % 2 else run:
-                turn = run[system](options.seconds)
+                turn = run[system](options.seconds, False)
                 done[system].append(turn)
                 print(f"{name}, {system}: {turn.value:.1f} {row.unit}, {turn.cpu_us_per_record:.2f} µs",
                       file=sys.stderr)
-        return done
+        profile = run["ottla"](options.seconds, True).profile if options.profile and "ottla" in run else {}
+        return report.Result(row, disk, done, profile)
 
 
 def main() -> None:
@@ -104,8 +108,8 @@ def main() -> None:
                                      franzload, tools["kafka"], user)
                        for number, system in enumerate(options.systems)}
             for name in names:
-                disk = machine.write_speed(data)
-                results.append(report.Result(ROWS[name], disk, measure(name, benches, options)))
+                results.append(measure(name, benches, options))
+                print(report.table(results[-1:]), file=sys.stderr)
     print(f"{machine.description()}\n\n{report.table(results)}")
     if options.json:
         options.json.write_text(json.dumps({
