@@ -33,6 +33,7 @@ pub(super) struct Bell {
 struct Rung {
     due: bool,
     requested: bool,
+    deleted: bool,
     stop: bool,
 }
 
@@ -46,6 +47,12 @@ impl Bell {
     /// Requests a checkpoint, due or not.
     pub fn request(&self) {
         self.state.lock().requested = true;
+        self.signal.set();
+    }
+
+    /// A log was deleted. Its files need not wait for a checkpoint.
+    pub fn deleted(&self) {
+        self.state.lock().deleted = true;
         self.signal.set();
     }
 
@@ -102,6 +109,10 @@ impl Unit for Maintenance {
             .next_at
             .saturating_duration_since(shared.config.scheduler.now());
         if !rung.due && !rung.requested && !left.is_zero() {
+            if rung.deleted {
+                shared.remove_discarded();
+                return Next::Now;
+            }
             return Next::OnSignal(Some(left));
         }
         self.next_at = next_checkpoint_at(shared);

@@ -187,7 +187,9 @@ impl LogStore {
     /// Deletes a log if it exists. Returns when the deletion is durable and no start can restore
     /// the log. Blocks.
     pub fn delete(&self, id: TopicIdPartition) -> Result<(), LogError> {
-        self.remove(id, Op::Delete)
+        self.remove(id, Op::Delete)?;
+        self.bell.deleted();
+        Ok(())
     }
 
     /// Moves a log's files out of the store and keeps them; returns their path. The log can be

@@ -186,10 +186,11 @@ impl Worker {
         }
     }
 
-    /// Discards a file, so that a checkpoint is followed by a removal, whose end can be seen.
+    /// Discards a file, so that a checkpoint or a deletion is followed by a visible removal.
     fn waste(&mut self, store: &Store, disk: &SimDisk) -> Result<(), LogError> {
         self.together(store, disk, |it| it.append_one(store, WASTE).map(drop))?;
-        store.delete(id(WASTE))?;
+        let log = store.get_or_create(id(WASTE), settings())?;
+        log.restart_at(log.log_end() + 1)?;
         self.settle(store)
     }
 
@@ -266,6 +267,9 @@ impl Worker {
     }
 
     fn alone(&mut self, store: &Store, disk: &SimDisk, step: &Step) -> Result<(), LogError> {
+        let discarded = Path::new(DIR).join("discarded");
+        let is_empty = || disk.list(&discarded).is_ok_and(|names| names.is_empty());
+        let wait_for_removal = || store.wait_until("the discarded files", is_empty);
         match step {
             Step::WaitFor { .. } | Step::Settle => Ok(()),
             Step::Checkpoint | Step::RequestCheckpoint => {
@@ -276,10 +280,13 @@ impl Worker {
                 // The journal releases files before it writes.
                 self.settle(store)?;
                 hold.release();
-                let discarded = Path::new(DIR).join("discarded");
-                store.wait_until("the discarded files", || {
-                    disk.list(&discarded).is_ok_and(|names| names.is_empty())
-                })
+                wait_for_removal()
+            }
+            Step::Delete { log } if store.get(id(log % LOGS)).is_some() => {
+                self.waste(store, disk)?;
+                self.step(store, step)?;
+                store.wait_until("the segments", || store.stats().backlog_bytes == 0)?;
+                wait_for_removal()
             }
             step => {
                 self.step(store, step)?;

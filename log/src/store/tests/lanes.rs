@@ -40,6 +40,25 @@ fn a_checkpoint_keeps_the_journal_for_a_lane_that_is_behind() {
     assert_eq!(apart().map(read), [1, 100]);
 }
 
+#[test]
+fn the_space_of_a_deleted_log_is_freed_without_a_checkpoint() {
+    let disk = SimDisk::new();
+    let store = open(&disk);
+    let log = store.get_or_create(id(1), settings()).unwrap();
+    log.append(1, batch(0, 1, 100)).unwrap();
+    wait_until_on_disk(&log);
+    wait_for_checkpoint(&store);
+    store.delete(id(1)).unwrap();
+    let (discarded, deadline) = (Path::new(DIR).join("discarded"), Instant::now() + PATIENCE);
+    while !disk.list(&discarded).unwrap().is_empty() {
+        assert!(Instant::now() < deadline, "the files stay");
+        std::thread::yield_now();
+    }
+    crash(&disk, store);
+    let store = open(&disk);
+    assert!(store.get(id(1)).is_none() && store.damage().logs.is_empty());
+}
+
 fn lingering() -> StoreConfig {
     StoreConfig {
         linger: Duration::from_secs(3_600),
