@@ -188,10 +188,11 @@ impl Worker {
 
     /// Discards a file, so that a checkpoint or a deletion is followed by a visible removal.
     fn waste(&mut self, store: &Store, disk: &SimDisk) -> Result<(), LogError> {
-        self.together(store, disk, |it| it.append_one(store, WASTE).map(drop))?;
-        let log = store.get_or_create(id(WASTE), settings())?;
-        log.restart_at(log.log_end() + 1)?;
-        self.settle(store)
+        self.together(store, disk, |it| {
+            it.append_one(store, WASTE)?;
+            let log = store.get_or_create(id(WASTE), settings())?;
+            log.restart_at(log.log_end() + 1)
+        })
     }
 
     fn append_mark(&mut self, store: &Store) -> Result<u64, LogError> {
@@ -277,8 +278,8 @@ impl Worker {
                 let hold = disk.hold(Call::Unlink, "discarded");
                 store.checkpoint()?;
                 store.wait_until("the removal", || hold.is_reached())?;
-                // The journal releases files before it writes.
-                self.settle(store)?;
+                // The journal releases files before it writes, or after that if it begins a file.
+                self.together(store, disk, |_| Ok(()))?;
                 hold.release();
                 wait_for_removal()
             }
