@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use ottla_model::error::ApiError;
-use ottla_model::{BrokerEpoch, DirectoryId, NodeId};
+use ottla_model::{BrokerEpoch, DirectoryId, ErrorCode, NodeId};
 use ottla_proto::v1;
 use ottla_proto::v1::control_request::Message as Say;
 use ottla_proto::v1::control_response::Message as Hear;
@@ -273,7 +273,7 @@ impl Registration {
         let registered = match answer.and_then(|answer| answer.message) {
             Some(Hear::Registered(registered)) => registered,
             Some(Hear::NotActive(other)) => return Ended::NotActive(other.active_id.map(NodeId)),
-            Some(Hear::Refused(error)) => return Ended::Refused(ApiError::from(&error)),
+            Some(Hear::Refused(error)) => return self.refused(ApiError::from(&error)),
             _ => {
                 return Ended::Broken(Status::internal(
                     "unexpected response type from the controller",
@@ -310,6 +310,17 @@ impl Registration {
             silence: Duration::from_millis(u64::from(session_timeout)),
         };
         self.beat(stream, sender, image, interval, patience).await
+    }
+
+    /// Once this run was registered, a controller of another cluster is the one that is misplaced.
+    /// It counts as unreachable, so that it cannot stop every broker.
+    fn refused(&self, error: ApiError) -> Ended {
+        match (error.code, self.epoch()) {
+            (ErrorCode::InconsistentClusterId, Some(_)) => Ended::Broken(Status::unavailable(
+                "it belongs to another cluster than this broker",
+            )),
+            _ => Ended::Refused(error),
+        }
     }
 
     fn message(&self, image: &ImageStore) -> v1::BrokerRegistration {

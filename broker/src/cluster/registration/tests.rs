@@ -22,10 +22,12 @@ struct Seen {
     on_disk: Option<BrokerEpoch>,
 }
 
-/// A controller that grants one epoch and looks into the broker's directory.
+/// A controller that grants one epoch and looks into the broker's directory. It answers the second
+/// registration as a controller of another cluster would.
 struct FakeController {
     dir: PathBuf,
     seen: mpsc::Sender<Seen>,
+    registrations: AtomicU32,
 }
 
 fn granted(response: Hear) -> Result<v1::ControlResponse, Status> {
@@ -56,6 +58,11 @@ macro_rules! not_part_of_the_fake {
                 let Some(Say::Registration(registration)) = first else {
                     return Err(Status::invalid_argument("no registration"));
                 };
+                if self.registrations.fetch_add(1, Ordering::Relaxed) == 1 {
+                    let error = ApiError::new(ErrorCode::InconsistentClusterId, "another cluster");
+                    let answer = granted(Hear::Refused((&error).into()));
+                    return Ok(Response::new(stream::iter([answer]).boxed()));
+                }
                 let (dir, seen) = (self.dir.clone(), self.seen.clone());
                 let answer = granted(Hear::Registered(v1::Registered {
                     broker_epoch: GRANTED.0,
@@ -125,6 +132,7 @@ async fn an_epoch_is_on_disk_before_the_first_beat_and_stated_when_the_broker_re
     let controller = FakeController {
         dir: dir.path().to_owned(),
         seen: sender,
+        registrations: AtomicU32::new(0),
     };
     let config = config(dir.path(), identity.clone(), listen(controller).await);
     let image = Arc::new(ImageStore::open(Arc::new(RealDisk), dir.path(), identity));
@@ -136,7 +144,8 @@ async fn an_epoch_is_on_disk_before_the_first_beat_and_stated_when_the_broker_re
     );
     let registration = Arc::new(Registration::new(config, None));
     registration.set_ready();
-    let running = tokio::spawn(registration.run(Arc::new(controllers), image, Arc::new(|_| {})));
+    let refused = Arc::new(|error: &ApiError| panic!("the broker would stop: {error}"));
+    let running = tokio::spawn(registration.run(Arc::new(controllers), image, refused));
     let within = Duration::from_secs(30);
     let first = timeout(within, seen.recv()).await.expect("a registration");
     let on_disk = Some(GRANTED);
@@ -147,7 +156,9 @@ async fn an_epoch_is_on_disk_before_the_first_beat_and_stated_when_the_broker_re
             on_disk
         })
     );
-    let again = timeout(within, seen.recv()).await.expect("another");
+    let again = timeout(within, seen.recv())
+        .await
+        .expect("another, despite the controller of another cluster");
     let stated = Some(GRANTED.0);
     assert_eq!(again, Some(Seen { stated, on_disk }));
     running.abort();
