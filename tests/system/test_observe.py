@@ -276,8 +276,9 @@ def test_lost_broker(cluster, prometheus):
     node = cluster.kill(cluster.leading_broker("alone"))
     prometheus.fires("OttlaNodeDown", "OttlaUnderReplicated", "OttlaBrokerFenced",
                      "OttlaWritesRefused", "OttlaOfflinePartitions")
-    if not prometheus.query("kafka_server_replicamanager_underreplicatedpartitions > 0"):
-        fail("an alert for Kafka does not fire")
+    # Kafka's names are scraped by a job of their own, at other moments.
+    wait_for("an alert for Kafka to fire",
+             lambda: prometheus.query("kafka_server_replicamanager_underreplicatedpartitions > 0"))
     cluster.restart(node)
     prometheus.is_quiet()
 

@@ -15,6 +15,8 @@ import org.apache.kafka.common.errors.TimeoutException;
 import org.apache.kafka.common.serialization.*;
 
 public class Application implements ConsumerRebalanceListener {
+    /** What the test reads. Log4j prints the client's errors to System.out, which main redirects. */
+    private static final java.io.PrintStream EVENTS = System.out;
     private final String member;
     private final String output;
     private final Consumer<String, String> consumer;
@@ -36,6 +38,7 @@ public class Application implements ConsumerRebalanceListener {
     }
 
     public static void main(String[] args) {
+        System.setOut(System.err);
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> {
             error.printStackTrace();
             Runtime.getRuntime().halt(1);
@@ -117,6 +120,6 @@ public class Application implements ConsumerRebalanceListener {
     }
 
     private void report(String event, Object detail) {
-        System.out.println(member + " " + event + " " + detail);
+        EVENTS.println(member + " " + event + " " + detail);
     }
 }

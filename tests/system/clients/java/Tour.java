@@ -19,6 +19,8 @@ import org.apache.kafka.common.serialization.*;
 public class Tour {
     static final List<String> CODECS = List.of("none", "gzip", "snappy", "lz4", "zstd");
     static final int EACH = 300;
+    /** What the test reads. Log4j prints the client's errors to System.out, which main redirects. */
+    static final java.io.PrintStream RESULTS = System.out;
     /** A file of properties that say how the user authenticates, or null. */
     static final String LOGIN = System.getenv("LOGIN_PROPERTIES");
 
@@ -192,7 +194,7 @@ public class Tour {
         for (int n = 0; System.nanoTime() < end; n++) {
             String text = "" + n;
             producer.send(new ProducerRecord<>(topic, text, text), (done, error) -> {
-                if (error == null) System.out.println(text);
+                if (error == null) RESULTS.println(text);
             });
             if (n % 10 == 0) Thread.sleep(5);
         }
@@ -220,13 +222,14 @@ public class Tour {
         consumer.subscribe(List.of(topic));
         try {
             while (true)
-                consumer.poll(Duration.ofMillis(200)).forEach(it -> System.out.println(it.value()));
+                consumer.poll(Duration.ofMillis(200)).forEach(it -> RESULTS.println(it.value()));
         } catch (WakeupException stopped) {
             consumer.close();
         }
     }
 
     public static void main(String[] args) throws Exception {
+        System.setOut(System.err);
         if (args[0].equals("tour")) tour(args[1], args[2]);
         else if (args[0].equals("member"))
             member(args[1], args[2], args[3], args.length > 4 ? args[4] : "classic",
