@@ -81,22 +81,22 @@ pub enum Command {
     Produce(produce::ProduceArgs),
     /// Read a topic's records to standard output
     Consume(consume::ConsumeArgs),
-    /// Inspect brokers, empty them and remove them
+    /// Inspect, drain and decommission brokers
     #[command(subcommand)]
     Broker(broker::BrokerCommand),
-    /// Move partitions between brokers
+    /// Reassign partitions: move their replicas between brokers
     #[command(subcommand)]
     Partition(reassign::PartitionCommand),
     /// List the clients that are connected
     #[command(subcommand)]
     Client(client::ClientCommand),
-    /// List, add, remove and explain permissions
+    /// List, add, remove and explain ACLs
     #[command(subcommand)]
     Acl(acl::AclCommand),
-    /// List, add and remove users that log in with a password
+    /// List, add and remove users that log in with a password (SASL/SCRAM and PLAIN)
     #[command(subcommand)]
     User(user::UserCommand),
-    /// List, set and remove limits of what clients may do
+    /// List, set and remove quotas, which throttle clients
     #[command(subcommand)]
     Quota(quota::QuotaCommand),
     /// List, describe, reset and delete consumer groups
@@ -123,7 +123,7 @@ pub enum Command {
     /// Measure the throughput and the latency of a cluster
     #[command(subcommand)]
     Bench(bench::BenchCommand),
-    /// Make certificates for a cluster's nodes and users
+    /// Make a CA, and TLS and mTLS certificates for a cluster's nodes and users
     #[command(subcommand)]
     Certs(certs::CertsCommand),
     /// Inspect the data files of a stopped node

@@ -70,7 +70,12 @@ impl Access {
         force: bool,
     ) -> Result<(), ClientError> {
         let request = v1::AlterAccessRequest { changes, force };
-        let altered = call!(self, "changing permissions", alter_access, request);
+        let altered = call!(
+            self,
+            "changing ACLs, users or quotas",
+            alter_access,
+            request
+        );
         altered.map(|v1::AlterAccessResponse {}| ())
     }
 
@@ -83,7 +88,7 @@ impl Access {
             rules: true,
             ..v1::DescribeAccessRequest::default()
         };
-        let described = call!(self, "listing the rules", describe_access, request);
+        let described = call!(self, "listing the ACLs", describe_access, request);
         Ok(described?.rules)
     }
 

@@ -65,9 +65,9 @@ fn of_certificate(fault: &CertificateError) -> String {
     match fault {
         // The latter is from an authority of the same name.
         Fault::UnknownIssuer | Fault::BadSignature => {
-            "its certificate is from an authority that is not trusted here; \
+            "its certificate is from a CA that is not trusted here; \
                                  `authorities` must name the file with the certificate of the \
-                                 cluster's authority (ssl.truststore.location in client.properties)"
+                                 cluster's CA (ssl.truststore.location in client.properties)"
                 .to_owned()
         }
         Fault::NotValidForNameContext { presented, .. } => {
@@ -132,7 +132,7 @@ fn of_alert(name: &str) -> String {
             "it refuses this client's certificate, which has expired; get a new one".to_owned()
         }
         "UnknownCA" | "BadCertificate" | "CertificateUnknown" | "DecryptError" => {
-            "it refuses this client's certificate; use one from an authority that the cluster \
+            "it refuses this client's certificate; use one from a CA that the cluster \
              trusts"
                 .to_owned()
         }

@@ -154,7 +154,7 @@ pub enum ConsumeError {
         high_watermark: Offset,
     },
     /// The batch at this position is invalid.
-    #[error("the records at offset {offset} of {topic}-{partition} are damaged: {reason}")]
+    #[error("the records at offset {offset} of {topic}-{partition} are corrupt: {reason}")]
     Corrupt {
         /// The topic's name.
         topic: String,
@@ -169,8 +169,8 @@ pub enum ConsumeError {
     /// like that to a topic without validation. Seek to `next_offset` to continue after it.
     #[error(
         "the batch with offsets {base_offset} to {} of {topic}-{partition}, compressed with \
-         {compression}, cannot be unpacked: {reason}; its checksum is valid, so the producer wrote \
-         it like that; reading can continue at offset {next_offset}", next_offset.0 - 1
+         {compression}, cannot be decompressed: {reason}; its checksum is valid, so the producer \
+         wrote it like that; reading can continue at offset {next_offset}", next_offset.0 - 1
     )]
     Unpackable {
         /// The topic's name.

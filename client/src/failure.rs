@@ -133,7 +133,7 @@ fn peer_words(code: Code, text: &str) -> Option<&'static str> {
         Some("its host name cannot be resolved")
     } else if is_foreign.iter().any(|part| text.contains(part)) {
         Some(
-            "the server there is not a broker, or its cluster is closed: it does not speak gRPC \
+            "the server there is not a broker, or its cluster is secured: it does not speak gRPC \
              without encryption",
         )
     } else if code == Code::Unimplemented {

@@ -115,7 +115,7 @@ impl Security {
         }
         Err(format!(
             "credentials are not sent to {endpoint} over a connection that is not encrypted; \
-             encrypt it with the certificate of the cluster's authority"
+             encrypt it with the certificate of the cluster's CA"
         ))
     }
 }

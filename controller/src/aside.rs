@@ -34,7 +34,7 @@ pub fn move_aside(
         return Ok(Some(path));
     }
     tracing::error!(
-        "{KEPT_MAX} damaged directories of this controller are kept already; look at the disk"
+        "{KEPT_MAX} corrupt directories of this controller are kept already; look at the disk"
     );
     Ok(None)
 }

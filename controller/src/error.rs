@@ -31,7 +31,7 @@ pub enum StartError {
         of_cluster: String,
         expected: NodeId,
     },
-    #[error("{} is damaged: {what}; {RESTORE}", path.display())]
+    #[error("{} is corrupt: {what}; {RESTORE}", path.display())]
     Damaged { path: PathBuf, what: String },
     #[error("{} is missing although the directory holds a controller's data; {RESTORE}", path.display())]
     NoIdentity {

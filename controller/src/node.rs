@@ -224,14 +224,14 @@ async fn open(config: ControllerNodeConfig, fatal: OnFatal) -> Result<Opened, St
     };
     let moved = aside::move_aside(&disk, &config.data_dir, &dir);
     let Some(kept) = moved.unwrap_or_else(|error| {
-        tracing::error!(%error, "cannot move the damaged directory aside");
+        tracing::error!(%error, "cannot quarantine the corrupt directory");
         None
     }) else {
         return Err(why);
     };
     tracing::error!(error = &why as &dyn std::error::Error, kept = %kept.display(),
-        "this controller's directory is damaged and was moved aside; the controller joins the quorum \
-         as a new voter");
+        "this controller's directory is corrupt and was quarantined; the controller joins the \
+         quorum as a new voter");
     open_dir(&disk, &dir, config, fatal).await
 }
 

@@ -78,7 +78,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} found damaged data within the last hour"
+          summary: "{{ $labels.instance }} found corrupt data within the last hour"
           runbook: docs/alerts.md#ottlareplicadamaged
 
       - alert: OttlaLogDirOffline

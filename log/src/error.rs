@@ -18,7 +18,7 @@ pub enum LogError {
         #[source]
         source: Arc<io::Error>,
     },
-    #[error("{} is damaged at byte {position}: {what}", path.display())]
+    #[error("{} is corrupt at byte {position}: {what}", path.display())]
     Corrupt {
         path: PathBuf,
         position: u64,
@@ -104,7 +104,7 @@ pub enum ReadError {
     #[error("the offset is outside of the log, which has offsets {log_start} to {log_end}")]
     OutOfRange { log_start: Offset, log_end: Offset },
     /// The bytes on disk are not what was written. They are never returned.
-    #[error("the segment {} is damaged at byte {position}: {what}", path.display())]
+    #[error("the segment {} is corrupt at byte {position}: {what}", path.display())]
     Damaged {
         path: PathBuf,
         position: u64,

@@ -104,8 +104,8 @@ fn sum_up_once(disk: &dyn Disk, dirs: &Dirs, fold: &mut Fold) -> Result<(), LogE
 /// A text that says how many batches of a file are damaged.
 pub fn damaged_batches(count: u64, first_at: u64) -> String {
     match count {
-        1 => format!("the batch at byte {first_at} is damaged"),
-        more => format!("{more} batches are damaged, the first of them at byte {first_at}"),
+        1 => format!("the batch at byte {first_at} is corrupt"),
+        more => format!("{more} batches are corrupt, the first of them at byte {first_at}"),
     }
 }
 

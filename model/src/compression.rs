@@ -18,7 +18,7 @@ pub enum Compression {
 /// Records that could not be decompressed.
 #[derive(Debug, thiserror::Error)]
 pub enum DecompressError {
-    #[error("the {compression} data is damaged")]
+    #[error("the {compression} data is corrupt")]
     Damaged {
         compression: Compression,
         #[source]

@@ -178,7 +178,7 @@ def the_only_copy(cluster, random_of):
         command = cluster.command("cluster", "health")
         health = subprocess.run(command, capture_output=True, text=True)
         if health.returncode == 3 and "alone-0" in health.stdout + health.stderr \
-                and "damaged" in health.stdout + health.stderr:
+                and "corrupt" in health.stdout + health.stderr:
             break
         if time.monotonic() > deadline:
             fail(f"health says of the only copy: {health.stdout}{health.stderr}")

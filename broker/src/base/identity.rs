@@ -44,7 +44,7 @@ pub enum IdentityError {
     )]
     Missing { path: PathBuf },
     #[error(
-        "{} is damaged ({reason}); restore it, or empty the directory to copy its data from the \
+        "{} is corrupt ({reason}); restore it, or empty the directory to copy its data from the \
          other replicas", path.display()
     )]
     Damaged { path: PathBuf, reason: String },
@@ -239,7 +239,7 @@ mod tests {
                 .unwrap_err()
                 .to_string();
             assert!(
-                refused.contains(IDENTITY_FILE) && refused.contains("damaged"),
+                refused.contains(IDENTITY_FILE) && refused.contains("corrupt"),
                 "{refused}"
             );
         }

@@ -171,7 +171,7 @@ impl DiskSpace {
                 Err(error) if error.is_not_found() => {
                     dir.failure.set(format!(
                         "the log directory was removed while it was in use: {}; restore it before \
-                         the next start, or start with an empty one to refill from the other \
+                         the next start, or start with an empty one to re-replicate from the other \
                          replicas",
                         error_chain(&error)
                     ));

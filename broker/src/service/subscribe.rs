@@ -366,7 +366,7 @@ fn decode(
         Some(ApiError::new(ErrorCode::CorruptMessage, message))
     };
     let damaged = |at: Offset, error: &dyn std::fmt::Display| {
-        corrupt(&format!("the records at offset {at} are damaged: {error}"))
+        corrupt(&format!("the records at offset {at} are corrupt: {error}"))
     };
     let mut rest: &[u8] = batches;
     while !rest.is_empty() && end.is_none_or(|end| decoded.next < end) {

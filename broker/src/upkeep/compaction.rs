@@ -160,7 +160,7 @@ impl Compaction {
             Ok(Some(done)) if !done.is_cancelled => {
                 if self.told.is_news(id, done.unreadable_batches) {
                     tracing::warn!(partition = %id, batches = done.unreadable_batches,
-                        "some batches cannot be unpacked; compaction leaves them unchanged");
+                        "some batches cannot be decompressed; compaction leaves them unchanged");
                 }
                 if done.replaced > 0 {
                     tracing::info!(partition = %id, segments = done.replaced, by = done.by,

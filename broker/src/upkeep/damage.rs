@@ -59,7 +59,7 @@ impl DamageReports {
                 }
             }
             if let Err(error) = self.report().await {
-                tracing::warn!(%error, "damaged replicas could not be reported yet");
+                tracing::warn!(%error, "corrupt replicas could not be reported yet");
                 sleep(RETRY_PAUSE).await;
             }
         }
@@ -71,7 +71,7 @@ impl DamageReports {
     ) -> Option<T> {
         let manager = Arc::clone(&self.manager);
         let done = env::spawn_blocking(move || work(&manager)).await;
-        done.inspect_err(|_| tracing::error!("the handling of damaged replicas panicked"))
+        done.inspect_err(|_| tracing::error!("the handling of corrupt replicas panicked"))
             .ok()
     }
 

@@ -20,19 +20,19 @@ use crate::session;
 /// Commands under `ottla acl`.
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
-    /// List the rules, or those that apply to a user or a resource
+    /// List the ACLs, or those that apply to a user or a resource
     List(ListArgs),
-    /// Allow or deny something
+    /// Create ACLs that allow or deny something
     ///
     /// `ottla acl add --allow User:bob --operation read --topic orders --group billing` lets bob
-    /// read the topic as a member of the group. In a closed cluster, everything that no rule
+    /// read the topic as a member of the group. In a secured cluster, everything that no ACL
     /// allows is denied
     Add(AddArgs),
-    /// Remove rules
+    /// Remove ACLs
     ///
-    /// The options of `ottla acl add` name the rules to remove; what is left out matches every rule
+    /// The options of `ottla acl add` name the ACLs to remove; what is left out matches every ACL
     Remove(RemoveArgs),
-    /// Say whether somebody may do something, and which rule decides
+    /// Say whether somebody may do something, and which ACL decides
     Explain(ExplainArgs),
 }
 
@@ -59,7 +59,7 @@ pub struct Named {
     /// Whom to allow it: User:NAME, or User:* for everybody
     #[arg(long, value_name = "PRINCIPAL", value_parser = parse_who)]
     allow: Vec<Who>,
-    /// Whom to deny it, whatever other rules allow
+    /// Whom to deny it, whatever other ACLs allow
     #[arg(long, value_name = "PRINCIPAL", value_parser = parse_who)]
     deny: Vec<Who>,
     /// Only from this IP address
@@ -67,7 +67,7 @@ pub struct Named {
     hosts: Vec<Host>,
     #[command(flatten)]
     resources: Resources,
-    /// All topics whose names begin with this. May be given several times, as the other beginnings
+    /// All topics whose names begin with this. May be given several times, as the other prefixes
     #[arg(long = "topic-prefix", value_name = "BEGINNING")]
     topic_prefixes: Vec<String>,
     /// All consumer groups whose names begin with this
@@ -76,14 +76,14 @@ pub struct Named {
     /// All transactional ids that begin with this
     #[arg(long = "transactional-id-prefix", value_name = "BEGINNING")]
     transactional_id_prefixes: Vec<String>,
-    /// All names are the beginnings of names: --topic orders- stands for orders-eu, too
+    /// All names are prefixes: --topic orders- stands for orders-eu, too
     #[arg(long)]
     prefixed: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct ListArgs {
-    /// Only rules that apply to this user
+    /// Only ACLs that apply to this principal
     #[arg(long, value_name = "PRINCIPAL", value_parser = parse_who)]
     principal: Option<Who>,
     #[command(flatten)]
@@ -105,7 +105,7 @@ pub struct AddArgs {
         value_parser = operation
     )]
     operations: Vec<Operation>,
-    /// Also if you could not change permissions any more afterwards
+    /// Also if you could not change ACLs any more afterwards
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -116,7 +116,7 @@ pub struct AddArgs {
 pub struct RemoveArgs {
     #[command(flatten)]
     named: Named,
-    /// What the rules allow or deny
+    /// What the ACLs allow or deny
     #[arg(
         long = "operation",
         value_name = "OPERATION",
@@ -124,7 +124,7 @@ pub struct RemoveArgs {
         value_parser = operation
     )]
     operations: Vec<Operation>,
-    /// Also if you could not change permissions any more afterwards
+    /// Also if you could not change ACLs any more afterwards
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -357,14 +357,14 @@ async fn add(args: AddArgs) -> CommandResult {
 async fn remove(args: RemoveArgs) -> CommandResult {
     if args.named.names_nothing() && args.operations.is_empty() {
         return Err(CommandError::usage(
-            "say which rules, with the options of `ottla acl add`",
+            "say which ACLs, with the options of `ottla acl add`",
         ));
     }
     let client = session::open(&args.request).await?;
     let mut rules = access::rules(&client).await?;
     rules.retain(|rule| args.named.includes(&args.operations, rule));
     if rules.is_empty() {
-        let reason = anyhow::anyhow!("there is no such rule");
+        let reason = anyhow::anyhow!("there is no such ACL");
         return Err(CommandError::new(Exit::NotFound, reason).advised("`ottla acl list` shows all"));
     }
     let removals = rules.iter().cloned().map(AccessChange::RemoveRule);

@@ -12,21 +12,21 @@ use crate::output::{self, shell_word};
 /// Commands under `ottla certs`.
 #[derive(Debug, Subcommand)]
 pub enum CertsCommand {
-    /// Make a certificate authority
+    /// Make a certificate authority (CA)
     ///
     /// Keep its key, DIR/ca.key, where nobody else can read it: with it, anybody can be made an
-    /// administrator. With --force, the certificates that the authority before has issued are no
+    /// administrator. With --force, the certificates that the previous CA has issued are no
     /// longer valid
     Init(InitArgs),
     /// Make the certificate of a node, in DIR/node-ID
     Node(NodeArgs),
-    /// Make the certificate of a user, in DIR/NAME, with a configuration for clients
+    /// Make the mTLS certificate of a user, in DIR/NAME, with a configuration for clients
     User(UserArgs),
 }
 
 #[derive(Debug, Args)]
 struct FolderArgs {
-    /// The directory of the certificate authority
+    /// The directory of the CA
     #[arg(value_name = "DIR")]
     directory: PathBuf,
     /// Replace files that exist, for instance to renew a certificate
@@ -53,7 +53,7 @@ impl FolderArgs {
 pub struct InitArgs {
     #[command(flatten)]
     folder: FolderArgs,
-    /// How many days the authority is valid
+    /// How many days the CA is valid
     #[arg(long, default_value_t = 3_650, value_parser = days())]
     days: u32,
 }

@@ -31,7 +31,7 @@ pub enum ClusterCommand {
     Describe(RequestArgs),
     /// Change settings of the whole cluster
     Alter(AlterArgs),
-    /// Finish an upgrade: use what the new version brings, once every node runs it
+    /// Finish a rolling upgrade: raise the feature level, once every node runs the new version
     Upgrade(UpgradeArgs),
     /// Check whether a node can stop without making anything unavailable; exits with 3 if not
     CanStop(CanStopArgs),

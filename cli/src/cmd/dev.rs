@@ -51,7 +51,7 @@ pub struct DevArgs {
     /// Run each node as a separate process, which can be killed alone
     #[arg(long)]
     processes: bool,
-    /// Close a new cluster: its connections are encrypted, and clients need a certificate or a
+    /// Secure a new cluster: its connections use TLS, and clients need a certificate (mTLS) or a
     /// password. The certificates are kept with the cluster
     #[arg(long)]
     secure: bool,

@@ -29,9 +29,9 @@ const UNPACKED_MAX: usize = 2 * BATCH_BYTES_MAX;
 /// Commands under `ottla log`.
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
-    /// List the batches of segment files; exits with 3 if one is damaged
+    /// List the batches of segment files; exits with 3 if one is corrupt
     Dump(DumpArgs),
-    /// Check a stopped broker's segments, journal and checkpoint; exits with 3 if one is damaged
+    /// Check a stopped broker's segments, journal and checkpoint; exits with 3 if one is corrupt
     Verify(VerifyArgs),
 }
 
@@ -160,7 +160,7 @@ fn dump(args: &DumpArgs) -> CommandResult {
         ));
     }
     if damaged {
-        return Err(CommandError::condition_told("a batch is damaged"));
+        return Err(CommandError::condition_told("a batch is corrupt"));
     }
     Ok(())
 }
@@ -175,13 +175,13 @@ fn is_segment(path: &Path, summary: &SegmentSummary) -> bool {
 fn verdict(path: &Path, summary: &SegmentSummary) -> String {
     if !is_segment(path, summary) {
         return format!(
-            "not a segment file (*.log), or a damaged one: its {} do not begin with a complete \
+            "not a segment file (*.log), or a corrupt one: its {} do not begin with a complete \
              record batch",
             counted(summary.trailing_bytes, "byte")
         );
     }
     format!(
-        "{} in {}, {} of them damaged, {} after the last one",
+        "{} in {}, {} of them corrupt, {} after the last one",
         counted(summary.batches, "batch"),
         counted(summary.bytes, "byte"),
         summary.invalid,
@@ -507,7 +507,7 @@ fn verify(args: &VerifyArgs) -> CommandResult {
     output::print(args.output.output, &verified, |verified| {
         if verified.findings.is_empty() {
             return format!(
-                "{}: no damage found in {} with {} of {}\n",
+                "{}: no corruption found in {} with {} of {}\n",
                 verified.directory.display(),
                 counted(verified.partitions, "partition"),
                 counted(verified.segments, "segment"),
@@ -520,7 +520,7 @@ fn verify(args: &VerifyArgs) -> CommandResult {
     if verified.findings.is_empty() {
         Ok(())
     } else {
-        Err(CommandError::condition_told("damage was found"))
+        Err(CommandError::condition_told("corruption was found"))
     }
 }
 

@@ -76,8 +76,8 @@ pub struct ApplyArgs {
     /// Wait until all partitions have moved
     #[arg(long)]
     wait: bool,
-    /// How many bytes a second each broker sends at most to replicas that are being filled, such as
-    /// 50MiB or unlimited
+    /// The throttle: how many bytes a second each broker sends at most to replicas that catch up,
+    /// such as 50MiB or unlimited
     ///
     /// Holds for the whole cluster, as the setting leader.replication.throttled.rate. With --wait,
     /// it ends with the moves

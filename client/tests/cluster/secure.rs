@@ -114,7 +114,7 @@ async fn a_refused_certificate_is_told_with_what_to_do() {
             "127.0.0.1",
             other.trust(),
             ClientCertificates::Ignored,
-            "an authority that is not trusted here; `authorities` must name",
+            "a CA that is not trusted here; `authorities` must name",
         ),
         (
             "b1",
@@ -135,7 +135,7 @@ async fn a_refused_certificate_is_told_with_what_to_do() {
                 ..other.issue("ann")
             },
             ClientCertificates::Required,
-            "refuses this client's certificate; use one from an authority",
+            "refuses this client's certificate; use one from a CA",
         ),
     ] {
         let cluster = FakeCluster::start(1);

@@ -166,11 +166,11 @@ pub fn verdict(view: &ClusterView, observed: &Observed) -> Verdict {
         &mut findings,
         FindingKind::Lost,
         &lost,
-        "no complete replica: on every broker that could lead, the data is damaged, lost or \
+        "no complete replica: on every broker that could lead, the data is corrupt, lost or \
          older, or the broker was unregistered. To continue with the data of the first of its \
          brokers that is up, set unclean.leader.election.enable=true on the topic; if that log was \
-         damaged or lost, the partition restarts empty, from offset 0. Otherwise delete the topic. \
-         Damaged logs are kept in broker/log/quarantine of the data directory; `ottla log dump \
+         corrupt or lost, the partition restarts empty, from offset 0. Otherwise delete the topic. \
+         Corrupt logs are kept in broker/log/quarantine of the data directory; `ottla log dump \
          --records` reads them",
     );
     partition_finding(
@@ -466,7 +466,7 @@ impl fmt::Display for Verdict {
         writeln!(f, "{:<20}{}", "under-replicated", self.under_replicated)?;
         writeln!(f, "{:<20}{}", "under min ISR", self.under_min_isr)?;
         if self.open {
-            let text = "open: everybody who reaches a broker may do everything";
+            let text = "unsecured: everybody who reaches a broker may do everything";
             writeln!(f, "{:<20}{text}", "access")?;
         }
         Ok(())
@@ -610,7 +610,7 @@ mod tests {
             [FindingKind::Lost, FindingKind::UnderReplicated]
         );
         let text = one.to_string();
-        for part in ["orders-0", "damaged", "quarantine", "unclean.leader"] {
+        for part in ["orders-0", "corrupt", "quarantine", "unclean.leader"] {
             assert!(text.contains(part), "{text}");
         }
         let in_elr = PartitionView {

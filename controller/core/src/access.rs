@@ -38,7 +38,7 @@ pub(crate) fn alter(
             continue;
         }
         if matches!(change, AccessChange::AddRule(_)) && access.rules.len() >= RULES_MAX {
-            return Err(refused(format!("a cluster has at most {RULES_MAX} rules")));
+            return Err(refused(format!("a cluster has at most {RULES_MAX} ACLs")));
         }
         if matches!(change, AccessChange::SetCredential { .. }) && access.secret.is_empty() {
             // 128 random bits, in the length that the hash takes.

@@ -31,7 +31,7 @@ pub(crate) fn found(
         }
         Some(existing) if existing == cluster_id => {}
         Some(existing) => {
-            let message = format!("the cluster was already founded as {existing}");
+            let message = format!("the cluster was already bootstrapped as {existing}");
             return Err(ApiError::new(ErrorCode::InconsistentClusterId, message));
         }
     }
@@ -162,7 +162,7 @@ fn check_cluster(image: &MetadataImage, request: &RegisterBroker) -> Result<(), 
         }
         None => {
             let message =
-                format!("broker {broker} cannot register: the cluster is not founded yet");
+                format!("broker {broker} cannot register: the cluster is not bootstrapped yet");
             Err(ApiError::new(ErrorCode::NodeStarting, message))
         }
     }

@@ -51,8 +51,8 @@ pub fn setting(before: &Access, change: &AccessChange) -> SettingChange {
 /// The sentence of a change.
 pub fn sentence(name: &str, before: Option<String>, after: Option<String>) -> String {
     match (before, after) {
-        (None, Some(rule)) if name == RULE => format!("a rule was added: {rule}"),
-        (Some(rule), None) if name == RULE => format!("a rule was removed: {rule}"),
+        (None, Some(rule)) if name == RULE => format!("an ACL was added: {rule}"),
+        (Some(rule), None) if name == RULE => format!("an ACL was removed: {rule}"),
         (Some(before), Some(after)) => format!("{name} was changed from {before} to {after}"),
         (None, Some(after)) => format!("{name} was set to {after}"),
         (Some(before), None) => format!("{name} was removed; it was {before}"),

@@ -71,7 +71,7 @@ fn what(event: &v1::HistoryEvent) -> String {
         return set(event, node, setting);
     }
     match event.record.as_str() {
-        "ClusterCreated" => "the cluster was founded".to_owned(),
+        "ClusterCreated" => "the cluster was bootstrapped".to_owned(),
         "ControllerRegistered" => format!("controller {node} registered"),
         "TopicCreated" => {
             let partitions = counted(event.new_partitions, "partition");
@@ -195,7 +195,7 @@ fn reason(cause: Cause, who: Who) -> String {
         Cause::DirectoryOutdated => {
             format!("{} was replaced by an older copy", its("data directory"))
         }
-        Cause::ReplicaDamaged => format!("{it} found its replica damaged and set it aside"),
+        Cause::ReplicaDamaged => format!("{it} found its replica corrupt and quarantined it"),
         other => other.to_string(),
     }
 }

@@ -124,8 +124,8 @@ impl Founding {
         let lost = answers.iter().find(|(_, answer)| answer.lost_state);
         if let Some((other, _)) = lost {
             return format!(
-                "controller {other} lost what it held of a cluster, so none is founded here; waiting \
-                 for the active controller (to begin anew all the same, remove `controller` and \
+                "controller {other} lost what it held of a cluster, so none is bootstrapped here; \
+                 waiting for the active controller (to begin anew all the same, remove `controller` and \
                  `controller-damaged-*` from its data_dir)"
             );
         }
@@ -141,7 +141,8 @@ impl Founding {
         }
         if !all_present {
             return format!(
-                "a cluster is founded once every configured controller is present; waiting for {missing:?}"
+                "a cluster is bootstrapped once every configured controller is present; waiting \
+                 for {missing:?}"
             );
         }
         if self.member.peers.others().any(|other| other < me) {
@@ -149,8 +150,10 @@ impl Founding {
                 .to_owned();
         }
         match self.initialize(answers).await {
-            Ok(()) => "every controller is present and empty; the cluster is founded".to_owned(),
-            Err(error) => format!("the cluster could not be founded: {error}"),
+            Ok(()) => {
+                "every controller is present and empty; the cluster is bootstrapped".to_owned()
+            }
+            Err(error) => format!("the cluster could not be bootstrapped: {error}"),
         }
     }
 

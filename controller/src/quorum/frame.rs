@@ -79,7 +79,7 @@ fn encode(kind: u8, body: &impl Serialize) -> io::Result<Bytes> {
 
 fn decode<T: DeserializeOwned>(body: &[u8]) -> io::Result<T> {
     postcard::from_bytes(body)
-        .map_err(|error| invalid(format!("a frame of the Raft log is damaged: {error}")))
+        .map_err(|error| invalid(format!("a frame of the Raft log is corrupt: {error}")))
 }
 
 fn invalid(message: impl Into<String>) -> io::Error {

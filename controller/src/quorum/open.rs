@@ -153,7 +153,7 @@ pub(super) fn open_snapshots(
         return Err(StartError::Damaged {
             path: dir,
             what: format!(
-                "{damaged} snapshots are damaged, and the log does not reach back to an intact one"
+                "{damaged} snapshots are corrupt, and the log does not reach back to an intact one"
             ),
         });
     }

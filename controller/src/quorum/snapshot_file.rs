@@ -73,7 +73,7 @@ impl SnapshotDir {
             match self.read(&path) {
                 Ok(snapshot) => return Ok((Some(snapshot), damaged)),
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    tracing::error!(path = %path.display(), %error, "a snapshot is damaged; using the previous one");
+                    tracing::error!(path = %path.display(), %error, "a snapshot is corrupt; using the previous one");
                     damaged += 1;
                 }
                 Err(error) => return Err(error),
@@ -177,7 +177,7 @@ fn decode(mut bytes: Bytes) -> io::Result<StoredSnapshot> {
     }
     let meta = bytes.split_to(length);
     let meta = postcard::from_bytes(&meta)
-        .map_err(|error| invalid(&format!("the file's description is damaged: {error}")))?;
+        .map_err(|error| invalid(&format!("the file's description is corrupt: {error}")))?;
     Ok(StoredSnapshot { meta, image: bytes })
 }
 

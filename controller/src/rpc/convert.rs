@@ -91,7 +91,7 @@ pub fn registration(
         static_configs,
     } = wire;
     let not_founded = || {
-        let message = "the cluster is not founded yet; try again later";
+        let message = "the cluster is not bootstrapped yet; try again later";
         ApiError::new(ErrorCode::NodeStarting, message)
     };
     let cluster_id = if cluster_id.is_empty() {
@@ -169,7 +169,7 @@ pub fn report_damage(wire: v1::ReportDamageRequest) -> Converted<Request> {
     };
     let partitions: Vec<_> = partitions.into_iter().map(id).collect::<Converted<_>>()?;
     if all != partitions.is_empty() {
-        let message = "a damage report must either list partitions or set `all`";
+        let message = "a corruption report must either list partitions or set `all`";
         return Err(ApiError::new(ErrorCode::InvalidRequest, message).in_field("partitions"));
     }
     Ok(Request::ReportDamage(ReportDamage {

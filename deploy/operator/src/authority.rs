@@ -130,7 +130,7 @@ impl Authority {
                 after.rotated = security.rotate.clone().unwrap_or_default();
             }
             Step::Promote => {
-                let next = after.next.take().context("no authority takes over")?;
+                let next = after.next.take().context("no CA takes over")?;
                 let validity = validity(security.authority_days, now);
                 after.cross = Some(self.issuer()?.cross_sign(&next.1, validity)?);
                 after.old = Some(std::mem::replace(&mut after.certificate, next.0));

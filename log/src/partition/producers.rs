@@ -183,7 +183,7 @@ impl PartitionLog {
             match self.read_saved(upto, epochs) {
                 Ok(Some(state)) => return Some(SavedProducers { upto, state }),
                 Ok(None) => {
-                    tracing::warn!(id = %self.id, %upto, "a saved state of producers is damaged or belongs to another log; ignored");
+                    tracing::warn!(id = %self.id, %upto, "a saved state of producers is corrupt or belongs to another log; ignored");
                 }
                 Err(error) if error.is_not_found() => {}
                 Err(error) => {

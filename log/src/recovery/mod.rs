@@ -63,7 +63,7 @@ fn set_store_aside(shared: &Shared, why: &str) -> Result<(), LogError> {
     shared.damage.note_all(shared, why)?;
     let target = free_name(shared, &dirs.quarantine, "store")?;
     create_dir_durably(&*shared.disk, &target)?;
-    tracing::error!(why, kept = %target.display(), "the store is damaged; all its logs start empty");
+    tracing::error!(why, kept = %target.display(), "the store is corrupt; all its logs start empty");
     let checkpoint = Checkpoint::path(&dirs.root);
     for path in [&checkpoint, &dirs.journal, &dirs.partitions] {
         let name = path.file_name().unwrap_or_default();
@@ -244,7 +244,7 @@ fn end_log(
     match rebuild(shared, id, folded, placed_durable) {
         Ok(log) => log.apply_set_aside(&target),
         Err(Rebuild::Damaged(why)) => {
-            tracing::warn!(%id, why, "a log that is set aside is damaged");
+            tracing::warn!(%id, why, "a log that is set aside is corrupt");
             shared.move_away(&dir, &target).map(|_| ())
         }
         Err(Rebuild::Failed(error)) => Err(error),
@@ -314,7 +314,7 @@ fn quarantine(shared: &Shared, damaged: &Damaged) -> Result<(), LogError> {
         let target = free_name(shared, &dirs.quarantine, &id.to_string())?;
         shared.damage.note(shared, *id, why)?;
         shared.move_away(&dirs.of(*id), &target)?;
-        tracing::error!(%id, why, kept = %target.display(), "a log is damaged; it starts empty");
+        tracing::error!(%id, why, kept = %target.display(), "a log is corrupt; it starts empty");
     }
     for dir in [&dirs.quarantine, &dirs.partitions] {
         shared.disk.sync_dir(dir).or_log("sync", dir)?;

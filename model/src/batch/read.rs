@@ -16,7 +16,7 @@ use crate::offset::Offset;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoredBatchError {
     /// The bytes are not a valid batch.
-    #[error("the batch is damaged: {0}")]
+    #[error("the batch is corrupt: {0}")]
     Damaged(BatchError),
     /// The checksum is right, but the records cannot be read.
     #[error(transparent)]
@@ -27,9 +27,9 @@ pub enum StoredBatchError {
 /// to a topic that did not validate compressed batches.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the batch with offsets {base_offset} to {}, compressed with {compression}, cannot be unpacked: \
-     {reason}; its checksum is right, so its producer wrote it so; reading can go on at offset \
-     {next_offset}", next_offset.0 - 1
+    "the batch with offsets {base_offset} to {}, compressed with {compression}, cannot be \
+     decompressed: {reason}; its checksum is right, so its producer wrote it so; reading can go on \
+     at offset {next_offset}", next_offset.0 - 1
 )]
 pub struct UnpackableBatch {
     pub base_offset: Offset,

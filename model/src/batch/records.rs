@@ -32,7 +32,7 @@ pub struct Record {
 pub enum RecordsError {
     #[error("the batch is not valid")]
     Batch(#[from] BatchError),
-    #[error("the records could not be unpacked")]
+    #[error("the records could not be decompressed")]
     Decompress(#[from] DecompressError),
     #[error("record {index} is malformed")]
     Record { index: i32 },

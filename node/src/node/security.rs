@@ -161,7 +161,7 @@ impl Security {
                  everything"
             ),
             Some(closed) if closed.settings.mode == SecurityMode::Transition => tracing::warn!(
-                "security.mode is \"transition\": nobody has to authenticate, and what the rules \
+                "security.mode is \"transition\": nobody has to authenticate, and what the ACLs \
                  deny is logged and allowed"
             ),
             Some(_) => {}

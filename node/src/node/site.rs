@@ -119,7 +119,7 @@ impl ottla_http::Node for NodeState {
             match self.visit(visitor).await? {
                 Some(visit) => visit.admit(changes).map_err(|error| denied(&error)),
                 None if changes && !self.is_super_user(visitor) => {
-                    let message = "only super users may change a node that knows no rules";
+                    let message = "only super users may change a node that knows no ACLs";
                     Err(Denied::Forbidden(message.to_owned()))
                 }
                 None => Ok(()),

@@ -65,9 +65,11 @@ impl fmt::Display for Because {
         match self {
             Because::SuperUser => f.write_str("a super user may do everything"),
             Because::Rule(rule) => write!(f, "rule: {rule}"),
-            Because::Open => f.write_str("the cluster is open, so everybody may do everything"),
+            Because::Open => {
+                f.write_str("the cluster is unsecured, so everybody may do everything")
+            }
             Because::ResourceWithoutRules => {
-                f.write_str("no rule is about this resource, and such resources are open")
+                f.write_str("no ACL is about this resource, and everybody may use such resources")
             }
             Because::NoRule => f.write_str("no rule allows it"),
         }

@@ -90,8 +90,8 @@ impl AccessChange {
 impl fmt::Display for AccessChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            AccessChange::AddRule(rule) => write!(f, "add the rule: {rule}"),
-            AccessChange::RemoveRule(rule) => write!(f, "remove the rule: {rule}"),
+            AccessChange::AddRule(rule) => write!(f, "add the ACL: {rule}"),
+            AccessChange::RemoveRule(rule) => write!(f, "remove the ACL: {rule}"),
             AccessChange::SetCredential {
                 user,
                 mechanism,

@@ -44,7 +44,7 @@ pub enum TlsError {
         key: PathBuf,
         reason: String,
     },
-    #[error("the authorities in {file} cannot be used: {reason}", file = file.display())]
+    #[error("the CA certificates in {file} cannot be used: {reason}", file = file.display())]
     Authorities { file: PathBuf, reason: String },
     #[error("the private key {file} is encrypted; decrypt it with `openssl pkey`", file = file.display())]
     EncryptedKey { file: PathBuf },
@@ -52,7 +52,7 @@ pub enum TlsError {
     Invalid { file: PathBuf, reason: String },
     #[error("a certificate needs its key, and a key its certificate")]
     Half,
-    #[error("no file with the certificates of trusted authorities is given")]
+    #[error("no file with the certificates of trusted CAs is given")]
     NoAuthorities,
 }
 

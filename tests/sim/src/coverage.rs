@@ -34,13 +34,13 @@ const RARE_PATHS: [&str; 37] = [
     "log: a round of changes was not committed",
     "log: the coordinator's state could not be written",
     "log: the journal is full",
-    "log: a replica is damaged",
-    "log: the store is damaged",
+    "log: a replica is corrupt",
+    "log: the store is corrupt",
     "log: a log directory is offline",
     "log: a log directory is online again",
     "log: moved a replica to another log directory",
     "log: the broker has a new data directory",
-    "log: this controller's directory is damaged",
+    "log: this controller's directory is corrupt",
     "log: the new controller directory has caught up",
 ];
 

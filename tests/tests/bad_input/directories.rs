@@ -63,7 +63,7 @@ async fn a_directory_that_lost_a_part_is_refused_with_the_part_and_the_remedy() 
             let damaged = started_over(&data, |data| {
                 std::fs::write(data.join(file), text).expect("a file");
             });
-            assert_one_line(&damaged, FAILURE, &[file, "damaged", "restore it", remedy]);
+            assert_one_line(&damaged, FAILURE, &[file, "corrupt", "restore it", remedy]);
         }
     }
     let log = "controller/log";

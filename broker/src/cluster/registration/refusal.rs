@@ -24,7 +24,7 @@ pub fn what_to_do(fatal: Fatal) -> Refused {
             fatal(format!("the cluster rejects this broker: {error}"));
         } else if error.code == ErrorCode::NodeStarting {
             // Normal while a new cluster starts.
-            tracing::info!(%error, "waiting for the cluster to be founded");
+            tracing::info!(%error, "waiting for the cluster to be bootstrapped");
         } else if error.code != ErrorCode::NotController && told.may_tell() {
             tracing::warn!(%error, "the cluster rejects this broker's registration; trying again");
         }

@@ -160,7 +160,7 @@ fn rule(wire: &CreatableAcl) -> Result<Rule, ApiError> {
             )?,
             kind: known(
                 wire.resource_pattern_type,
-                "pattern type for a rule",
+                "pattern type for an ACL",
                 PatternKind::from_number,
             )?,
             name: wire.resource_name.to_string(),

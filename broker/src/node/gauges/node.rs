@@ -17,7 +17,7 @@ const METADATA_OFFSET: Family = Family::gauge(
 );
 const DAMAGE_TIME: Family = Family::gauge(
     "ottla_replica_damage_time_seconds",
-    "When the broker last found a replica damaged, in seconds since 1970; 0 if never since its \
+    "When the broker last found a replica corrupt, in seconds since 1970; 0 if never since its \
      start.",
     &[],
 );

@@ -161,7 +161,7 @@ impl LogDirs {
         }
         for (dir, damage) in &losses.notes {
             let forgotten = dir.store.forget_damage(damage);
-            dir.checked("cannot clear the note of reported damage", forgotten);
+            dir.checked("cannot clear the note of reported corruption", forgotten);
         }
         let Unreported { offline, removed } = &mut self.state.lock().unreported;
         offline.retain(|id, _| !losses.dirs.offline.contains_key(id));

@@ -18,10 +18,10 @@ impl ReplicaManager {
         context.measures.damage_found(context.clock.wall());
         match dir.store.quarantine(id, why) {
             Ok(path) => tracing::error!(partition = %id, why, kept = %path.display(),
-                "a replica is damaged; it leaves the ISR and will be refilled from its leader"),
+                "a replica is corrupt; it leaves the ISR and will be rebuilt from its leader"),
             Err(LogError::Gone { .. }) => {}
             failed => {
-                let what = format!("cannot set the damaged log of partition {id} aside");
+                let what = format!("cannot quarantine the corrupt log of partition {id}");
                 dir.checked(&what, failed);
             }
         }

@@ -208,7 +208,7 @@ impl Replica {
         );
         if !stepped {
             let error = ErrorCode::NotLeaderOrFollower;
-            let message = "the replica on this broker is damaged or was removed";
+            let message = "the replica on this broker is corrupt or was removed";
             pending.fail(index, error, message);
         }
     }

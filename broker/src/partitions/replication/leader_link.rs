@@ -383,7 +383,7 @@ impl LeaderLink {
             Err(error) => {
                 // Damaged in transit or on the leader's disk. It is not appended, and this replica
                 // reports its position again.
-                tracing::error!(partition = %id, leader = %self.leader, %error, "the leader sent a damaged batch");
+                tracing::error!(partition = %id, leader = %self.leader, %error, "the leader sent a corrupt batch");
                 replica.step(Input::LeaderRefused {
                     leader_epoch,
                     error: ErrorCode::CorruptMessage,

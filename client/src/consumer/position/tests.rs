@@ -129,7 +129,7 @@ fn a_batch_that_cannot_be_unpacked_is_laid_to_its_producer_and_says_where_to_go_
     for part in ["offsets 2 to 4 of t-0", "gzip", "producer", "offset 5"] {
         assert!(text.contains(part), "no {part:?} in {text}");
     }
-    assert!(!text.contains("damaged at"), "{text}");
+    assert!(!text.contains("corrupt at"), "{text}");
     assert_eq!(error.unreadable_partition(), Some(PartitionIndex(0)));
     assert_eq!(position.failure(), Some(&error));
     position.seek(error.next_offset().unwrap());

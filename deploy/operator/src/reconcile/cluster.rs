@@ -169,9 +169,9 @@ async fn pass(
     report.listeners = named_listeners::statuses(spec, names, &written.listeners);
     let all_follow = report.progress.is_none();
     if let Some(step) = known.1.step(&spec.security, all_follow, Timestamp::now()) {
-        tracing::info!(cluster = names.cluster, ?step, "rotates the authority");
+        tracing::info!(cluster = names.cluster, ?step, "rotates the CA");
         authority::advance(kubernetes, known, step, &spec.security).await?;
-        report.progress = Some(("RotatesCertificates", format!("the authority: {step:?}")));
+        report.progress = Some(("RotatesCertificates", format!("the CA: {step:?}")));
     }
     // Last, so that they do not hold up a rotation of the CA.
     let resize_error = written.resize_error.map(|it| (RESIZE_FAILED, it));

@@ -106,7 +106,7 @@ async fn write_secret(
         anyhow::bail!("the Secret {name} belongs to something else; rename the user");
     }
     let read = authority::read(kubernetes, &names_of(cluster)).await?;
-    let (_, authority) = read.context("the cluster has no authority yet")?;
+    let (_, authority) = read.context("the cluster has no CA yet")?;
     let status = cluster.status.as_ref();
     let bootstrap = status.map_or("", |it| &it.bootstrap);
     let trusted = authority.trusted();

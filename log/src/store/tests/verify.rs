@@ -76,7 +76,7 @@ fn what_is_wanted_is_missed_or_found_damaged() {
     let damaged = found(&disk);
     assert_eq!(damaged.len(), 1, "{damaged:?}");
     assert_eq!(damaged[0].path, *flipped);
-    assert_eq!(damaged[0].what, "the batch at byte 0 is damaged");
+    assert_eq!(damaged[0].what, "the batch at byte 0 is corrupt");
     disk.unlink(flipped).unwrap();
     let missing = found(&disk);
     assert_eq!(missing.len(), 1, "{missing:?}");

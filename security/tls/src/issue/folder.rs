@@ -31,7 +31,7 @@ pub struct Folder {
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
     #[error(
-        "there is no certificate authority in {dir}; make one with: ottla certs init {dir}",
+        "there is no CA in {dir}; make one with: ottla certs init {dir}",
         dir = .0.display()
     )]
     NoCa(PathBuf),
@@ -139,7 +139,7 @@ impl Folder {
         if !self.path.join(AUTHORITY_KEY).exists() {
             return Err(FolderError::NoCa(self.path.clone()).into());
         }
-        let failed = || format!("cannot use the certificate authority in {shown}");
+        let failed = || format!("cannot use the CA in {shown}");
         let certificate = read(AUTHORITIES).with_context(failed)?;
         let key = read(AUTHORITY_KEY).with_context(failed)?;
         Authority::load(certificate, &key).with_context(failed)

@@ -88,12 +88,13 @@ fn explain(controllers: &[(NodeId, Endpoint, Controller)], is_founded: bool) -> 
         format!("no controller is active: {named}; a majority of the controllers must run")
     } else if any(Controller::Waiting) {
         format!(
-            "the cluster is not founded yet: that takes every configured controller, and {named}"
+            "the cluster is not bootstrapped yet: that takes every configured controller, and \
+             {named}"
         )
     } else {
         format!(
-            "{named}; a new cluster is founded once every configured controller runs, and one that \
-             exists needs a majority of them"
+            "{named}; a new cluster is bootstrapped once every configured controller runs, and one \
+             that exists needs a majority of them"
         )
     }
 }
