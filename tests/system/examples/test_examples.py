@@ -1,4 +1,4 @@
-"""The README's commands and examples, typed as there."""
+"""The README's commands and the examples of docs/applications.md, typed as there."""
 
 import os
 from pathlib import Path
