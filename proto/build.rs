@@ -15,6 +15,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "ottla/v1/access.proto",
         "ottla/v1/admin.proto",
         "ottla/v1/cluster.proto",
+        "ottla/v1/drill.proto",
         "ottla/v1/group.proto",
         "ottla/v1/log.proto",
         "ottla/v1/operations.proto",

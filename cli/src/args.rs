@@ -117,7 +117,7 @@ pub enum Command {
     /// Show what happened in the cluster, or the cluster as it was
     #[command(subcommand)]
     Metadata(metadata::MetadataCommand),
-    /// Kill nodes on purpose and measure the effect on clients
+    /// Have nodes fail on purpose and measure the failover
     #[command(subcommand)]
     Drill(drill::DrillCommand),
     /// Measure the throughput and the latency of a cluster

@@ -5,6 +5,7 @@ mod access;
 mod args;
 mod client_file;
 mod cmd;
+mod confirm;
 mod duration;
 mod exit;
 mod format;

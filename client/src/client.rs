@@ -15,6 +15,8 @@ use crate::cluster::{ClusterSnapshot, TopicInfo, View, first_view, spawn};
 use crate::config::ClientConfig;
 use crate::connection::{Connection, Connections};
 use crate::consumer::{Consumer, ConsumerConfig};
+use crate::drills::Drill;
+use crate::encryption::Socket;
 use crate::error::{ClientError, FailedAttempt};
 use crate::failure::Failure;
 use crate::groups::{GroupConsumer, GroupConsumerConfig, Groups};
@@ -92,6 +94,11 @@ impl Client {
     /// Moves of partitions, and upgrades of the cluster.
     pub fn operations(&self) -> Operations {
         Operations::new(self.clone())
+    }
+
+    /// The calls of the drill with this id, which is chosen at random and not 0.
+    pub fn drill(&self, id: u64) -> Drill {
+        Drill::new(self.clone(), id)
     }
 
     /// Starts a producer. Settings outside their range are set to the nearest valid value.
@@ -223,6 +230,12 @@ impl Client {
                 reason: failure.reason(),
             }],
         })
+    }
+
+    /// A connection for Kafka's protocol, with this client's TLS. Not part of the stable API.
+    #[doc(hidden)]
+    pub async fn kafka_socket(&self, endpoint: &str) -> std::io::Result<Box<dyn Socket>> {
+        self.connections().kafka_socket(endpoint).await
     }
 
     pub(crate) fn connections(&self) -> &Arc<Connections> {

@@ -2,6 +2,7 @@
 //! first use. A channel reconnects on its next use; callers decide when that is.
 
 use std::collections::{BTreeMap, HashMap};
+use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -23,7 +24,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::Service;
 
 use crate::config::ClientConfig;
-use crate::encryption;
+use crate::encryption::{self, Socket};
 use crate::error::ClientError;
 use crate::failure::Failure;
 use crate::security::Proxy;
@@ -162,6 +163,13 @@ impl Connections {
     /// For the produce and fetch streams.
     pub(crate) fn data(&self, endpoint: &str) -> Result<Connection, Failure> {
         self.channel(endpoint, Purpose::Data)
+    }
+
+    pub(crate) async fn kafka_socket(&self, endpoint: &str) -> io::Result<Box<dyn Socket>> {
+        let checked = self.config.security.check(endpoint);
+        checked.map_err(io::Error::other)?;
+        let connecting = encryption::socket(endpoint, self.tls.as_deref());
+        tokio::time::timeout(self.config.connect_timeout, connecting).await?
     }
 
     pub(crate) fn config(&self) -> &ClientConfig {

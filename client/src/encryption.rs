@@ -9,6 +9,7 @@ use hyper_util::rt::TokioIo;
 use ottla_tls::ClientTls;
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, Error};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -25,23 +26,45 @@ pub fn channel(endpoint: &Endpoint, place: &str, tls: &Arc<ClientTls>, limit: Du
     let connector = tower::service_fn(move |_: Uri| {
         let (place, tls) = (place.clone(), Arc::clone(&tls));
         async move {
-            let stream = timeout(limit, connect(&place, &tls)).await??;
+            let stream = timeout(limit, connect(&place, &tls, true)).await??;
             Ok::<_, io::Error>(TokioIo::new(stream))
         }
     });
     endpoint.connect_with_connector_lazy(connector)
 }
 
-async fn connect(place: &str, tls: &ClientTls) -> io::Result<TlsStream<TcpStream>> {
+/// A connection, with TLS or without.
+pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
+
+/// A connection for another protocol than HTTP/2.
+pub(crate) async fn socket(place: &str, tls: Option<&ClientTls>) -> io::Result<Box<dyn Socket>> {
+    Ok(match tls {
+        Some(tls) => Box::new(connect(place, tls, false).await?),
+        None => Box::new(tcp(place).await?.1),
+    })
+}
+
+async fn tcp(place: &str) -> io::Result<(&str, TcpStream)> {
     let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "the address is not host:port");
     let (host, port) = host_and_port(place).ok_or_else(invalid)?;
-    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    let stream = TcpStream::connect((host, port)).await?;
+    stream.set_nodelay(true)?;
+    Ok((host, stream))
+}
+
+async fn connect(place: &str, tls: &ClientTls, is_h2: bool) -> io::Result<TlsStream<TcpStream>> {
     if let Err(error) = tls.reload() {
         tracing::warn!(%error, "cannot use the new certificates; those before stay in use");
     }
-    let stream = TcpStream::connect((host, port)).await?;
-    stream.set_nodelay(true)?;
-    TlsConnector::from(tls.config()).connect(name, stream).await
+    let mut config = tls.config();
+    if !is_h2 {
+        Arc::make_mut(&mut config).alpn_protocols.clear();
+    }
+    let (host, stream) = tcp(place).await?;
+    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    TlsConnector::from(config).connect(name, stream).await
 }
 
 /// Why a connection could not be encrypted, and what to do; `None` if the reason is another.

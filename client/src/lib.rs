@@ -83,6 +83,7 @@ mod cluster;
 mod config;
 mod connection;
 mod consumer;
+mod drills;
 mod encryption;
 mod error;
 mod failure;
@@ -109,8 +110,9 @@ pub use connection::Connection;
 pub use consumer::{
     AutoReset, ConsumedRecord, Consumer, ConsumerConfig, Missed, StartPosition, Trouble,
 };
+pub use drills::Drill;
 #[doc(hidden)]
-pub use encryption::channel as tls_channel;
+pub use encryption::{Socket, channel as tls_channel};
 pub use error::{ClientError, CommitError, ConsumeError, FailedAttempt, ProduceError};
 #[cfg(feature = "json")]
 pub use format::Json;

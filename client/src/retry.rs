@@ -28,6 +28,8 @@ pub(crate) struct Call<'a> {
     endpoint: Option<String>,
     /// Whether failed attempts are repeated until the deadline.
     retries: bool,
+    /// The most attempts that time out within the deadline.
+    attempts: u32,
 }
 
 impl<'a> Call<'a> {
@@ -37,6 +39,7 @@ impl<'a> Call<'a> {
             what,
             endpoint: None,
             retries: true,
+            attempts: 3,
         }
     }
 
@@ -44,6 +47,12 @@ impl<'a> Call<'a> {
     pub(crate) fn once_at(mut self, endpoint: String) -> Call<'a> {
         self.endpoint = Some(endpoint);
         self.retries = false;
+        self
+    }
+
+    /// Gives the first attempt all the time of the call.
+    pub(crate) fn with_whole_timeout(mut self) -> Call<'a> {
+        self.attempts = 1;
         self
     }
 
@@ -59,7 +68,9 @@ impl<'a> Call<'a> {
         let started = Instant::now();
         let deadline = started + limit;
         // Leaves time for other brokers if one does not answer.
-        let per_attempt = (limit / 3).max(config.connect_timeout).min(limit);
+        let per_attempt = (limit / self.attempts)
+            .max(config.connect_timeout)
+            .min(limit);
         let mut backoff = Backoff::new(config.reconnect_backoff_min, config.reconnect_backoff_max);
         let mut progress = Progress::default();
         loop {

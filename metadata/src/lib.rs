@@ -21,8 +21,8 @@ pub use image::{
 pub use record::{
     AccessChanged, BrokerChanged, BrokerRegistered, BrokerUnregistered, Cause, ChangeAuthored,
     ClusterCreated, ConfigChanged, ConfigResource, ControllerActivated, ControllerRegistered,
-    Endpoint, FeatureLevelChanged, LeaderChange, MetadataRecord, PartitionChanged,
-    PartitionCreated, Predecessor, ProducerIdsAllocated, QuorumChanged, RecordError, TopicCreated,
-    TopicDeleted,
+    DrillChanged, DrillEvent, Endpoint, FeatureLevelChanged, LeaderChange, MetadataRecord,
+    PartitionChanged, PartitionCreated, Predecessor, ProducerIdsAllocated, QuorumChanged,
+    RecordError, TopicCreated, TopicDeleted,
 };
 pub use snapshot::{decode_snapshot, encode_snapshot, snapshot_from_bytes, snapshot_to_bytes};

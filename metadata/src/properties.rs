@@ -31,7 +31,21 @@ fn activated(controller: NodeId, activation_id: u64) -> MetadataRecord {
 fn record_for(image: &MetadataImage, step: Step, number: usize) -> MetadataRecord {
     let (kind, a, b, c) = step;
     let broker = NodeId(i32::from(a % 5));
-    match kind % 16 {
+    match kind % 17 {
+        16 => crate::DrillChanged {
+            drill: u64::from(a),
+            event: match b % 3 {
+                0 => crate::DrillEvent::Began,
+                1 => crate::DrillEvent::Ended,
+                _ => crate::DrillEvent::Injected(ottla_model::drill::Fault {
+                    id: u64::from(c),
+                    kind: ottla_model::drill::FaultKind::Pause,
+                    nodes: vec![broker],
+                    duration: std::time::Duration::from_millis(u64::from(c)),
+                }),
+            },
+        }
+        .into(),
         15 => QuorumChanged {
             controller: broker,
             endpoint: b

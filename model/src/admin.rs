@@ -3,6 +3,7 @@
 
 use ottla_access::AccessChange;
 
+use crate::drill::DrillRequest;
 use crate::error::ApiError;
 use crate::name::TopicName;
 use crate::{NodeId, TopicId, TopicIdPartition};
@@ -29,6 +30,7 @@ pub enum AdminRequest {
     Upgrade {
         validate_only: bool,
     },
+    Drill(DrillRequest),
 }
 
 /// The result of a change. It holds once the change is committed. With `validate_only`, it says

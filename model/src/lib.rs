@@ -7,6 +7,7 @@ pub mod batch;
 pub mod checksum;
 pub mod compression;
 pub mod config;
+pub mod drill;
 pub mod error;
 pub mod ids;
 pub mod limits;

@@ -15,6 +15,16 @@ pub type FollowFullDisk = fn(PathBuf, i32, Box<dyn Fn(bool) + Send>) -> BoxFutur
 /// Returns the drills of the cluster in a directory (`console.drills`).
 pub type ConsoleDrills = fn(&Path) -> Arc<dyn Drills>;
 
+/// Ends the node's process at once.
+#[derive(Clone)]
+pub struct Crash(pub Arc<dyn Fn() + Send + Sync>);
+
+impl std::fmt::Debug for Crash {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Crash")
+    }
+}
+
 /// What the program around a node offers it. A node runs without any of it.
 #[derive(Debug, Clone, Default)]
 pub struct Hooks {
@@ -24,4 +34,6 @@ pub struct Hooks {
     pub follow_full_disk: Option<FollowFullDisk>,
     /// Lets the console list and start drills. Used only if `console.drills` is set.
     pub console_drills: Option<ConsoleDrills>,
+    /// For a node that has its process to itself. Used only if `drills.enabled` is set.
+    pub crash: Option<Crash>,
 }

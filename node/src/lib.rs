@@ -22,7 +22,7 @@ mod hooks;
 mod node;
 
 pub use cluster::Cluster;
-pub use hooks::{ConsoleDrills, FollowFullDisk, Hooks};
+pub use hooks::{ConsoleDrills, Crash, FollowFullDisk, Hooks};
 pub use node::{
     Departure, Node, NodeError, NodeState, check_files, described_listeners, directory,
     local_address,

@@ -2,6 +2,7 @@
 //! use them. The only file that knows the parts of both.
 
 pub mod directory;
+mod faults;
 mod files;
 mod listeners;
 mod refusal;
@@ -36,6 +37,7 @@ use tonic::service::RoutesBuilder;
 use crate::config::NodeConfig;
 use crate::hooks::Hooks;
 use directory::DirectoryLock;
+use faults::Faults;
 use files::OpenFiles;
 pub use listeners::described as described_listeners;
 use refusal::{Refusal, patiently};
@@ -104,13 +106,23 @@ impl Node {
 
     /// Like [`Node::start`], with another disk, clock, network, randomness or spawner. Files that
     /// the configuration names, such as certificates, are read from the operating system.
-    pub async fn start_in(env: Env, config: NodeConfig, hooks: Hooks) -> Result<Node, NodeError> {
+    pub async fn start_in(
+        mut env: Env,
+        config: NodeConfig,
+        hooks: Hooks,
+    ) -> Result<Node, NodeError> {
+        let faults = Faults::install(&mut env, &config, &hooks);
         let env = Arc::new(env);
-        env.scope(Node::assemble(Arc::clone(&env), config, hooks))
+        env.scope(Node::assemble(Arc::clone(&env), config, hooks, faults))
             .await
     }
 
-    async fn assemble(env: Arc<Env>, config: NodeConfig, hooks: Hooks) -> Result<Node, NodeError> {
+    async fn assemble(
+        env: Arc<Env>,
+        config: NodeConfig,
+        hooks: Hooks,
+        faults: Faults,
+    ) -> Result<Node, NodeError> {
         let files = files::divide_open_files(config.limits.connections).map_err(NodeError)?;
         let locks = match env.disk.is_native() {
             true => patiently(|| DirectoryLock::take_all(&config)).await,
@@ -163,7 +175,7 @@ impl Node {
         let state: Arc<dyn ottla_http::Node> = Arc::new(site::NodeState::new(&node, &security));
         let site = Arc::new(site::of_node(Arc::clone(&state), &config));
         let internal = node.with_http(internal, site);
-        node.serve_internal(internal);
+        node.serve_internal(internal, faults);
         node.serve_clients(clients, &state, &config);
         security.warn();
         Ok(node)
@@ -317,8 +329,9 @@ impl Node {
         Port { purpose, ..port }
     }
 
-    fn serve_internal(&self, mut port: Port) {
+    fn serve_internal(&self, mut port: Port, faults: Faults) {
         let mut routes = RoutesBuilder::default();
+        faults.add_to(&mut routes);
         if let Some(controller) = &self.controller {
             controller.add_services(&mut routes);
         }

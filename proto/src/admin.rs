@@ -11,11 +11,11 @@ use ottla_model::error::ApiError;
 use ottla_model::name::TopicName;
 use ottla_model::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicIdPartition};
 
-use crate::access;
 use crate::convert::topic_id;
 use crate::v1;
 use crate::v1::decide_request::Request as Ask;
 use crate::v1::decide_response::Response as Answer;
+use crate::{access, drill};
 
 type Converted<T> = Result<T, ApiError>;
 
@@ -342,6 +342,7 @@ pub fn decode_request(
         },
         Ask::AlterAccess(wire) => AdminRequest::AlterAccess(access::changes(wire.changes)?),
         Ask::ReassignPartitions(wire) => AdminRequest::Reassign(reassign(wire)?),
+        Ask::DrillStep(wire) => AdminRequest::Drill(drill::decode(wire)?),
         Ask::ElectLeaders(wire) => AdminRequest::ElectLeaders(elect_leaders(wire, find)?),
     })
 }
@@ -409,6 +410,7 @@ pub fn encode_request(request: &AdminRequest) -> Ask {
                 partitions: partitions.iter().map(reassign_wire).collect(),
             })
         }
+        AdminRequest::Drill(request) => Ask::DrillStep(drill::encode(request)),
         AdminRequest::ElectLeaders(elect) => Ask::ElectLeaders(elect_wire(elect)),
     }
 }
@@ -438,6 +440,7 @@ pub fn encode_reply(request: &AdminRequest, reply: &AdminReply) -> Option<Answer
         (Request::Upgrade { .. }, Reply::Upgraded(levels)) => {
             Answer::UpgradeCluster(upgraded(levels.clone()))
         }
+        (Request::Drill(_), Reply::Done) => Answer::DrillStep(v1::DrillLeaseResponse {}),
         (Request::AlterAccess(_), Reply::Done) => Answer::AlterAccess(v1::AlterAccessResponse {}),
         (Request::Reassign(_), Reply::Reassigned(results)) => {
             let results = results.iter().cloned().map(partition_result).collect();
@@ -480,6 +483,7 @@ pub fn decode_reply(answer: Option<Answer>) -> Converted<AdminReply> {
             | Answer::AlterCluster(_)
             | Answer::CreatePartitions(_)
             | Answer::UnregisterBroker(_)
+            | Answer::DrillStep(_)
             | Answer::DrainBroker(_),
         ) => AdminReply::Done,
         None => {

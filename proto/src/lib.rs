@@ -5,6 +5,7 @@
 pub mod access;
 pub mod admin;
 pub mod convert;
+pub mod drill;
 pub mod messages;
 mod rope;
 pub mod status;

@@ -90,6 +90,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "ottla-metadata",
             "ottla-model",
             "ottla-platform",
+            "ottla-proto",
             "ottla-shell",
             "ottla-tls",
             "ottla-views",
@@ -109,7 +110,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
     (
         "ottla-lab",
         &[
+            "ottla-access",
+            "ottla-auth",
             "ottla-client",
+            "ottla-kafka",
             "ottla-model",
             "ottla-node",
             "ottla-platform",

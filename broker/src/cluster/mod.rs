@@ -3,6 +3,7 @@
 
 pub mod controllers;
 pub mod decisions;
+pub mod faults;
 pub mod history;
 pub mod image;
 pub mod operations;

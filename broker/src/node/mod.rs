@@ -18,6 +18,7 @@ use ottla_proto::messages::{PRODUCE_PATH, ReadByItself};
 use ottla_proto::v1::access_service_server::AccessServiceServer;
 use ottla_proto::v1::admin_service_server::AdminServiceServer;
 use ottla_proto::v1::cluster_service_server::ClusterServiceServer;
+use ottla_proto::v1::drill_service_server::DrillServiceServer;
 use ottla_proto::v1::group_service_server::GroupServiceServer;
 use ottla_proto::v1::log_service_server::LogServiceServer;
 use ottla_proto::v1::operations_service_server::OperationsServiceServer;
@@ -37,8 +38,8 @@ use crate::base::config::{BrokerConfig, Runtimes};
 use crate::base::stop::Stop;
 use crate::base::{Caller, Fatal, Listener};
 use crate::doors::grpc::{
-    AccessRpc, AdminRpc, ClusterRpc, Counted, GroupRpc, Health, HoldUntilSent, Identified, LogRpc,
-    OperationsRpc, Paced, ProbeIdentity, ReplicaRpc, TransactionRpc, Watches,
+    AccessRpc, AdminRpc, ClusterRpc, Counted, DrillRpc, GroupRpc, Health, HoldUntilSent,
+    Identified, LogRpc, OperationsRpc, Paced, ProbeIdentity, ReplicaRpc, TransactionRpc, Watches,
 };
 use crate::doors::kafka;
 use crate::partitions::dirs::LogDirs;
@@ -185,12 +186,15 @@ impl BrokerNode {
         });
         let operations = OperationsServiceServer::new(OperationsRpc(cell.clone()))
             .max_decoding_message_size(CLUSTER_MESSAGE_BYTES_MAX);
+        let drills = DrillServiceServer::new(DrillRpc(cell.clone()))
+            .max_decoding_message_size(SMALL_MESSAGE_BYTES_MAX);
         let log = self.log_service(Listener::Client);
         routes
             .add_service(self.for_clients(log))
             .add_service(self.for_clients(admin))
             .add_service(self.for_clients(access))
             .add_service(self.for_clients(cluster))
+            .add_service(self.for_clients(drills))
             .add_service(self.for_clients(groups))
             .add_service(self.for_clients(transactions))
             .add_service(self.for_clients(operations));

@@ -4,6 +4,7 @@
 use ottla_access::{Operation, Resource};
 use ottla_model::ErrorCode;
 use ottla_model::admin::{AdminReply, AdminRequest};
+use ottla_model::drill::{DrillRequest, DrillStep};
 use ottla_model::error::ApiError;
 use tokio::time::Instant;
 
@@ -99,6 +100,7 @@ pub fn permit_change(
         AdminRequest::UnregisterBroker(_)
         | AdminRequest::DrainBroker(_)
         | AdminRequest::Upgrade { .. }
+        | AdminRequest::Drill(_)
         | AdminRequest::ElectLeaders(_)
         | AdminRequest::Reassign(_) => (Operation::Alter, cluster),
         AdminRequest::AlterAccess(changes) => return permit_changes(broker, caller, changes),
@@ -147,6 +149,12 @@ fn change_in_words(request: &AdminRequest) -> Option<String> {
             false => "preferred leaders elected".to_owned(),
         }),
         AdminRequest::Reassign(it) => Some(format!("{} partitions reassigned", it.len())),
+        AdminRequest::Drill(DrillRequest { drill, step }) => match step {
+            DrillStep::Begin => Some(format!("drill {drill:x} begun")),
+            DrillStep::Inject(fault) => Some(format!("drill {drill:x}: {fault}")),
+            DrillStep::End => Some(format!("drill {drill:x} ended")),
+            DrillStep::Check(_) | DrillStep::Renew => None,
+        },
         _ => None,
     }
 }

@@ -9,6 +9,7 @@ mod broker;
 pub mod brokers;
 mod committed;
 pub mod coordinator;
+pub mod drills;
 pub mod fetch;
 pub mod groups;
 pub mod hanging;

@@ -1,5 +1,5 @@
-//! Clusters on this machine ([`dev`]), failures injected into them ([`drill`]), and load on any
-//! cluster ([`mod@bench`]).
+//! Clusters on this machine ([`dev`]), and failures ([`drill`]) and load ([`mod@bench`]) on any
+//! cluster.
 //!
 //! Nothing here prints or ends the process: results are reports, progress goes to [`Callbacks`],
 //! and an error whose kind matters has a [`LabError`] among its causes. Nodes and drills that run

@@ -1,18 +1,27 @@
 //! `ottla drill`: has nodes fail, and reports how long writes and reads were interrupted and
 //! whether an acknowledged record was lost, duplicated or reordered.
 
+use std::fs::{self, File};
 use std::mem::ManuallyDrop;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use ottla_lab::dev::Shape;
-use ottla_lab::drill::{self, DrillOptions, Report};
+use ottla_lab::drill::{
+    self, Choice, DeployedDrill, DeployedOptions, DrillOptions, DrillPlan, Report,
+};
 use ottla_views::drills::Target;
 
-use crate::args::OutputArgs;
+use crate::args::{ConnectArgs, OutputArgs};
+use crate::confirm::confirm;
 use crate::exit::{CommandError, CommandResult};
-use crate::{output, signals};
+use crate::{duration, output, session, signals};
+
+/// The heading of the options that need `--bootstrap`.
+const DEPLOYED: &str = "On a deployed cluster";
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Commands under `ottla drill`.
 #[derive(Debug, Subcommand)]
@@ -28,8 +37,11 @@ pub enum DrillCommand {
     Pause(DrillArgs),
     /// Cut a broker off from the other nodes, but not from its clients
     ///
-    /// The drill starts a cluster of its own, because it forwards the connections between the nodes
+    /// Without --bootstrap the drill starts a cluster of its own, because it forwards the
+    /// connections between the nodes
     Isolate(DrillArgs),
+    /// Crash all brokers and controllers of a rack at once; needs --bootstrap
+    Rack(DrillArgs),
     /// Let the disk of a broker count as full
     ///
     /// Nothing is written to the disk. Writes to the broker are refused, and reads go on. Then
@@ -50,6 +62,7 @@ impl DrillCommand {
             DrillCommand::Broker(args) => (Target::Broker, args),
             DrillCommand::Pause(args) => (Target::Pause, args),
             DrillCommand::Isolate(args) => (Target::Isolate, args),
+            DrillCommand::Rack(args) => (Target::Rack, args),
             DrillCommand::FullDisk(args) => (Target::FullDisk, args),
             DrillCommand::Rolling(args) => (Target::Rolling, args),
             DrillCommand::AllNodes(args) => (Target::AllNodes, args),
@@ -71,8 +84,8 @@ pub struct DrillArgs {
     /// drill starts one of three controllers and three brokers, and removes it afterwards
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The client configuration, if the cluster in --data-dir is closed and was not started with
-    /// --secure
+    /// The client configuration, for a secured cluster: one at --bootstrap, or one in --data-dir
+    /// that was not started with --secure
     #[arg(long, env = "OTTLA_CLIENT_CONFIG", value_name = "FILE")]
     client_config: Option<PathBuf>,
     /// Start three nodes that are both controller and broker, so that both die at once
@@ -86,13 +99,159 @@ pub struct DrillArgs {
         value_parser = clap::value_parser!(u32).range(12..=1_000_000)
     )]
     rate: u32,
+    /// Also write the report to this file: as self-contained HTML, or as JSON if the name ends
+    /// with .json. May be repeated
+    #[arg(long, value_name = "FILE")]
+    report: Vec<PathBuf>,
     #[command(flatten)]
     output: OutputArgs,
+    #[command(flatten)]
+    deployed: DeployedArgs,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = DEPLOYED)]
+struct DeployedArgs {
+    /// Drill the running cluster of these brokers. Its nodes need drills.enabled, and you need
+    /// Alter on the cluster. OTTLA_BOOTSTRAP is ignored
+    #[arg(
+        long,
+        value_delimiter = ',',
+        value_name = "HOST:PORT",
+        value_parser = clap::builder::NonEmptyStringValueParser::new(),
+        conflicts_with_all = ["data_dir", "combined"]
+    )]
+    bootstrap: Vec<String>,
+    /// The broker that fails in every round, instead of the one that leads the most partitions
+    #[arg(long, value_name = "ID", requires = "bootstrap")]
+    node: Option<i32>,
+    /// The rack that fails in every round, instead of the one that leads the most partitions
+    #[arg(long, value_name = "NAME", requires = "bootstrap")]
+    rack: Option<String>,
+    /// How long a pause or an isolation lasts; by default 2 s more than the session timeout
+    #[arg(long, value_parser = duration::parse, requires = "bootstrap")]
+    duration: Option<Duration>,
+    /// How long the cluster may take to be healthy after each fault
+    #[arg(long, default_value = "10m", value_name = "DURATION", value_parser = duration::parse)]
+    healthy_timeout: Duration,
+    /// Only check and show the plan
+    #[arg(long, requires = "bootstrap", conflicts_with = "report")]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long, requires = "bootstrap")]
+    yes: bool,
+}
+
+impl DeployedArgs {
+    fn named(&self, target: Target) -> CommandResult<Option<Choice>> {
+        let is_silence = matches!(target, Target::Pause | Target::Isolate);
+        let flags = [
+            (
+                "--node",
+                self.node.is_some(),
+                is_silence || target == Target::Broker,
+            ),
+            ("--rack", self.rack.is_some(), target == Target::Rack),
+            ("--duration", self.duration.is_some(), is_silence),
+        ];
+        if let Some((flag, ..)) = flags
+            .iter()
+            .find(|(_, is_set, applies)| *is_set && !applies)
+        {
+            let reason = format!("{flag} does not apply to `ottla drill {}`", target.name());
+            return Err(CommandError::usage(reason));
+        }
+        let rack = self.rack.clone().map(Choice::Rack);
+        Ok(self.node.map(Choice::Node).or(rack))
+    }
 }
 
 /// Runs a drill.
 pub async fn run(command: DrillCommand) -> CommandResult {
     let (target, args) = command.parts();
+    args.report.iter().try_for_each(|it| check_writable(it))?;
+    let report = match args.deployed.bootstrap.is_empty() {
+        true => run_locally(target, &args).await?,
+        false => {
+            let drill = plan(target, &args).await?;
+            if args.deployed.dry_run {
+                return Ok(output::print(
+                    args.output.output,
+                    &drill.plan,
+                    DrillPlan::text,
+                )?);
+            }
+            run_deployed(drill, args.deployed.yes).await?
+        }
+    };
+    let written = args.report.iter().try_for_each(|it| write(it, &report));
+    output::print(args.output.output, &report, Report::text)?;
+    written?;
+    if report.passed() {
+        Ok(())
+    } else {
+        Err(CommandError::condition_told("the drill failed"))
+    }
+}
+
+fn write(file: &Path, report: &Report) -> anyhow::Result<()> {
+    let text = match file
+        .extension()
+        .is_some_and(|it| it.eq_ignore_ascii_case("json"))
+    {
+        true => serde_json::to_string_pretty(report)? + "\n",
+        false => report.html(),
+    };
+    fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
+}
+
+/// Fails before any node does. Leaves the file as it is, or absent.
+fn check_writable(file: &Path) -> CommandResult {
+    let checked = match file.exists() {
+        true => File::options().append(true).open(file).map(drop),
+        false => File::create_new(file).and_then(|_| fs::remove_file(file)),
+    };
+    checked
+        .map_err(|error| CommandError::usage(format!("cannot write {}: {error}", file.display())))
+}
+
+async fn plan(target: Target, args: &DrillArgs) -> CommandResult<DeployedDrill> {
+    let options = DeployedOptions {
+        target,
+        times: args.times,
+        slo: args.slo_ms.map(Duration::from_millis),
+        rate: args.rate,
+        named: args.deployed.named(target)?,
+        duration: args.deployed.duration,
+        healthy_timeout: args.deployed.healthy_timeout,
+        progress: super::LAB.progress,
+    };
+    let connect = ConnectArgs {
+        bootstrap: args.deployed.bootstrap.clone(),
+        client_config: args.client_config.clone(),
+    };
+    let config = session::connect(&connect, REQUEST_TIMEOUT)
+        .await?
+        .config()
+        .clone();
+    Ok(DeployedDrill::plan(config, options).await?)
+}
+
+async fn run_deployed(drill: DeployedDrill, is_confirmed: bool) -> CommandResult<Report> {
+    output::note(drill.plan.text().trim_end());
+    if !is_confirmed {
+        confirm("Run the drill?", "nodes of this cluster will fail")?;
+    }
+    let mut stop = signals::stop_or_quit()?;
+    tokio::select! {
+        report = drill.run() => Ok(report?),
+        signal = stop.wait() => Err(anyhow::anyhow!(
+            "stopped by {signal}; the fault and the drill's lease end by themselves"
+        ).into()),
+    }
+}
+
+async fn run_locally(target: Target, args: &DrillArgs) -> CommandResult<Report> {
     let shape = if args.combined {
         Shape::Combined { nodes: 3 }
     } else {
@@ -105,29 +264,23 @@ pub async fn run(command: DrillCommand) -> CommandResult {
         target,
         times: args.times,
         slo: args.slo_ms.map(Duration::from_millis),
-        data_dir: args.data_dir,
-        client_config: args.client_config,
+        data_dir: args.data_dir.clone(),
+        client_config: args.client_config.clone(),
         shape,
         rate: args.rate,
         callbacks: super::LAB,
     };
     let mut stop = signals::stop_or_quit()?;
     let mut running = ManuallyDrop::new(Box::pin(drill::run(&options)));
-    let report = tokio::select! {
-        report = &mut *running => report?,
+    tokio::select! {
+        report = &mut *running => Ok(report?),
         signal = stop.wait() => {
             // Dropping the drill kills the processes of its own cluster and removes their files. In
             // a running cluster it starts what was killed, unless that stops as a whole.
             if signal != signals::QUIT {
                 drop(ManuallyDrop::into_inner(running));
             }
-            return Err(anyhow::anyhow!("stopped by {signal}").into());
+            Err(anyhow::anyhow!("stopped by {signal}").into())
         }
-    };
-    output::print(args.output.output, &report, Report::text)?;
-    if report.passed() {
-        Ok(())
-    } else {
-        Err(CommandError::condition_told("the drill failed"))
     }
 }

@@ -13,7 +13,7 @@ use ottla_lab::drill;
 use ottla_node::config::{
     LogSettings, NodeConfig, Outcome, Overrides, SecuritySettings, TraceSettings,
 };
-use ottla_node::{Departure, Hooks, Node, check_files, described_listeners};
+use ottla_node::{Crash, Departure, Hooks, Node, check_files, described_listeners};
 use serde::Serialize;
 use serde_json::{Value, json};
 use tracing::info;
@@ -25,6 +25,8 @@ use crate::{logging, parent, signals};
 
 /// Where the image looks for a file.
 const IMAGE_FILE: &str = "/etc/ottla/ottla.toml";
+/// The exit code of a node that a drill crashes: `EX_TEMPFAIL`. Supervisors restart it.
+const DRILL_EXIT_CODE: i32 = 75;
 
 /// Options of `ottla server`.
 #[derive(Debug, Args)]
@@ -128,6 +130,7 @@ pub fn hooks() -> Hooks {
             Box::pin(drill::follow_full_disk(cluster, node, tell))
         }),
         console_drills: Some(drill::of_cluster),
+        crash: None,
     }
 }
 
@@ -135,8 +138,13 @@ async fn serve(config: NodeConfig) -> CommandResult {
     let mut stop = signals::stop_or_quit()?;
     let (id, from_kafka) = (config.id, config.kafka.clone());
     from_kafka.iter().for_each(kafka::log);
+    let crash = Crash(Arc::new(|| std::process::exit(DRILL_EXIT_CODE)));
+    let hooks = Hooks {
+        crash: Some(crash),
+        ..hooks()
+    };
     let node = tokio::select! {
-        started = Node::start(config, hooks()) => started?,
+        started = Node::start(config, hooks) => started?,
         signal = stop.wait() => {
             info!(%id, signal, "stopped before the node had started");
             return Ok(());
@@ -181,6 +189,7 @@ fn settings(config: &NodeConfig) -> Vec<(&'static str, Value)> {
     let mut settings = all_settings(config);
     let sasl_bytes = config.limits.sasl_max_receive_bytes;
     settings.push(("limits.sasl_max_receive_bytes", sasl_bytes.into()));
+    settings.push(("drills.enabled", config.allows_drills.into()));
     settings.extend(trace_settings(&config.traces));
     settings.extend(config.security.iter().flat_map(security_settings));
     if config.roles.broker && (config.listeners.len() > 1 || config.kafka.is_some()) {
@@ -274,7 +283,7 @@ fn all_settings(config: &NodeConfig) -> Vec<(&'static str, Value)> {
 /// Whether only brokers use a setting. Controllers use `broker.beat_interval_ms`: they tell brokers
 /// how often to send heartbeats.
 fn is_for_brokers_only(key: &str) -> bool {
-    let of_machine = ["node.rack", "node.cores", "node.memory_bytes"].contains(&key);
+    let of_machine = ["node.cores", "node.memory_bytes"].contains(&key);
     let one = of_machine || ["listen.client", "advertise.client"].contains(&key);
     let section = ["broker.", "log.", "limits.", "traces."];
     one || (key != "broker.beat_interval_ms" && section.iter().any(|it| key.starts_with(it)))
@@ -442,6 +451,7 @@ mod tests {
             "node.id",
             "node.roles",
             "node.data_dir",
+            "node.rack",
             "listen.internal",
             "advertise.internal",
             "controllers",
@@ -450,6 +460,7 @@ mod tests {
             "controller.session_timeout_ms",
             "controller.snapshot_interval_entries",
             "broker.beat_interval_ms",
+            "drills.enabled",
         ];
         assert_eq!(keys, expected);
     }

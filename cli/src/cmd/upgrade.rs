@@ -1,6 +1,5 @@
 //! `ottla cluster upgrade` and `can-stop`: changes of a running cluster's software.
 
-use std::io::{BufRead as _, IsTerminal as _};
 use std::time::Duration;
 
 use clap::Args;
@@ -11,6 +10,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use crate::args::RequestArgs;
+use crate::confirm::confirm;
 use crate::exit::{CommandError, CommandResult};
 use crate::output;
 use crate::session;
@@ -62,7 +62,7 @@ pub async fn upgrade(args: UpgradeArgs) -> CommandResult {
     }
     let upgrades = !is_newest && !args.dry_run;
     if upgrades && !args.yes {
-        confirm()?;
+        confirm("Upgrade the cluster?", "this cannot be undone")?;
     }
     if upgrades {
         client.operations().upgrade_cluster(false).await?;
@@ -111,20 +111,6 @@ fn tell(planned: &UpgradeClusterResponse) {
     output::note(
         "This cannot be undone: afterwards, no node can go back to an earlier version of Ottla.",
     );
-}
-
-fn confirm() -> CommandResult {
-    if !std::io::stdin().is_terminal() {
-        let reason = "this cannot be undone; confirm it with --yes";
-        return Err(CommandError::usage(reason));
-    }
-    output::note("Upgrade the cluster? [y/N]");
-    let mut answer = String::new();
-    let read = std::io::stdin().lock().read_line(&mut answer);
-    match (read, answer.trim()) {
-        (Ok(_), "y" | "Y" | "yes") => Ok(()),
-        _ => Err(CommandError::usage("not confirmed; nothing was changed")),
-    }
 }
 
 #[derive(Debug, Serialize)]

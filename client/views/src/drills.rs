@@ -25,10 +25,12 @@ pub enum Target {
     Rolling,
     /// Kills all nodes at once.
     AllNodes,
+    /// Crashes all nodes of a rack at once.
+    Rack,
 }
 
 impl Target {
-    pub const ALL: [Target; 7] = [
+    pub const ALL: [Target; 8] = [
         Target::Controller,
         Target::Broker,
         Target::Pause,
@@ -36,6 +38,7 @@ impl Target {
         Target::FullDisk,
         Target::Rolling,
         Target::AllNodes,
+        Target::Rack,
     ];
 
     pub fn name(self) -> &'static str {
@@ -47,6 +50,7 @@ impl Target {
             Target::FullDisk => "full-disk",
             Target::Rolling => "rolling",
             Target::AllNodes => "all-nodes",
+            Target::Rack => "rack",
         }
     }
 
@@ -57,13 +61,13 @@ impl Target {
 
     /// Whether other nodes take over from the victim.
     pub fn has_successor(self) -> bool {
-        self.kills_one() || matches!(self, Target::Pause | Target::Isolate)
+        self.kills_one() || matches!(self, Target::Pause | Target::Isolate | Target::Rack)
     }
 
-    /// Whether it works on a cluster that runs already. The nodes of such a cluster reach each
-    /// other directly, so none can be cut off.
+    /// Whether it works on a running cluster of `ottla dev`, whose nodes have no racks and reach
+    /// each other directly.
     pub fn works_on_running(self) -> bool {
-        self != Target::Isolate
+        !matches!(self, Target::Isolate | Target::Rack)
     }
 }
 
@@ -72,8 +76,14 @@ impl Target {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Round {
     pub round: u32,
-    /// The node that failed; absent if all did.
+    /// The node that failed; absent if several did.
     pub victim: Option<i32>,
+    /// The nodes that failed; empty if all did.
+    #[serde(default)]
+    pub victims: Vec<i32>,
+    /// When the failure began, in milliseconds since 1970.
+    #[serde(default)]
+    pub began_ms: Option<i64>,
     /// How many of the drill's partitions it led.
     pub affected_partitions: usize,
     /// Until a surviving broker knew that the victim was gone.

@@ -9,7 +9,7 @@ use ottla_model::{Instant, NodeId};
 use crate::draft::Draft;
 use crate::session::Sessions;
 use crate::{
-    access, cluster_config, draining, election, group_config, internal_topic, reassignment,
+    access, cluster_config, draining, drill, election, group_config, internal_topic, reassignment,
     release, topic, topic_config, unregistration,
 };
 
@@ -37,6 +37,7 @@ pub(crate) fn decide(
         AdminRequest::ElectLeaders(it) => election::elect_requested(draft, gone, it),
         AdminRequest::Reassign(partitions) => reassignment::reassign(draft, gone, &partitions),
         AdminRequest::AlterAccess(changes) => access::alter(draft, random, changes),
+        AdminRequest::Drill(it) => drill::decide(draft, gone, it),
         AdminRequest::Upgrade { validate_only } => release::upgrade(draft, validate_only),
     }
 }

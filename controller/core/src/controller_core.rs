@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_metadata::{BrokerRegistration, Cause, MetadataImage, MetadataRecord};
+use ottla_model::admin::AdminRequest;
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, ErrorCode, Instant, MetadataOffset, NodeId, TopicIdPartition};
 
@@ -17,7 +18,7 @@ use crate::draft::Draft;
 use crate::election::{elect_leaderless, elect_preferred};
 use crate::request::{RegisterBroker, Reply, Request};
 use crate::session::{GiveWay, Sessions, cut_off_after};
-use crate::{access, admin, fencing, producer_ids, quorum, registration};
+use crate::{access, admin, drill, fencing, producer_ids, quorum, registration};
 
 #[cfg(test)]
 mod tests;
@@ -45,6 +46,8 @@ struct Active {
     /// The earliest time of the next hand-over. Brokers need time to find a new active controller,
     /// and the role must not change too often.
     may_give_way: Instant,
+    /// The time of the last step of the running drill, or of the activation.
+    drill_renewed: Instant,
     initial_level: u16,
 }
 
@@ -67,6 +70,7 @@ impl ControllerCore {
             next_pass: now + self.config.preferred_leader_interval,
             latest: now,
             may_give_way: now + 2 * self.config.session_timeout,
+            drill_renewed: now,
             initial_level: self.config.initial_level,
         });
     }
@@ -219,14 +223,15 @@ impl ControllerCore {
     }
 
     /// Periodic work that is due: fences one broker whose session ended (the next deadline comes
-    /// at once if there are more), elects leaders where there are none, and gives leadership back
-    /// to preferred replicas.
+    /// at once if there are more), ends a drill whose lease expired, elects leaders where
+    /// there are none, and gives leadership back to preferred replicas.
     pub fn on_tick(&mut self, now: Instant, out: &mut Vec<MetadataRecord>) {
         let Some(active) = &mut self.active else {
             return;
         };
         active.latest = active.latest.max(now);
         active.fence_expired(now, out);
+        active.expire_drill(now, out);
         if active.next_pass <= now {
             let more = active.pass(now, self.config.leader_changes_per_pass, out);
             active.next_pass = now
@@ -268,7 +273,11 @@ impl ControllerCore {
     pub fn next_deadline(&self) -> Option<Instant> {
         let active = self.active.as_ref()?;
         let expiry = active.sessions.next_expiry(active.latest, &active.scratch);
-        Some(expiry.map_or(active.next_pass, |expiry| expiry.min(active.next_pass)))
+        let lease = drill::expiry(&active.scratch, active.drill_renewed);
+        [expiry, lease, Some(active.next_pass)]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }
 
@@ -282,6 +291,7 @@ enum Note {
     Nothing,
     Registered(NodeId, BrokerEpoch),
     ShuttingDown(NodeId),
+    DrillStep(u64),
 }
 
 impl From<Reply> for Answer {
@@ -360,8 +370,13 @@ impl Active {
                 Ok(Answer::noting(Note::ShuttingDown(broker)))
             }
             Request::Admin(request) => {
-                let reply = admin::decide(draft, &self.sessions, now, gone, random, request);
-                plain(reply.map(Reply::Admin))
+                let note = match &request {
+                    AdminRequest::Drill(request) => Note::DrillStep(request.drill),
+                    _ => Note::Nothing,
+                };
+                let reply = admin::decide(draft, &self.sessions, now, gone, random, request)?;
+                let reply = Reply::Admin(reply);
+                Ok(Answer { reply, note })
             }
             Request::Authored { principal, change } => {
                 let answer = self.answer(now, random, *change, draft)?;
@@ -415,6 +430,19 @@ impl Active {
                 let end = self.scratch.offset;
                 self.sessions.set_shutdown_offset(broker, end);
             }
+            Note::DrillStep(drill) => {
+                if self.scratch.drill.iter().any(|it| it.drill == drill) {
+                    self.drill_renewed = now;
+                }
+            }
+        }
+    }
+
+    fn expire_drill(&mut self, now: Instant, out: &mut Vec<MetadataRecord>) {
+        if drill::expiry(&self.scratch, self.drill_renewed).is_some_and(|at| at <= now) {
+            let mut draft = Draft::new(Arc::clone(&self.scratch));
+            let expired = drill::expire(&mut draft);
+            self.adopt_if(draft, expired, out);
         }
     }
 

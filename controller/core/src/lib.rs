@@ -17,6 +17,7 @@ mod controller_core;
 mod damage;
 mod draft;
 mod draining;
+pub mod drill;
 mod election;
 mod fencing;
 mod group_config;

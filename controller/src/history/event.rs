@@ -125,6 +125,7 @@ fn object_of(change: &Change<'_>) -> v1::HistoryObject {
         R::ClusterCreated(_)
         | R::FeatureLevelChanged(_)
         | R::AccessChanged(_)
+        | R::DrillChanged(_)
         | R::ChangeAuthored(_) => object::cluster(),
         R::BrokerRegistered(record) => object::broker(record.broker),
         R::BrokerChanged(record) => object::broker(record.broker),
@@ -190,6 +191,13 @@ fn add_change(change: &Change<'_>, event: &mut v1::HistoryEvent) -> Option<Cause
         }
         R::QuorumChanged(record) => {
             event.setting = Some(quorum_setting(change.before, record));
+        }
+        R::DrillChanged(record) => {
+            event.setting = Some(v1::SettingChange {
+                name: format!("drill {:x}", record.drill),
+                before: None,
+                after: Some(words::drill(&record.event)),
+            });
         }
         R::ChangeAuthored(_) => {}
         R::ProducerIdsAllocated(_) => {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use ottla_metadata::Cause;
+use ottla_metadata::{Cause, DrillEvent};
 use ottla_model::units::show_measured;
 use ottla_proto::v1;
 
@@ -260,6 +260,9 @@ fn set(event: &v1::HistoryEvent, node: i32, setting: &v1::SettingChange) -> Stri
             None => format!("controller {node} was removed from the quorum"),
         };
     }
+    if event.record == "DrillChanged" {
+        return format!("{name} {}", after.unwrap_or_default());
+    }
     if event.record == "AccessChanged" {
         return access::sentence(name, before, after);
     }
@@ -268,6 +271,16 @@ fn set(event: &v1::HistoryEvent, node: i32, setting: &v1::SettingChange) -> Stri
         (None, Some(after)) => format!("{name} was set to {after}"),
         (Some(before), None) => format!("{name} was returned to its default; it was {before}"),
         (None, None) => format!("{name} was returned to its default"),
+    }
+}
+
+/// What a drill did.
+pub fn drill(event: &DrillEvent) -> String {
+    match event {
+        DrillEvent::Began => "began".to_owned(),
+        DrillEvent::Injected(fault) => format!("injected a fault: {fault}"),
+        DrillEvent::Ended => "ended".to_owned(),
+        DrillEvent::Expired => "ended: its lease expired".to_owned(),
     }
 }
 

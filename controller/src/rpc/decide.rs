@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use ottla_controller_core::Request;
 use ottla_model::ErrorCode;
+use ottla_model::admin::AdminRequest;
 use ottla_model::error::ApiError;
 use ottla_proto::v1::decide_response::Response as Answer;
 use ottla_proto::{admin, v1};
 
-use super::{ControllerHandler, DECISION_TIMEOUT, convert};
+use super::{ControllerHandler, DECISION_TIMEOUT, convert, operations};
 use crate::active::not_active;
 
 pub async fn serve(
@@ -33,6 +34,9 @@ pub async fn serve(
     let decided = async {
         let image = handler.feed.current().image;
         let asked = admin::decode_request(request, move |it| convert::partition(it, &image))?;
+        if let AdminRequest::Drill(request) = &asked {
+            operations::check_drill(handler, request).await?;
+        }
         let request = Request::Admin(asked.clone());
         let request = match principal.is_empty() {
             true => request,

@@ -6,8 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use ottla_controller_core::balance::{Move, Planned, Wanted, plan as plan_moves};
+use ottla_controller_core::drill::check_quorum;
 use ottla_controller_core::stopping::{Voter, obstacles};
 use ottla_metadata::MetadataImage;
+use ottla_model::drill::DrillRequest;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId, TopicIdPartition};
 use ottla_proto::v1;
@@ -41,6 +43,17 @@ async fn voter(handler: &ControllerHandler, member: &MemberView) -> Voter {
         node,
         is_current: follows && (is_self || handler.quorum.greet(node, GREET_TIMEOUT).await.is_ok()),
     }
+}
+
+/// Refuses a step of a drill that the quorum does not allow.
+pub async fn check_drill(
+    handler: &ControllerHandler,
+    request: &DrillRequest,
+) -> Result<(), ApiError> {
+    let quorum = handler.quorum.view();
+    let voters = join_all(quorum.voters.iter().map(|member| voter(handler, member))).await;
+    check_active(handler)?;
+    check_quorum(&handler.feed.current().image, &voters, request)
 }
 
 pub async fn check_stop(

@@ -41,7 +41,7 @@ spec:
         properties:
           spec:
             description: |-
-              A cluster. It is always closed: connections are encrypted unless one of `listeners` says
+              A cluster. It is always secured: connections are encrypted unless one of `listeners` says
               otherwise, and the operator makes the certificates.
             properties:
               clusterConfig:
@@ -1136,7 +1136,7 @@ spec:
                 properties:
                   authorityDays:
                     default: 1825
-                    description: How long the authority is valid.
+                    description: How long the CA is valid.
                     format: uint32
                     maximum: 36500.0
                     minimum: 3.0
@@ -1151,14 +1151,14 @@ spec:
                   oldAuthorityDays:
                     default: 7
                     description: |-
-                      How long the old authority stays trusted after a rotation, so that clients can fetch new
+                      How long the old CA stays trusted after a rotation, so that clients can fetch new
                       certificates.
                     format: uint32
                     maximum: 3650.0
                     minimum: 0.0
                     type: integer
                   rotate:
-                    description: Any other value than the last one starts a rotation of the authority, such as today's date.
+                    description: Any other value than the last one starts a rotation of the CA, such as today's date.
                     nullable: true
                     type: string
                 type: object
@@ -1381,7 +1381,7 @@ spec:
                       - 'False'
                       type: string
                     type:
-                      description: '`Ready`, `Progressing` or `UpgradeFinished`.'
+                      description: '`Ready`, `Progressing`, `UpgradeFinished` or `Passed`.'
                       type: string
                   required:
                   - lastTransitionTime
@@ -1574,7 +1574,7 @@ spec:
                       - 'False'
                       type: string
                     type:
-                      description: '`Ready`, `Progressing` or `UpgradeFinished`.'
+                      description: '`Ready`, `Progressing`, `UpgradeFinished` or `Passed`.'
                       type: string
                   required:
                   - lastTransitionTime
@@ -1747,7 +1747,7 @@ spec:
                       - 'False'
                       type: string
                     type:
-                      description: '`Ready`, `Progressing` or `UpgradeFinished`.'
+                      description: '`Ready`, `Progressing`, `UpgradeFinished` or `Passed`.'
                       type: string
                   required:
                   - lastTransitionTime
@@ -1770,6 +1770,187 @@ spec:
         required:
         - spec
         title: OttlaUser
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: ottladrills.ottla.io
+spec:
+  group: ottla.io
+  names:
+    categories:
+    - ottla
+    kind: OttlaDrill
+    plural: ottladrills
+    shortNames:
+    - ottlad
+    singular: ottladrill
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.cluster
+      name: Cluster
+      type: string
+    - jsonPath: .spec.drill
+      name: Drill
+      type: string
+    - jsonPath: .spec.schedule
+      name: Schedule
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Passed')].reason
+      name: Result
+      type: string
+    - jsonPath: .status.lastRunTime
+      name: Last-Run
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: A scheduled failover drill on an Ottla cluster
+        properties:
+          spec:
+            description: 'A drill that runs on a schedule. The cluster needs `config.drills.enabled: true`.'
+            properties:
+              cluster:
+                description: The OttlaCluster, in the same namespace.
+                maxLength: 40
+                minLength: 1
+                type: string
+              drill:
+                description: What fails.
+                enum:
+                - controller
+                - broker
+                - pause
+                - isolate
+                - rack
+                type: string
+              durationSeconds:
+                description: How long a pause or an isolation lasts.
+                format: int32
+                maximum: 900.0
+                minimum: 1.0
+                nullable: true
+                type: integer
+              node:
+                description: The broker that fails, instead of the one that leads the most partitions.
+                format: int32
+                minimum: 0.0
+                nullable: true
+                type: integer
+              rack:
+                description: The rack that fails, instead of the one that leads the most partitions.
+                nullable: true
+                type: string
+              reportsClaim:
+                description: A PersistentVolumeClaim that gets the report of each run, as HTML and as JSON.
+                nullable: true
+                type: string
+              schedule:
+                description: 'When it runs, as in a CronJob: `0 10 * * 2`.'
+                maxLength: 200
+                minLength: 1
+                type: string
+              sloMs:
+                description: The objective for the failover, in milliseconds. A slower one fails the drill.
+                format: int64
+                minimum: 1.0
+                nullable: true
+                type: integer
+              suspend:
+                default: false
+                description: Whether the schedule is ignored.
+                type: boolean
+              timeZone:
+                description: The time zone of the schedule, as in a CronJob.
+                nullable: true
+                type: string
+              times:
+                default: 1
+                description: How many rounds each run has.
+                format: int32
+                maximum: 100.0
+                minimum: 1.0
+                type: integer
+              user:
+                description: The OttlaUser that runs the drill, instead of `admin`.
+                nullable: true
+                type: string
+            required:
+            - cluster
+            - drill
+            - schedule
+            type: object
+            x-kubernetes-validations:
+            - message: rack applies only to the drill rack
+              rule: '!has(self.rack) || self.drill == ''rack'''
+            - message: node applies only to the drills broker, pause and isolate
+              rule: '!has(self.node) || self.drill in [''broker'', ''pause'', ''isolate'']'
+            - message: durationSeconds applies only to the drills pause and isolate
+              rule: '!has(self.durationSeconds) || self.drill in [''pause'', ''isolate'']'
+          status:
+            description: What is known of a drill.
+            nullable: true
+            properties:
+              conditions:
+                default: []
+                description: Whether the drill is scheduled, and whether its last run has passed.
+                items:
+                  description: What is known of a resource.
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      type: string
+                    message:
+                      description: Why, and what is waited for.
+                      type: string
+                    observedGeneration:
+                      description: The generation of the resource that this is about.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: Why, in one word for programs.
+                      type: string
+                    status:
+                      description: Whether it holds.
+                      enum:
+                      - 'True'
+                      - 'False'
+                      type: string
+                    type:
+                      description: '`Ready`, `Progressing`, `UpgradeFinished` or `Passed`.'
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - observedGeneration
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+              lastJob:
+                description: The Job of the last run that has ended. Its log has the report.
+                nullable: true
+                type: string
+              lastRunTime:
+                description: When that run began.
+                nullable: true
+                type: string
+            type: object
+        required:
+        - spec
+        title: OttlaDrill
         type: object
     served: true
     storage: true

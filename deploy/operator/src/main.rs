@@ -2,6 +2,7 @@
 
 mod authority;
 mod cluster;
+mod drill;
 mod kubernetes;
 mod listener;
 mod members;

@@ -10,6 +10,8 @@ pub const MANAGED: &str = "app.kubernetes.io/managed-by=ottla-operator";
 pub const CLUSTER: &str = "ottla.io/cluster";
 pub const POOL: &str = "ottla.io/pool";
 pub const NODE: &str = "ottla.io/node";
+/// The OttlaDrill of a Job or a pod. These lack [`CLUSTER`], which selects nodes.
+pub const DRILL: &str = "ottla.io/drill";
 /// Which of `spec.listeners` a broker's Service is for.
 pub const LISTENER: &str = "ottla.io/listener";
 /// Which roles a node has: `true` or `false`.

@@ -319,7 +319,7 @@ impl Context<'_> {
                 "whenUnsatisfiable": "ScheduleAnyway",
                 "labelSelector": {"matchLabels": self.selector()},
             }],
-            "securityContext": self.pod_security_context(),
+            "securityContext": pod_security_context(self.spec),
             "containers": [self.container(pool)],
             "volumes": [
                 {"name": "config", "projected": {
@@ -353,18 +353,6 @@ impl Context<'_> {
         json!({"metadata": metadata, "spec": spec})
     }
 
-    fn pod_security_context(&self) -> Value {
-        let mut context = json!({
-            "runAsNonRoot": true,
-            "fsGroupChangePolicy": "OnRootMismatch",
-            "seccompProfile": {"type": "RuntimeDefault"},
-        });
-        let ids = json!({"runAsUser": USER, "runAsGroup": USER, "fsGroup": USER});
-        let given = self.spec.pod_security_context.as_ref();
-        merge(&mut context, given.map_or(ids, |it| json!(it)));
-        context
-    }
-
     fn container(&self, pool: &Pool) -> Value {
         let mut container = json!({
             "name": "ottla",
@@ -386,11 +374,7 @@ impl Context<'_> {
             },
             // Its last lines say why a node does not start.
             "terminationMessagePolicy": "FallbackToLogsOnError",
-            "securityContext": {
-                "allowPrivilegeEscalation": false,
-                "readOnlyRootFilesystem": true,
-                "capabilities": {"drop": ["ALL"]},
-            },
+            "securityContext": container_security_context(),
             "volumeMounts": [
                 {"name": "config", "mountPath": CONFIG_DIR, "readOnly": true},
                 {"name": "admin", "mountPath": ADMIN_DIR, "readOnly": true},
@@ -406,7 +390,27 @@ impl Context<'_> {
     }
 }
 
-fn append(list: &mut Value, more: &[impl serde::Serialize]) {
+pub fn pod_security_context(spec: &OttlaClusterSpec) -> Value {
+    let mut context = json!({
+        "runAsNonRoot": true,
+        "fsGroupChangePolicy": "OnRootMismatch",
+        "seccompProfile": {"type": "RuntimeDefault"},
+    });
+    let ids = json!({"runAsUser": USER, "runAsGroup": USER, "fsGroup": USER});
+    let given = spec.pod_security_context.as_ref();
+    merge(&mut context, given.map_or(ids, |it| json!(it)));
+    context
+}
+
+pub fn container_security_context() -> Value {
+    json!({
+        "allowPrivilegeEscalation": false,
+        "readOnlyRootFilesystem": true,
+        "capabilities": {"drop": ["ALL"]},
+    })
+}
+
+pub fn append(list: &mut Value, more: &[impl serde::Serialize]) {
     if let Value::Array(list) = list {
         list.extend(more.iter().map(|it| json!(it)));
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use futures::StreamExt as _;
 use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -16,9 +17,9 @@ use kube::runtime::{Controller, watcher};
 use kube::{Api, Client, ResourceExt as _};
 
 use crate::kubernetes::Kind;
-use crate::names::{CLUSTER, MANAGED};
+use crate::names::{CLUSTER, DRILL, MANAGED};
 use crate::reconcile::{self, Failed, Shared, on_error};
-use crate::resources::{OttlaCluster, OttlaTopic, OttlaUser};
+use crate::resources::{OttlaCluster, OttlaDrill, OttlaTopic, OttlaUser};
 
 /// Changes within this time start one pass.
 const DEBOUNCE: Duration = Duration::from_millis(300);
@@ -61,11 +62,17 @@ pub async fn run(args: RunArgs) -> anyhow::Result<()> {
     let clusters = scope.watch::<NetworkPolicy>(clusters);
     let managed = watcher::Config::default().labels(MANAGED);
     let users = scope.controller::<OttlaUser>();
-    let users = users.owns(scope.api::<Secret>(), managed);
+    let users = users.owns(scope.api::<Secret>(), managed.clone());
+    let drills = scope.controller::<OttlaDrill>();
+    let drills = drills.owns(scope.api::<CronJob>(), managed.clone());
+    let drills = drills.watches(scope.api::<Job>(), managed, |job| {
+        Some(ObjectRef::new(job.labels().get(DRILL)?).within(&job.namespace()?))
+    });
     tokio::join!(
         passes(clusters, reconcile::cluster, &shared),
         passes(scope.controller::<OttlaTopic>(), reconcile::topic, &shared),
         passes(users, reconcile::user, &shared),
+        passes(drills, reconcile::drill, &shared),
     );
     Ok(())
 }

@@ -5,7 +5,7 @@ use ottla_model::{BrokerEpoch, ClusterId, NodeId, ProducerId, TopicId, TopicIdPa
 /// A record that contradicts the image: the decision was wrong, or was made on another image.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
-    #[error("the cluster was already founded as {existing}")]
+    #[error("the cluster was already bootstrapped as {existing}")]
     AlreadyFounded { existing: ClusterId },
     #[error("broker {broker} is not registered with epoch {epoch}")]
     NoSuchBroker { broker: NodeId, epoch: BrokerEpoch },

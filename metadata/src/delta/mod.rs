@@ -84,6 +84,9 @@ impl MetadataDelta {
             R::ControllerActivated(record) => self.controller_activated(record),
             R::AccessChanged(record) => self.access_changed(record),
             R::QuorumChanged(record) => self.quorum_changed(record),
+            R::DrillChanged(record) => {
+                self.image.drill = record.is_running().then(|| Arc::new(record.clone()));
+            }
             // For the history only.
             R::ChangeAuthored(_) => {}
         }

@@ -52,6 +52,7 @@ pub const LEVELS: &[Level] = &[
             "batches above 8 MiB, `compression.type`, and topics whose names begin with `__`",
             "settings of groups and coordinators, and the cluster's defaults for topics",
             "several listeners, and settings of the cluster in the configurations of brokers",
+            "drills on the running cluster",
         ],
     },
 ];

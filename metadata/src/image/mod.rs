@@ -56,6 +56,8 @@ pub struct MetadataImage {
     pub next_producer_id: ProducerId,
     /// The latest activations of controllers, by which diverged metadata logs are detected.
     pub activations: Activations,
+    /// The last record of the drill that is running.
+    pub drill: Option<Arc<crate::DrillChanged>>,
     pub(crate) indexes: PartitionIndexes,
 }
 
@@ -82,6 +84,7 @@ impl Default for MetadataImage {
             access: Arc::default(),
             next_producer_id: ProducerId(0),
             activations: Activations::default(),
+            drill: None,
             indexes: PartitionIndexes::default(),
         }
     }

@@ -68,7 +68,7 @@ causes! {
     Requested = 12, "requested by an operator";
     Reassignment = 13, "the partition was reassigned";
     /// Stored data was damaged; the broker copies it again from other replicas.
-    ReplicaDamaged = 14, "the broker found its replica damaged and set it aside";
+    ReplicaDamaged = 14, "the broker found its replica corrupt and quarantined it";
     /// The broker served under a later epoch than the last one recorded in its directory.
     DirectoryOutdated = 15, "the broker's data directory was replaced by an older copy";
 }

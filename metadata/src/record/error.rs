@@ -13,7 +13,7 @@ pub enum RecordError {
         "metadata record kind {id} has version {version}, but this build reads up to {newest}; it was written by a newer one, so this node must be upgraded"
     )]
     UnknownVersion { id: u32, version: u32, newest: u32 },
-    #[error("the body of metadata record kind {id} is damaged")]
+    #[error("the body of metadata record kind {id} is corrupt")]
     Body {
         id: u32,
         #[source]
@@ -21,8 +21,8 @@ pub enum RecordError {
     },
     #[error("metadata record kind {id} has an invalid value in field {field}")]
     Field { id: u32, field: &'static str },
-    #[error("the metadata batch is damaged: {reason}")]
+    #[error("the metadata batch is corrupt: {reason}")]
     Batch { reason: &'static str },
-    #[error("the metadata snapshot is damaged: {reason}")]
+    #[error("the metadata snapshot is corrupt: {reason}")]
     Snapshot { reason: String },
 }

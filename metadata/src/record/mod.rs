@@ -14,6 +14,7 @@ mod cluster_created;
 mod config_changed;
 mod controller_activated;
 mod controller_registered;
+mod drill_changed;
 mod endpoint;
 mod error;
 mod feature_level_changed;
@@ -40,6 +41,7 @@ pub use cluster_created::ClusterCreated;
 pub use config_changed::{ConfigChanged, ConfigResource};
 pub use controller_activated::{ControllerActivated, Predecessor};
 pub use controller_registered::ControllerRegistered;
+pub use drill_changed::{DrillChanged, DrillEvent};
 pub use endpoint::Endpoint;
 pub use error::RecordError;
 pub use feature_level_changed::FeatureLevelChanged;
@@ -114,4 +116,5 @@ records! {
     AccessChanged,
     ChangeAuthored,
     QuorumChanged,
+    DrillChanged,
 }

@@ -1,4 +1,5 @@
 use ottla_access::*;
+use ottla_model::drill::{Fault, FaultKind};
 use ottla_model::name::TopicName;
 use ottla_model::{
     BrokerEpoch, ClusterId, DirectoryId, IncarnationId, NodeId, PartitionIndex, ProducerId, TopicId,
@@ -14,7 +15,23 @@ fn samples() -> Vec<MetadataRecord> {
     samples.extend(controller_samples());
     samples.extend(topic_samples());
     samples.extend(access_samples());
+    samples.extend(drill_samples());
     samples
+}
+
+fn drill_samples() -> Vec<MetadataRecord> {
+    let injected = |kind| {
+        DrillEvent::Injected(Fault {
+            id: 2,
+            kind,
+            nodes: vec![NodeId(3)],
+            duration: std::time::Duration::from_millis(4),
+        })
+    };
+    let faults = [FaultKind::Crash, FaultKind::Pause, FaultKind::Isolate].map(injected);
+    let events = [DrillEvent::Began, DrillEvent::Ended, DrillEvent::Expired];
+    let record = |event| DrillChanged { drill: 1, event }.into();
+    events.into_iter().chain(faults).map(record).collect()
 }
 
 fn cluster_samples() -> Vec<MetadataRecord> {
@@ -229,6 +246,12 @@ const GOLDEN: &[&str] = &[
     "0e0022091a050a033a3a312001",
     "0e002a0107",
     "0f000a06557365723a75",
+    "11000901000000000000001001",
+    "11000901000000000000001002",
+    "11000901000000000000001003",
+    "110009010000000000000010041902000000000000002201032804",
+    "110009010000000000000010051902000000000000002201032804",
+    "110009010000000000000010061902000000000000002201032804",
 ];
 
 #[test]
@@ -282,7 +305,7 @@ fn a_field_that_no_writer_wrote_is_refused() {
 proptest! {
     #[test]
     fn any_bytes_decode_without_a_panic(
-        id in 0u8..17,
+        id in 0u8..18,
         body in proptest::collection::vec(any::<u8>(), 0..80),
     ) {
         let _ = MetadataRecord::decode(&body);

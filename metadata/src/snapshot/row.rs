@@ -19,12 +19,12 @@ use crate::image::{
 };
 use crate::record::wire::{WireRecord, nodes, numbers};
 use crate::record::{
-    AccessChanged, BrokerRegistered, ControllerRegistered, QuorumChanged, RecordError,
+    AccessChanged, BrokerRegistered, ControllerRegistered, DrillChanged, QuorumChanged, RecordError,
 };
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Row {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     kind: Option<Kind>,
 }
 
@@ -54,6 +54,8 @@ enum Kind {
     Group(GroupRow),
     #[prost(message, tag = "11")]
     StaticConfig(PairRow),
+    #[prost(message, tag = "12")]
+    Drill(<DrillChanged as WireRecord>::Wire),
 }
 
 /// The settings of a group.
@@ -190,6 +192,7 @@ pub(super) fn rows_of(image: &MetadataImage) -> Vec<Row> {
         };
         Kind::Quorum(changed.to_wire())
     }));
+    kinds.extend(image.drill.iter().map(|it| Kind::Drill(it.to_wire())));
     kinds.extend(pairs(&image.configs).map(Kind::Config));
     kinds.extend(pairs(&image.static_configs).map(Kind::StaticConfig));
     kinds.extend(image.group_configs.iter().map(|(group, configs)| {
@@ -335,6 +338,11 @@ impl Restore {
             Kind::Access(wire) => {
                 let changed = AccessChanged::from_wire(AccessChanged::VERSION, wire)?;
                 Arc::make_mut(&mut self.image.access).apply(&changed.0);
+                Ok(())
+            }
+            Kind::Drill(wire) => {
+                let drill = DrillChanged::from_wire(DrillChanged::VERSION, wire)?;
+                self.image.drill = Some(Arc::new(drill));
                 Ok(())
             }
             Kind::Quorum(wire) => {

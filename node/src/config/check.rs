@@ -83,6 +83,7 @@ pub(super) fn check(file: &ConfigFile) -> Result<NodeConfig, Problem> {
         log: log(file, machine)?,
         limits: client_limits(file)?,
         console: file.console.clone(),
+        allows_drills: file.drills.as_ref().is_some_and(|it| it.enabled),
         traces: traces(file)?,
         security,
         kafka: None,

@@ -35,6 +35,9 @@ pub struct ConfigFile {
     pub limits: LimitsSection,
     #[serde(default)]
     pub console: ConsoleSection,
+    /// Left out by default, so that earlier versions read the files of `ottla dev`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drills: Option<DrillsSection>,
     #[serde(default)]
     pub traces: TracesSection,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -283,6 +286,14 @@ impl Default for ConsoleSection {
     }
 }
 
+/// `[drills]`: drills on the running cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct DrillsSection {
+    /// Whether a user with Alter on the cluster may have this node crash or go silent.
+    pub enabled: bool,
+}
+
 /// `[traces]`: the traces of requests, which a broker sends to an OpenTelemetry collector.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -446,6 +457,7 @@ impl ConfigFile {
             log: LogSection::default(),
             limits: LimitsSection::default(),
             console: ConsoleSection::default(),
+            drills: None,
             traces: TracesSection::default(),
             security: None,
         }

@@ -38,6 +38,7 @@ pub struct NodeConfig {
     pub log: LogSettings,
     pub limits: Limits,
     pub console: ConsoleSection,
+    pub allows_drills: bool,
     pub traces: TraceSettings,
     /// `None` if everybody may do everything.
     pub security: Option<SecuritySettings>,

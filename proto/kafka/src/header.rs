@@ -17,7 +17,26 @@ pub struct RequestHeader {
     pub client_id: Option<Text>,
 }
 
+/// The client id has a fixed length in all versions of the header.
+const FIXED: Version = Version {
+    number: 1,
+    is_flexible: false,
+};
+
 impl RequestHeader {
+    /// Begins a request. `has_tags` is whether its version is flexible.
+    pub fn write(&self, has_tags: bool) -> Writer {
+        let mut writer = Writer::default();
+        self.api_key.write(&mut writer, FIXED);
+        self.api_version.write(&mut writer, FIXED);
+        self.correlation_id.write(&mut writer, FIXED);
+        self.client_id.write(&mut writer, FIXED);
+        if has_tags {
+            writer.put_uvarint(0);
+        }
+        writer
+    }
+
     /// Reads the header of a frame. `flexible_from` gives the first flexible version of an API.
     ///
     /// # Errors
@@ -27,16 +46,11 @@ impl RequestHeader {
         flexible_from: impl FnOnce(i16) -> Option<i16>,
     ) -> Result<(RequestHeader, Reader), DecodeError> {
         let mut reader = Reader::new(frame);
-        // The client id has a fixed length in all versions of the header.
-        let fixed = Version {
-            number: 1,
-            is_flexible: false,
-        };
         let header = RequestHeader {
-            api_key: i16::read(&mut reader, fixed)?,
-            api_version: i16::read(&mut reader, fixed)?,
-            correlation_id: i32::read(&mut reader, fixed)?,
-            client_id: Option::read(&mut reader, fixed)?,
+            api_key: i16::read(&mut reader, FIXED)?,
+            api_version: i16::read(&mut reader, FIXED)?,
+            correlation_id: i32::read(&mut reader, FIXED)?,
+            client_id: Option::read(&mut reader, FIXED)?,
         };
         let first = flexible_from(header.api_key);
         if first.is_some_and(|first| header.api_version >= first) {

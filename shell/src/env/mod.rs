@@ -5,6 +5,7 @@
 //! outside of any, that is the operating system's. The disk is always passed explicitly.
 
 mod network;
+mod silence;
 mod spawner;
 
 use std::cell::RefCell;
@@ -21,6 +22,7 @@ use rand::distr::{Distribution, StandardUniform};
 use rand::{Rng as _, RngCore};
 
 pub use network::{Acceptor, Detached, Network, Socket, Tcp};
+pub use silence::{Links, Silencer};
 pub use spawner::{
     Blocking, BlockingError, Runtime, Spawner, scheduler, spawn_blocking, start_runtime,
 };

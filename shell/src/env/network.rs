@@ -33,6 +33,11 @@ impl<T: ?Sized + Send + 'static> Detached<T> {
         Detached(Box::new(|| Ok(it)))
     }
 
+    /// Wraps it once it is attached.
+    pub fn map(self, wrap: impl FnOnce(Box<T>) -> Box<T> + Send + 'static) -> Detached<T> {
+        Detached(Box::new(|| self.attach().map(wrap)))
+    }
+
     /// Registers it with the current runtime.
     pub fn attach(self) -> io::Result<Box<T>> {
         (self.0)()

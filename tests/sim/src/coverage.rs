@@ -4,7 +4,7 @@ use crate::faults::Fault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 37] = [
+const RARE_PATHS: [&str; 42] = [
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",
@@ -14,6 +14,11 @@ const RARE_PATHS: [&str; 37] = [
     "voter added",
     "voter removed",
     "feature level raised",
+    "node crashed by a drill",
+    "drill: Pause",
+    "drill: Isolate",
+    "drill: another was refused",
+    "drill: lease abandoned",
     "aborted batch skipped",
     "acknowledgement checked on the disks",
     "Produce: NOT_ENOUGH_REPLICAS_AFTER_APPEND",

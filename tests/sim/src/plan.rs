@@ -41,10 +41,12 @@ pub enum Workload {
     QuorumChanges,
     /// The cluster begins one feature level below the newest.
     Upgrade,
+    /// Nodes crash or go silent by themselves, on top of all other faults.
+    Drills,
 }
 
 /// With the share of the seeds that have it, in percent.
-pub const WORKLOADS: [(Workload, u32); 14] = [
+pub const WORKLOADS: [(Workload, u32); 15] = [
     (Workload::IdempotentProducer, 70),
     (Workload::TransactionalProducer, 70),
     (Workload::UncommittedReader, 50),
@@ -59,6 +61,7 @@ pub const WORKLOADS: [(Workload, u32); 14] = [
     (Workload::LogDirMoves, 25),
     (Workload::QuorumChanges, 15),
     (Workload::Upgrade, 10),
+    (Workload::Drills, 20),
 ];
 
 #[derive(Debug)]
@@ -230,6 +233,7 @@ impl Plan {
         let config = NodeConfig::parse("plan".as_ref(), &text, Overrides::default());
         let mut config = config.expect("a valid configuration");
         self.settings.apply(&mut config);
+        config.allows_drills = self.has(Workload::Drills);
         if host == self.unreliable && self.has_log_dirs() {
             let dirs = [DATA_DIR].into_iter().chain(LOG_DIRS);
             config.log.dirs = dirs.map(Into::into).collect();

@@ -9,7 +9,7 @@ use tracing_subscriber::filter::Targets;
 
 use crate::check::{Commits, Leaders, Records, TopicKind, Topics};
 use crate::clients::{
-    Burst, Client, admin, commits, grpc, members, metadata, produce, read, transactions,
+    Burst, Client, admin, commits, drills, grpc, members, metadata, produce, read, transactions,
 };
 use crate::plan::{Plan, Workload};
 use crate::world::machine::Machine;
@@ -138,6 +138,7 @@ fn start(workload: Workload, number: usize, client: Client) -> LocalBoxFuture<'s
         Workload::LogDirMoves => admin::move_between_dirs(client).boxed_local(),
         Workload::Elections => admin::elect(client).boxed_local(),
         Workload::QuorumChanges => admin::change_quorum(client).boxed_local(),
+        Workload::Drills => drills::run(client).boxed_local(),
         Workload::Upgrade => grpc::upgrade(client).boxed_local(),
     }
 }

@@ -160,7 +160,10 @@ class Container:
     def start(self):
         binary = self.kubelet.images.get(self.spec["image"])
         arguments = self.spec.get("command", [f"/{binary.name}" if binary else ""])
-        command = self.command([*arguments, *self.spec.get("args", [])])
+        values = self.environment()
+        more = [re.sub(r"\$\((\w+)\)", lambda it: values.get(it[1], it[0]), argument)
+                for argument in self.spec.get("args", [])]
+        command = self.command([*arguments, *more])
         reading, writing = os.pipe()
         command[1:1] = ["--json-status-fd", str(writing)]
         with self.log.open("ab") as log:
@@ -210,11 +213,14 @@ class Container:
             self.set_ready(False)
             if self.process:
                 self.note_end()
-            if time.monotonic() - self.ended > 1:
+            if time.monotonic() - self.ended > 1 and not self.is_done():
                 self.start()
             return False
         self.set_ready(self.probe())
         return False
+
+    def is_done(self):
+        return self.last and self.pod["spec"]["restartPolicy"] == "Never"
 
     def note_end(self):
         self.ended = time.monotonic()
@@ -231,6 +237,8 @@ class Container:
     def status(self, trouble=None):
         if self.process and self.process.poll() is None:
             state = {"running": {"startedAt": None}}
+        elif self.is_done():
+            state = self.last
         else:
             reason = "ErrImagePull" if trouble else "CrashLoopBackOff"
             state = {"waiting": {"reason": reason, "message": trouble}}
@@ -239,6 +247,8 @@ class Container:
                      "lastState": self.last or {}}
         ready = "True" if self.is_ready else "False"
         phase = "Running" if self.process or self.last else "Pending"
+        if self.is_done():
+            phase = "Failed" if self.last["terminated"]["exitCode"] else "Succeeded"
         return {"phase": phase, "podIP": self.address, "podIPs": [{"ip": self.address}],
                 "containerStatuses": [container],
                 "conditions": [

@@ -254,6 +254,40 @@ def setting(story):
     say("changed settings and fields of pods restart the nodes one by one")
 
 
+def drills(story):
+    def result():
+        status = story.read("ottladrill", "weekly").get("status", {})
+        passed = [it for it in status.get("conditions", []) if it["type"] == "Passed"]
+        return passed[0] | {"job": status["lastJob"]} if passed else {}
+
+    story.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "reports"},
+                 "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})
+    story.apply({"apiVersion": "ottla.io/v1alpha1", "kind": "OttlaDrill", "metadata": {"name": "weekly"},
+                 "spec": {"cluster": "demo", "drill": "rack", "schedule": "0 0 29 2 *", "user": "ann",
+                          "reportsClaim": "reports"}})
+    story.wait("a refusal", lambda: "does not allow drills" in story.condition(
+        "ottladrill", "weekly", "Ready")["message"])
+    story.change({"spec": {"config": {"drills": {"enabled": True}}}})
+    story.settled()
+    story.wait("a schedule", lambda: story.is_ready("ottladrill", "weekly"))
+    story.kubectl("create", "job", "by-hand", "--from=cronjob/weekly-drill")
+    refused = story.wait("a run by hand", result)
+    if refused["reason"] != "Error" or "may not alter the cluster" not in refused["message"]:
+        raise Failed(f"a user without Alter got {refused}")
+    story.change({"spec": {"user": None, "schedule": "* * * * *"}}, "ottladrill", "weekly")
+    story.wait("a scheduled run", lambda: len(story.names("job")) > 1)
+    story.change({"spec": {"suspend": True}}, "ottladrill", "weekly")
+    passed = story.wait("its end", lambda: result()["job"] != "by-hand" and result())
+    volume = story.kubelet.volume(story.read("pvc", "reports")["spec"]["volumeName"])
+    reports = [json.loads(it.read_text()) for it in volume.glob("*.json")]
+    if passed["status"] != "True" or not reports[0]["rounds"][0]["victims"] or not list(volume.glob("*.html")):
+        raise Failed(f"{passed} {reports}")
+    story.kubectl("delete", "ottladrill/weekly", "pvc/reports", "--wait=false")
+    story.wait("the end of the drill", lambda: not story.names("cronjob,job") and "reports" not in story.names("pvc"))
+    story.settled()
+    say("a drill runs on its schedule, and leaves its reports; without the setting or the ACL it does not")
+
+
 def ipv6(story):
     """A cluster whose Service has IPv6. The kubelet has none, so the pod is never scheduled."""
     story.apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "six-nodes"}, "spec": {
@@ -537,8 +571,8 @@ def plain(story):
     say("the plain manifests make a cluster")
 
 
-STEPS = [manifests, first_record, topics_and_users, setting, ipv6, scale, controllers, rename,
-         rotate, upgrade, grow, drift, broken, listeners, outside, delete, released, plain]
+STEPS = [manifests, first_record, topics_and_users, setting, drills, ipv6, scale, controllers,
+         rename, rotate, upgrade, grow, drift, broken, listeners, outside, delete, released, plain]
 
 
 @pytest.mark.long

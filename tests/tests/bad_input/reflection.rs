@@ -47,6 +47,7 @@ async fn clients_are_told_of_their_own_services_and_of_no_others() {
         "ottla.v1.AccessService",
         "ottla.v1.AdminService",
         "ottla.v1.ClusterService",
+        "ottla.v1.DrillService",
         "ottla.v1.GroupService",
         "ottla.v1.LogService",
         "ottla.v1.OperationsService",

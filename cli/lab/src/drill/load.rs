@@ -3,24 +3,24 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
+use futures::future::{BoxFuture, ready};
 use futures::stream::FuturesUnordered;
-use ottla_client::{
-    Client, Delivered, Outcome, ProduceError, Producer, ProducerConfig, ProducerRecord,
-};
+use futures::{FutureExt as _, StreamExt as _};
+use ottla_client::{Client, Outcome, ProduceError, Producer, ProducerConfig, ProducerRecord};
 use ottla_model::{Instant, PartitionIndex};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
+use super::kafka::{self, Kafka};
 use super::scene::Scene;
 
 /// How large each record is made, in bytes.
 const RECORD_BYTES: usize = 100;
 /// The most unacknowledged records of a partition. At this number its writer waits.
-const OUTSTANDING_MAX: usize = 20_000;
+pub const OUTSTANDING_MAX: usize = 20_000;
 /// How long a producer tries to write a record. Longer than any round.
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
+pub const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A record's value: the run, the partition, and the record's number in it.
 pub fn encode(run: u64, partition: usize, sequence: u64) -> Bytes {
@@ -41,12 +41,41 @@ pub fn decode(run: u64, partition: usize, value: Option<&[u8]>) -> Option<u64> {
     (run_matches && partition_matches).then_some(sequence)
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protocol {
+    Grpc,
+    Kafka,
+}
+
+/// The offset of an acknowledged record.
+pub type Delivery = Result<i64, GivenUp>;
+
+/// Why a record was not acknowledged.
+#[derive(Debug, Clone)]
+pub struct GivenUp {
+    /// Whether it is certainly not in the log.
+    pub is_definite: bool,
+    pub reason: String,
+}
+
+impl From<ProduceError> for GivenUp {
+    fn from(error: ProduceError) -> GivenUp {
+        GivenUp {
+            is_definite: error.outcome == Outcome::Definite,
+            reason: error.to_string(),
+        }
+    }
+}
+
 /// What is written.
 #[derive(Debug, Clone)]
 pub struct Load {
     pub run: u64,
     pub topic: String,
     pub partitions: usize,
+    /// So many of them, the first ones, are written and read over gRPC; the others over Kafka's
+    /// protocol.
+    pub grpc_partitions: usize,
     /// Records per second over all partitions.
     pub rate: u32,
 }
@@ -66,7 +95,7 @@ pub struct Writers {
 
 impl Writers {
     /// Starts to write.
-    pub fn start(client: &Client, load: &Load, scene: &Scene) -> Writers {
+    pub fn start(client: &Client, kafka: Option<&Kafka>, load: &Load, scene: &Scene) -> Writers {
         let producer = client.producer(ProducerConfig {
             linger: Duration::ZERO,
             delivery_timeout: DELIVERY_TIMEOUT,
@@ -75,8 +104,12 @@ impl Writers {
         let (stop, stopped) = watch::channel(());
         let mut tasks = JoinSet::new();
         for partition in 0..load.partitions {
+            let sender = match kafka.filter(|_| partition >= load.grpc_partitions) {
+                Some(kafka) => Sender::Kafka(kafka.producer(partition)),
+                None => Sender::Grpc(producer.clone()),
+            };
             let writer = Writer {
-                producer: producer.clone(),
+                sender,
                 load: load.clone(),
                 partition,
                 scene: scene.clone(),
@@ -93,8 +126,13 @@ impl Writers {
     }
 }
 
+enum Sender {
+    Grpc(Producer),
+    Kafka(kafka::Producer),
+}
+
 struct Writer {
-    producer: Producer,
+    sender: Sender,
     load: Load,
     partition: usize,
     scene: Scene,
@@ -117,12 +155,8 @@ impl Writer {
                 _ = ticks.tick(), if outstanding.len() < OUTSTANDING_MAX => {
                     let sequence = self.scene.next_sequence(self.partition);
                     let sent_at = self.scene.now();
-                    match self.producer.send(self.record(sequence)).await {
-                        Ok(delivery) => outstanding.push(async move {
-                            (sequence, sent_at, delivery.await)
-                        }),
-                        Err(error) => self.note(sequence, sent_at, Err(error)),
-                    }
+                    let delivery = self.send(sequence).await;
+                    outstanding.push(async move { (sequence, sent_at, delivery.await) });
                 }
             }
         }
@@ -131,29 +165,36 @@ impl Writer {
         }
     }
 
-    fn record(&self, sequence: u64) -> ProducerRecord {
+    /// Queues a record.
+    async fn send(&self, sequence: u64) -> BoxFuture<'static, Delivery> {
+        let value = encode(self.load.run, self.partition, sequence);
+        let producer = match &self.sender {
+            Sender::Grpc(producer) => producer,
+            Sender::Kafka(producer) => return producer.send(value).await,
+        };
         let index = i32::try_from(self.partition).unwrap_or(i32::MAX);
-        ProducerRecord {
+        let record = ProducerRecord {
             partition: Some(PartitionIndex(index)),
-            ..ProducerRecord::new(
-                self.load.topic.clone(),
-                encode(self.load.run, self.partition, sequence),
-            )
+            ..ProducerRecord::new(self.load.topic.clone(), value)
+        };
+        match producer.send(record).await {
+            Ok(delivery) => delivery.map(|result| Ok(result?.offset.0)).boxed(),
+            Err(error) => ready(Err(error.into())).boxed(),
         }
     }
 
-    fn note(&self, sequence: u64, sent_at: Instant, result: Result<Delivered, ProduceError>) {
-        match result {
-            Ok(delivered) => {
-                let offset = Some(delivered.offset.0).filter(|offset| *offset >= 0);
-                self.scene
-                    .acknowledged(self.partition, sequence, offset, sent_at);
+    fn note(&self, sequence: u64, sent_at: Instant, delivery: Delivery) {
+        let (scene, partition) = (&self.scene, self.partition);
+        let protocol = match self.sender {
+            Sender::Grpc(_) => Protocol::Grpc,
+            Sender::Kafka(_) => Protocol::Kafka,
+        };
+        match delivery {
+            Ok(offset) => {
+                let offset = Some(offset).filter(|offset| *offset >= 0);
+                scene.acknowledged(protocol, partition, sequence, offset, sent_at);
             }
-            Err(error) => {
-                let definite = error.outcome == Outcome::Definite;
-                self.scene
-                    .given_up(self.partition, sequence, definite, error.to_string());
-            }
+            Err(error) => scene.given_up(partition, sequence, error.is_definite, error.reason),
         }
     }
 }

@@ -76,7 +76,14 @@ impl Observer {
 #[derive(Debug)]
 pub struct RoundWatch {
     target: Target,
-    victim: Option<i32>,
+    /// Empty if all nodes fail.
+    victims: Vec<i32>,
+    /// The brokers that have reported the loss of the active controller.
+    missed_controller: BTreeSet<i32>,
+    /// A broker that was fenced, and is no victim.
+    bystander: Option<i32>,
+    /// Whether the victims fail by themselves, so that only the detection proves that they have.
+    is_scheduled: bool,
     begun_at: Instant,
     counts_from: Instant,
     /// When the victim had failed, or was back if nobody takes over. Only records sent later show
@@ -96,13 +103,16 @@ impl RoundWatch {
     /// leader.
     pub fn new(
         target: Target,
-        victim: Option<i32>,
+        victims: Vec<i32>,
         begun_at: Instant,
         affected: BTreeSet<usize>,
     ) -> RoundWatch {
         RoundWatch {
             target,
-            victim,
+            victims,
+            missed_controller: BTreeSet::new(),
+            bystander: None,
+            is_scheduled: false,
             begun_at,
             counts_from: begun_at,
             failed_at: None,
@@ -112,6 +122,15 @@ impl RoundWatch {
             detected: None,
             elected: None,
             first_acknowledged: None,
+        }
+    }
+
+    /// A round whose victims fail by themselves when it begins, and stay silent for `duration`.
+    pub fn scheduled(self, duration: Option<Duration>) -> RoundWatch {
+        RoundWatch {
+            is_scheduled: true,
+            fault: duration,
+            ..self
         }
     }
 
@@ -130,29 +149,39 @@ impl RoundWatch {
         }
     }
 
-    pub fn victim(&self) -> Option<i32> {
-        self.victim
+    pub fn begun_at(&self) -> Instant {
+        self.begun_at
     }
 
-    /// Checks the view of a surviving broker at `now`. The first broker with a change counts.
-    pub fn observe(&mut self, observer: &Observer, now: Instant) {
-        let Some(victim) = self.victim.filter(|_| self.target.has_successor()) else {
+    pub fn bystander(&self) -> Option<i32> {
+        self.bystander
+    }
+
+    /// Checks the view of the broker `by` at `now`. The first surviving broker with a change
+    /// counts.
+    pub fn observe(&mut self, by: i32, observer: &Observer, now: Instant) {
+        let is_victim = |id: &i32| self.victims.contains(id);
+        if !self.target.has_successor() || is_victim(&by) {
             return;
-        };
+        }
+        let fenced = || observer.fenced.iter().copied();
+        self.bystander = self.bystander.or(fenced().find(|id| !is_victim(id)));
         let (detected, elected) = match self.target {
             Target::Controller => {
-                let moved = observer.active_controller != Some(victim);
-                (moved, moved && observer.active_controller.is_some())
+                if !observer.active_controller.as_ref().is_some_and(is_victim) {
+                    self.missed_controller.insert(by);
+                }
+                // A victim that is restarted at once may be elected again.
+                let missed = self.missed_controller.contains(&by);
+                (missed, observer.active_controller.is_some())
             }
             _ => {
                 let leaders = self.affected.iter().map(|p| observer.leaders.get(p));
-                let left = |leader: Option<&Option<i32>>| leader != Some(&Some(victim));
-                let led = |leader: Option<&Option<i32>>| {
-                    leader.is_some_and(|leader| leader.is_some_and(|id| id != victim))
-                };
+                let mut leaders = leaders.map(|leader| leader.copied().flatten());
+                let left = |leader: Option<i32>| !leader.as_ref().is_some_and(is_victim);
                 (
-                    observer.fenced.contains(&victim) || leaders.clone().any(left),
-                    leaders.clone().all(led),
+                    fenced().any(|id| is_victim(&id)) || leaders.clone().any(left),
+                    leaders.all(|leader| leader.is_some() && left(leader)),
                 )
             }
         };
@@ -160,8 +189,11 @@ impl RoundWatch {
         if detected {
             self.detected.get_or_insert(since);
         }
-        if elected {
+        if detected && elected {
             self.elected.get_or_insert(since);
+        }
+        if detected && self.is_scheduled {
+            self.failed_at.get_or_insert(now);
         }
     }
 
@@ -208,7 +240,12 @@ impl RoundWatch {
     pub fn so_far(&self, number: u32) -> Round {
         Round {
             round: number,
-            victim: self.victim,
+            victim: self
+                .victims
+                .first()
+                .copied()
+                .filter(|_| self.victims.len() == 1),
+            victims: self.victims.clone(),
             affected_partitions: self.affected.len(),
             detected: self.detected,
             elected: self.elected,
@@ -328,20 +365,20 @@ mod tests {
 
     #[test]
     fn a_broker_round_is_elected_when_every_affected_partition_has_another_leader() {
-        let mut round = RoundWatch::new(Target::Broker, Some(2), at(100), [0, 1].into());
+        let mut round = RoundWatch::new(Target::Broker, vec![2], at(100), [0, 1].into());
         let mut observer = Observer::default();
         observer.apply(
             "drill",
             &change(Some(1), &[], &[(0, Some(2)), (1, Some(2))]),
         );
-        round.observe(&observer, at(110));
+        round.observe(9, &observer, at(110));
         assert_eq!(round.detected, None);
         observer.apply("drill", &change(Some(1), &[2], &[(0, Some(3))]));
-        round.observe(&observer, at(120));
+        round.observe(9, &observer, at(120));
         assert_eq!((round.detected, round.elected), (Some(ms(20)), None));
         observer.apply("drill", &change(Some(1), &[], &[(1, Some(3))]));
-        round.observe(&observer, at(130));
-        round.observe(&observer, at(140));
+        round.observe(9, &observer, at(130));
+        round.observe(9, &observer, at(140));
         assert_eq!(
             (round.detected, round.elected),
             (Some(ms(20)), Some(ms(30)))
@@ -351,7 +388,7 @@ mod tests {
 
     #[test]
     fn acknowledgements_of_records_sent_before_the_death_do_not_count() {
-        let mut round = RoundWatch::new(Target::Broker, Some(2), at(100), [0, 1].into());
+        let mut round = RoundWatch::new(Target::Broker, vec![2], at(100), [0, 1].into());
         round.acknowledged(0, at(101), at(102));
         round.failed(at(105));
         round.acknowledged(0, at(99), at(106));
@@ -367,14 +404,14 @@ mod tests {
 
     #[test]
     fn a_controller_round_tells_that_it_is_gone_from_who_came() {
-        let mut round = RoundWatch::new(Target::Controller, Some(1), at(0), BTreeSet::new());
+        let mut round = RoundWatch::new(Target::Controller, vec![1], at(0), BTreeSet::new());
         let mut observer = Observer::default();
         observer.apply("drill", &change(Some(1), &[], &[]));
-        round.observe(&observer, at(10));
+        round.observe(9, &observer, at(10));
         observer.apply("drill", &change(None, &[], &[]));
-        round.observe(&observer, at(20));
+        round.observe(9, &observer, at(20));
         observer.apply("drill", &change(Some(3), &[], &[]));
-        round.observe(&observer, at(30));
+        round.observe(9, &observer, at(30));
         assert!(!round.is_complete(), "the kill is under way");
         round.failed(at(31));
         assert!(round.is_complete());
@@ -392,9 +429,43 @@ mod tests {
     }
 
     #[test]
+    fn a_controller_that_is_elected_again_ends_the_round_and_a_late_broker_does_not() {
+        let round = RoundWatch::new(Target::Controller, vec![1], at(0), BTreeSet::new());
+        let mut round = round.scheduled(None);
+        for (by, active, time) in [(4, None, 10), (5, Some(1), 20), (4, Some(1), 30)] {
+            assert!(!round.is_complete());
+            let mut observer = Observer::default();
+            observer.apply("drill", &change(active, &[], &[]));
+            round.observe(by, &observer, at(time));
+        }
+        assert!(round.is_complete());
+        assert_eq!(round.elected, Some(ms(30)));
+    }
+
+    #[test]
+    fn a_rack_is_replaced_by_brokers_outside_it_and_another_failure_is_noticed() {
+        let round = RoundWatch::new(Target::Rack, vec![1, 2], at(0), [0].into());
+        let mut round = round.scheduled(None);
+        let mut observer = Observer::default();
+        observer.apply("drill", &change(Some(3), &[1], &[(0, Some(2))]));
+        round.observe(3, &observer, at(10));
+        round.acknowledged(0, at(9), at(11));
+        assert_eq!((round.elected, round.bystander()), (None, None));
+        observer.apply("drill", &change(Some(3), &[2, 4], &[(0, Some(3))]));
+        round.observe(2, &observer, at(15));
+        round.observe(3, &observer, at(20));
+        assert_eq!((round.elected, round.bystander()), (Some(ms(20)), Some(4)));
+        assert!(!round.is_complete(), "that record may predate the crash");
+        round.acknowledged(0, at(12), at(25));
+        assert!(round.is_complete());
+        let round = round.so_far(1);
+        assert_eq!((round.victim, round.victims), (None, vec![1, 2]));
+    }
+
+    #[test]
     fn where_nobody_takes_over_times_count_from_the_end_of_the_failure() {
-        let mut round = RoundWatch::new(Target::FullDisk, Some(1), at(0), [0].into());
-        round.observe(&Observer::default(), at(10));
+        let mut round = RoundWatch::new(Target::FullDisk, vec![1], at(0), [0].into());
+        round.observe(9, &Observer::default(), at(10));
         round.acknowledged(0, at(10), at(11));
         assert!(!round.is_complete());
         round.returned(at(3_000));

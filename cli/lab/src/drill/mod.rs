@@ -3,10 +3,15 @@
 
 mod audit;
 mod console;
+mod deployed;
 mod direct;
 mod full_disk;
+mod html;
+mod impact;
 mod journal;
+mod kafka;
 mod kill;
+mod latency;
 mod load;
 mod measure;
 mod paused;
@@ -18,8 +23,10 @@ mod rounds;
 mod run;
 mod scene;
 mod watch;
+mod workload;
 
 pub use console::of_cluster;
+pub use deployed::{Choice, DeployedDrill, DeployedOptions, DrillPlan};
 pub use full_disk::follow_full_disk;
 pub use report::Report;
 pub use run::{DrillOptions, run};

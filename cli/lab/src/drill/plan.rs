@@ -72,7 +72,7 @@ fn choose(target: Target, view: &ClusterView, topic: &str) -> Option<i32> {
 }
 
 /// The topic's partitions that a broker leads.
-fn led_by(broker: i32, view: &ClusterView, topic: &str) -> BTreeSet<usize> {
+pub fn led_by(broker: i32, view: &ClusterView, topic: &str) -> BTreeSet<usize> {
     partitions_of(view, topic, |leader| leader == Some(broker))
 }
 

@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use ottla_model::units::show_measured as show;
 use ottla_views::drills::{AuditReport, DirectWrites, Round, Target};
-use ottla_views::text::{Table, counted, or_dash};
+use ottla_views::text::{Table, counted, joined, or_dash};
 use serde::Serialize;
 
+use super::deployed::DrillPlan;
+use super::impact::{ClientImpact, GroupImpact};
+use super::latency::Latency;
 use super::measure::Spread;
 
 /// The result of a drill.
@@ -22,6 +25,62 @@ pub struct Report {
     pub slo_ms: Option<u64>,
     /// Whether the objective was met in every round; absent without one.
     pub slo_met: Option<bool>,
+    pub latency: Option<Latency>,
+    #[serde(flatten)]
+    pub deployment: Option<Deployment>,
+}
+
+/// What the report of a drill on a deployed cluster has in addition.
+#[derive(Debug, Serialize)]
+pub struct Deployment {
+    pub cluster_id: String,
+    /// As in the audit log and the history.
+    pub drill_id: String,
+    pub user: Option<String>,
+    pub started_ms: i64,
+    pub ended_ms: i64,
+    pub nodes: Vec<i32>,
+    pub plan: DrillPlan,
+    /// Why the drill ended before its last round had.
+    pub stopped: Option<String>,
+    pub clients: Vec<ClientImpact>,
+    pub groups: Vec<GroupImpact>,
+}
+
+/// Titles and rows.
+pub(super) type Grid = (Vec<&'static str>, Vec<Vec<String>>);
+
+impl Deployment {
+    pub(super) fn clients_grid(&self) -> Grid {
+        let row = |it: &ClientImpact| {
+            vec![
+                it.who.client_id.clone(),
+                it.who.protocol.clone(),
+                format!("{} {}", it.who.library, it.who.version),
+                it.disconnects.to_string(),
+                it.errors.to_string(),
+                or_dash(it.last_error.as_ref()),
+            ]
+        };
+        let titles = "CLIENT PROTOCOL LIBRARY DISCONNECTS ERRORS LAST-ERROR".split(' ');
+        (titles.collect(), self.clients.iter().map(row).collect())
+    }
+
+    pub(super) fn groups_grid(&self) -> Grid {
+        let row = |it: &GroupImpact| {
+            let lags = [it.lag_before, it.lag_peak, it.lag_after].map(or_dash);
+            let row = [it.group.clone(), or_dash(it.rebalances)].into_iter();
+            row.chain(lags).collect()
+        };
+        let titles = "GROUP REBALANCES LAG-BEFORE LAG-PEAK LAG-AFTER".split(' ');
+        (titles.collect(), self.groups.iter().map(row).collect())
+    }
+}
+
+fn grid_text((titles, rows): Grid) -> String {
+    let mut table = Table::new(titles);
+    rows.into_iter().for_each(|row| table.row(row));
+    table.render()
 }
 
 /// The distribution of each measurement over the rounds; absent if no round has it.
@@ -70,6 +129,8 @@ impl Report {
             rounds,
             audit,
             given_up,
+            latency: None,
+            deployment: None,
         }
     }
 
@@ -78,35 +139,39 @@ impl Report {
     pub fn passed(&self) -> bool {
         // Nothing fails while nodes are restarted in order.
         let may_fail = self.target != Target::Rolling || self.errors() == 0;
-        self.audit.is_clean() && self.slo_met.unwrap_or(true) && may_fail
+        let is_met = self.slo_met.unwrap_or(true);
+        self.audit.is_clean() && is_met && may_fail && self.stopped().is_none()
+    }
+
+    pub(super) fn stopped(&self) -> Option<&str> {
+        self.deployment.as_ref()?.stopped.as_deref()
     }
 
     /// How many errors the writers and the reader got.
-    fn errors(&self) -> u64 {
+    pub(super) fn errors(&self) -> u64 {
         self.rounds.iter().map(|round| round.errors).sum()
     }
 
     /// The report for people.
     pub fn text(&self) -> String {
-        format!(
-            "{}\n{}\n{}",
-            self.rounds_text(),
-            self.summary_text(),
-            self.audit_text()
-        )
-    }
-
-    fn rounds_text(&self) -> String {
-        let columns = columns(self.target);
-        let mut table = Table::new(columns.iter().map(|(title, _)| *title));
-        for round in &self.rounds {
-            table.row(columns.iter().map(|(_, cell)| cell(round)));
+        let mut grids = vec![self.rounds_grid(), self.summary_grid()];
+        if let Some(deployment) = &self.deployment {
+            grids.extend([deployment.clients_grid(), deployment.groups_grid()]);
         }
-        table.render()
+        grids.retain(|(_, rows)| !rows.is_empty());
+        let tables: Vec<String> = grids.into_iter().map(grid_text).collect();
+        format!("{}\n{}", tables.join("\n"), self.audit_text())
     }
 
-    fn summary_text(&self) -> String {
-        let mut table = Table::new(["", "P50", "P99", "MAX"]);
+    pub(super) fn rounds_grid(&self) -> Grid {
+        let columns = columns(self.target);
+        let row = |round| columns.iter().map(|(_, cell)| cell(round)).collect();
+        let titles = columns.iter().map(|(title, _)| *title);
+        (titles.collect(), self.rounds.iter().map(row).collect())
+    }
+
+    pub(super) fn summary_grid(&self) -> Grid {
+        let mut rows = Vec::new();
         let summary = &self.summary;
         for (name, spread) in [
             ("detected", summary.detected),
@@ -117,7 +182,7 @@ impl Report {
             ("healthy", summary.healthy),
         ] {
             if let Some(spread) = spread {
-                table.row([
+                rows.push(vec![
                     name.to_owned(),
                     show(spread.p50),
                     show(spread.p99),
@@ -125,7 +190,18 @@ impl Report {
                 ]);
             }
         }
-        table.render()
+        (vec!["", "P50", "P99", "MAX"], rows)
+    }
+
+    /// What the victims answered to writers that kept to them, if there were any.
+    pub(super) fn direct_writes(&self) -> Option<String> {
+        let mut direct = DirectWrites::default();
+        let rounds = self
+            .rounds
+            .iter()
+            .filter_map(|it| it.direct_writes.as_ref());
+        rounds.for_each(|writes| direct.add(writes));
+        (direct != DirectWrites::default()).then(|| direct_text(&direct))
     }
 
     fn audit_text(&self) -> String {
@@ -141,16 +217,11 @@ impl Report {
             text.push_str(&format!("; {} never acknowledged", self.given_up));
         }
         text.push('\n');
-        let mut direct = DirectWrites::default();
-        for writes in self
-            .rounds
-            .iter()
-            .filter_map(|it| it.direct_writes.as_ref())
-        {
-            direct.add(writes);
+        if let Some(direct) = self.direct_writes() {
+            text.push_str(&format!("{direct}\n"));
         }
-        if direct != DirectWrites::default() {
-            text.push_str(&format!("{}\n", direct_text(&direct)));
+        if let Some(reason) = self.stopped() {
+            text.push_str(&format!("stopped: {reason}\n"));
         }
         if self.errors() > 0 {
             text.push_str(&format!(
@@ -183,15 +254,16 @@ fn columns(target: Target) -> Vec<Column> {
     }
     let victim: Column = match target.kills_one() {
         true => ("KILLED", |it| or_dash(it.victim)),
-        false => ("NODE", |it| {
-            it.victim.map_or("all".to_owned(), |id| id.to_string())
+        false => ("NODE", |it| match it.victims.is_empty() {
+            true => "all".to_owned(),
+            false => joined(&it.victims),
         }),
     };
     let mut columns: Vec<Column> = vec![("ROUND", |it| it.round.to_string()), victim];
     if target != Target::Rolling {
         columns.push(("LED", |it| it.affected_partitions.to_string()));
     }
-    if !target.kills_one() && !matches!(target, Target::Rolling | Target::AllNodes) {
+    if matches!(target, Target::Pause | Target::Isolate | Target::FullDisk) {
         columns.push(("FAULT", |it| time(it.fault)));
     }
     if target.has_successor() {

@@ -10,13 +10,14 @@ use ottla_model::ErrorCode;
 use ottla_model::units::show_measured as show;
 use ottla_views::drills::{Round, Target};
 use ottla_views::observe::{self, Expected};
-use ottla_views::text::{counted, or_dash};
+use ottla_views::text::{counted, joined, or_dash};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::direct::DirectWriters;
 use super::journal::Journal;
 use super::kill::{HEALTHY_PATIENCE, Victims};
 use super::load::Load;
+use super::measure::RoundWatch;
 use super::plan::{Nodes, Plan};
 use super::readback::read_all;
 use super::run::DrillOptions;
@@ -27,7 +28,7 @@ use crate::error::timed_out;
 /// measurements.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 /// The pause before each failure.
-const SETTLE: Duration = Duration::from_millis(500);
+pub const SETTLE: Duration = Duration::from_millis(500);
 /// How much longer than its session a node is paused or cut off.
 const BEYOND_SESSION: Duration = Duration::from_secs(2);
 /// How long a disk stays full after everything was read.
@@ -45,24 +46,11 @@ pub struct Rounds<'a> {
 
 impl Rounds<'_> {
     pub async fn run(&mut self) -> anyhow::Result<Vec<Round>> {
-        let scene = self.scene;
-        wait_until(HEALTHY_PATIENCE, || scene.is_flowing())
-            .await
-            .map_err(|error| error.context("not every partition was written and read"))?;
         let mut rounds = Vec::new();
         for number in 1..=self.options.times {
             let round = self.round(number).await;
             let round = round.map_err(|error| error.context(format!("round {number}")))?;
-            let shown = |duration: Option<Duration>| or_dash(duration.map(show));
-            (self.options.callbacks.progress)(&format!(
-                "round {number}: {}, back after {}, longest write pause {}, healthy after {}; {} \
-                 acknowledged so far",
-                failed(self.options.target, round.victim),
-                shown(round.objective()),
-                shown(round.write_pause),
-                shown(round.healthy),
-                counted(scene.acknowledged_records(), "record"),
-            ));
+            (self.options.callbacks.progress)(&round_line(self.options.target, &round, self.scene));
             rounds.push(round);
         }
         Ok(rounds)
@@ -78,7 +66,8 @@ impl Rounds<'_> {
             "there is no node to choose: no controller is active, or no partition has a leader",
         )?;
         let direct = self.direct_writers(&plan).await?;
-        scene.begin_round(target, plan.victim(), plan.affected.clone());
+        let (victims, affected) = (Vec::from_iter(plan.victim()), plan.affected.clone());
+        scene.begin_round(RoundWatch::new(target, victims, scene.now(), affected));
         match plan.nodes {
             Nodes::One(victim) => self.fail(victim, number).await?,
             Nodes::All(order) if target == Target::Rolling => self.restart_each(&order).await?,
@@ -88,8 +77,9 @@ impl Rounds<'_> {
         if let Some(direct) = direct {
             direct.stop().await;
         }
-        let (watch, felt, now) = scene.end_round().context("the round was never begun")?;
-        let round = watch.finish(number, felt, now);
+        let round = scene
+            .end_round(number)
+            .context("the round was never begun")?;
         self.journal.round(Some(round.clone()));
         Ok(round)
     }
@@ -219,7 +209,7 @@ impl Rounds<'_> {
 /// What happened to the nodes that failed.
 fn happened(target: Target) -> &'static str {
     match target {
-        Target::Controller | Target::Broker | Target::AllNodes => "killed",
+        Target::Controller | Target::Broker | Target::AllNodes | Target::Rack => "killed",
         Target::Pause => "paused",
         Target::Isolate => "cut off",
         Target::FullDisk => "out of disk space",
@@ -227,16 +217,28 @@ fn happened(target: Target) -> &'static str {
     }
 }
 
-fn failed(target: Target, victim: Option<i32>) -> String {
+/// The progress message after a round.
+pub fn round_line(target: Target, round: &Round, scene: &Scene) -> String {
     let what = happened(target);
-    match victim {
-        Some(id) if target.kills_one() => format!("{what} {} {id}", target.name()),
-        Some(id) => format!("{what}: node {id}"),
-        None => format!("{what}: all nodes"),
-    }
+    let failed = match &round.victims[..] {
+        [] => format!("{what}: all nodes"),
+        [id] if target.kills_one() => format!("{what} {} {id}", target.name()),
+        [id] => format!("{what}: node {id}"),
+        ids => format!("{what}: nodes {}", joined(ids)),
+    };
+    let shown = |duration: Option<Duration>| or_dash(duration.map(show));
+    format!(
+        "round {}: {failed}, back after {}, longest write pause {}, healthy after {}; {} \
+         acknowledged so far",
+        round.round,
+        shown(round.objective()),
+        shown(round.write_pause),
+        shown(round.healthy),
+        counted(scene.acknowledged_records(), "record"),
+    )
 }
 
-async fn wait_until(at_most: Duration, mut holds: impl FnMut() -> bool) -> anyhow::Result<()> {
+pub async fn wait_until(at_most: Duration, mut holds: impl FnMut() -> bool) -> anyhow::Result<()> {
     let deadline = Instant::now() + at_most;
     while !holds() {
         if Instant::now() >= deadline {

@@ -1,27 +1,24 @@
-//! The sequence of a drill: write and read, go through the rounds, then audit.
+//! A drill on a cluster of this machine: write and read, go through the rounds, then audit.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
 use ottla_client::{Client, ClientConfig, NewTopic};
-use ottla_views::drills::{AuditReport, Target};
-use ottla_views::text::counted;
+use ottla_model::drill::topic_name;
+use ottla_views::drills::Target;
 
-use super::audit::audit;
 use super::journal::{Journal, abandoned_topics};
 use super::kill::Victims;
-use super::load::{Load, Writers};
-use super::readback::{Follower, read_all};
+use super::load::Load;
 use super::report::Report;
 use super::rounds::Rounds;
-use super::scene::Scene;
-use super::watch::Watchers;
+use super::workload::{Workload, delete};
 use crate::dev::Shape;
 use crate::error::usage;
 use crate::{Callbacks, Progress};
 
-const PARTITIONS: usize = 12;
+pub const PARTITIONS: usize = 12;
 
 /// The options of a drill.
 #[derive(Debug, Clone)]
@@ -42,6 +39,11 @@ pub struct DrillOptions {
 pub async fn run(options: &DrillOptions) -> anyhow::Result<Report> {
     let (target, callbacks) = (options.target, options.callbacks);
     let mut victims = match &options.data_dir {
+        _ if target == Target::Rack => {
+            return Err(usage(
+                "a rack drill needs a deployed cluster; name it with --bootstrap",
+            ));
+        }
         Some(_) if !target.works_on_running() => return Err(cannot_be_cut()),
         Some(directory) => {
             Victims::running(directory, options.client_config.as_deref(), callbacks)?
@@ -86,14 +88,14 @@ async fn drill(
     let run = u64::try_from(run.as_micros()).unwrap_or(u64::MAX);
     let load = Load {
         run,
-        topic: format!("ottla-drill-{run:x}"),
+        topic: topic_name(run),
         partitions: PARTITIONS,
+        grpc_partitions: PARTITIONS,
         rate: options.rate,
     };
     remove_abandoned(&client, victims.directory(), progress).await;
     journal.writing(&load.topic);
     create_topic(&client, &load).await?;
-    let scene = Scene::new(PARTITIONS);
     let brokers = victims
         .manifest()
         .nodes
@@ -102,54 +104,23 @@ async fn drill(
     let brokers = brokers
         .filter_map(|node| Some((node.id, node.client.as_ref()?.to_string())))
         .collect();
-    let _watchers = Watchers::start(brokers, &client, &load.topic, &scene);
-    let follower = Follower::start(&client, &load, &scene).await?;
-    let writers = Writers::start(&client, &load, &scene);
+    let workload = Workload::start(&client, load, brokers).await?;
     let mut rounds = Rounds {
         options,
         victims,
         journal,
         client: &client,
-        load: &load,
-        scene: &scene,
+        load: &workload.load,
+        scene: &workload.scene,
     };
-    let rounds = rounds.run().await;
+    let (rounds, failure) = match rounds.run().await {
+        Ok(rounds) => (rounds, None),
+        Err(error) => (Vec::new(), Some(error)),
+    };
     journal.auditing();
-    progress("reading all records back");
-    writers.stop().await;
-    let read = read_all(&client, &load).await;
-    drop(follower);
-    let (ledger, live) = scene.books();
-    let (given_up, reason) = scene.refusals();
-    if let Some(reason) = reason {
-        progress(&format!(
-            "given up: {}; the last reason: {reason}",
-            counted(given_up, "record")
-        ));
-    }
-    let read = read?;
-    let mut found = audit(&ledger, &read.load, &live);
-    let (ledger, live) = scene.direct_books();
-    found.add(audit(&ledger, &read.direct, &live));
-    clean_up(&client, &load.topic, &found, progress).await;
-    Ok(Report::new(
-        options.target,
-        rounds?,
-        found,
-        given_up,
-        options.slo,
-    ))
-}
-
-/// Deletes the drill's topic. After a violation it is kept for examination.
-async fn clean_up(client: &Client, topic: &str, audit: &AuditReport, progress: Progress) {
-    for example in &audit.examples {
-        progress(&format!("audit: {example}"));
-    }
-    if !audit.is_clean() {
-        return;
-    }
-    delete(client, topic, progress).await;
+    let report = workload.audit(options.target, rounds, options.slo, progress);
+    let report = report.await?;
+    failure.map_or(Ok(report), Err)
 }
 
 /// Deletes the topics that interrupted drills left.
@@ -159,13 +130,6 @@ async fn remove_abandoned(client: &Client, cluster: &Path, progress: Progress) {
         if known.topic(&topic).is_some() {
             delete(client, &topic, progress).await;
         }
-    }
-}
-
-/// A topic that cannot be deleted does not change the drill's result.
-async fn delete(client: &Client, topic: &str, progress: Progress) {
-    if let Err(error) = client.admin().delete_topic(topic).await {
-        progress(&format!("the topic {topic} could not be removed: {error}"));
     }
 }
 

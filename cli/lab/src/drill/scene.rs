@@ -1,14 +1,16 @@
 //! The state that the writers, the reader and the watchers of a drill share. Each notes its events
 //! there with their times.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ottla_client::v1::ClusterView;
 use ottla_model::Instant;
-use ottla_views::drills::{DirectWrites, Round, Target};
+use ottla_views::clock::now_ms;
+use ottla_views::drills::{DirectWrites, Round};
 
 use super::audit::{Ledger, ReadBack, Seen};
+use super::latency::Latency;
+use super::load::Protocol;
 use super::measure::{Felt, Observer, PauseMeter, RoundWatch};
 
 /// The shared state of a drill. Cheap to clone.
@@ -24,6 +26,7 @@ struct State {
     live: ReadBack,
     writes: PauseMeter,
     reads: PauseMeter,
+    latency: Latency,
     round: Option<RoundWatch>,
     /// What the direct writers wrote, and the victim's answers in this round.
     direct: Ledger,
@@ -45,6 +48,7 @@ impl Scene {
                 live: ReadBack::new(partitions),
                 writes: PauseMeter::new(partitions, Instant::ZERO),
                 reads: PauseMeter::new(partitions, Instant::ZERO),
+                latency: Latency::new(now_ms()),
                 round: None,
                 direct: Ledger::new(partitions),
                 live_direct: ReadBack::new(partitions),
@@ -74,6 +78,7 @@ impl Scene {
     /// A record sent at `sent_at` was acknowledged just now.
     pub fn acknowledged(
         &self,
+        protocol: Protocol,
         partition: usize,
         sequence: u64,
         offset: Option<i64>,
@@ -83,6 +88,8 @@ impl Scene {
         let mut state = self.state();
         state.ledger.acknowledge(partition, sequence, offset);
         state.writes.event(partition, now);
+        let sent = sent_at.since(Instant::ZERO);
+        state.latency.note(protocol, sent, now.since(sent_at));
         if let Some(round) = &mut state.round {
             round.acknowledged(partition, sent_at, now);
         }
@@ -151,26 +158,19 @@ impl Scene {
     pub fn observed(&self, by: i32, topic: &str, observer: &mut Observer, change: &ClusterView) {
         let now = self.now();
         observer.apply(topic, change);
-        let mut state = self.state();
-        // Reports of the victim do not count.
-        if let Some(round) = state
-            .round
-            .as_mut()
-            .filter(|round| round.victim() != Some(by))
-        {
-            round.observe(observer, now);
+        if let Some(round) = &mut self.state().round {
+            round.observe(by, observer, now);
         }
     }
 
     /// Begins a round just before the failure.
-    pub fn begin_round(&self, target: Target, victim: Option<i32>, affected: BTreeSet<usize>) {
-        let now = self.now();
+    pub fn begin_round(&self, round: RoundWatch) {
         let mut state = self.state();
         state.writes.begin();
         state.reads.begin();
         state.errors = 0;
         state.direct_writes = DirectWrites::default();
-        state.round = Some(RoundWatch::new(target, victim, now, affected));
+        state.round = Some(round);
     }
 
     /// Notes that the victim has failed.
@@ -202,8 +202,13 @@ impl Scene {
         state.round.as_ref().map(|round| round.so_far(number))
     }
 
-    /// Ends the round: its measurements, and the longest pauses until now.
-    pub fn end_round(&self) -> Option<(RoundWatch, Felt, Instant)> {
+    /// A broker that has failed in this round, and is no victim.
+    pub fn bystander(&self) -> Option<i32> {
+        self.state().round.as_ref()?.bystander()
+    }
+
+    /// Ends the round, now that the cluster is healthy.
+    pub fn end_round(&self, number: u32) -> Option<Round> {
         let now = self.now();
         let mut state = self.state();
         let felt = Felt {
@@ -212,7 +217,18 @@ impl Scene {
             errors: state.errors,
             direct_writes: state.direct_writes.clone(),
         };
-        state.round.take().map(|round| (round, felt, now))
+        let round = state.round.take()?;
+        let began = round.begun_at().since(Instant::ZERO).as_millis();
+        Some(Round {
+            began_ms: i64::try_from(began)
+                .ok()
+                .map(|it| state.latency.start_ms + it),
+            ..round.finish(number, felt, now)
+        })
+    }
+
+    pub fn latency(&self) -> Latency {
+        self.state().latency.clone()
     }
 
     /// Whether every partition has acknowledged something and been read from.

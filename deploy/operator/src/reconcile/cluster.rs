@@ -213,7 +213,7 @@ async fn write_shared(
     Ok(has_ipv6)
 }
 
-fn image(spec: &OttlaClusterSpec, repository: &str) -> String {
+pub(super) fn image(spec: &OttlaClusterSpec, repository: &str) -> String {
     let version = spec.version.as_deref().unwrap_or("latest");
     let image = spec.image.clone();
     image.unwrap_or_else(|| format!("{repository}:{version}"))

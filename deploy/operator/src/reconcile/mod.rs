@@ -3,6 +3,7 @@
 
 mod authority;
 mod cluster;
+mod drill;
 mod nodes;
 mod steps;
 mod topic;
@@ -16,6 +17,7 @@ use kube::ResourceExt as _;
 use kube::runtime::controller::Action;
 
 pub use cluster::reconcile as cluster;
+pub use drill::reconcile as drill;
 pub use topic::reconcile as topic;
 pub use user::reconcile as user;
 

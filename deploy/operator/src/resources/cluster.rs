@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::condition::Condition;
 use super::listener::{ListenerStatus, NamedListener};
 
-/// A cluster. It is always closed: connections are encrypted unless one of `listeners` says
+/// A cluster. It is always secured: connections are encrypted unless one of `listeners` says
 /// otherwise, and the operator makes the certificates.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[kube(
@@ -313,14 +313,14 @@ pub struct Security {
     /// How long the certificates of nodes and users are valid.
     #[schemars(range(min = 1, max = 3650))]
     pub certificate_days: u32,
-    /// How long the authority is valid.
+    /// How long the CA is valid.
     #[schemars(range(min = 3, max = 36500))]
     pub authority_days: u32,
-    /// How long the old authority stays trusted after a rotation, so that clients can fetch new
+    /// How long the old CA stays trusted after a rotation, so that clients can fetch new
     /// certificates.
     #[schemars(range(min = 0, max = 3650))]
     pub old_authority_days: u32,
-    /// Any other value than the last one starts a rotation of the authority, such as today's date.
+    /// Any other value than the last one starts a rotation of the CA, such as today's date.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rotate: Option<String>,
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Condition {
-    /// `Ready`, `Progressing` or `UpgradeFinished`.
+    /// `Ready`, `Progressing`, `UpgradeFinished` or `Passed`.
     pub r#type: String,
     /// Whether it holds.
     pub status: Truth,

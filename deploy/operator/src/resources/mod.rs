@@ -3,6 +3,7 @@
 
 mod cluster;
 mod condition;
+mod drill;
 mod listener;
 mod topic;
 mod user;
@@ -15,13 +16,19 @@ pub use cluster::{
     Retention, Role, Security,
 };
 pub use condition::{Condition, Truth, conditions};
+pub use drill::{OttlaDrill, OttlaDrillSpec};
 pub use listener::{ClientAuth, ListenerStatus, NamedListener, Protocol, SaslMechanism};
 pub use topic::{OttlaTopic, OttlaTopicStatus};
 pub use user::{Authentication, OttlaUser, OttlaUserSpec, OttlaUserStatus, Permission, Quotas};
 
 /// The definitions of all resources.
-fn definitions() -> [CustomResourceDefinition; 3] {
-    [OttlaCluster::crd(), OttlaTopic::crd(), OttlaUser::crd()]
+fn definitions() -> [CustomResourceDefinition; 4] {
+    [
+        OttlaCluster::crd(),
+        OttlaTopic::crd(),
+        OttlaUser::crd(),
+        OttlaDrill::crd(),
+    ]
 }
 
 /// The definitions as a file for `kubectl apply`.

@@ -261,6 +261,7 @@ fn failure(target: Target) -> &'static str {
         Target::FullDisk => "The disk of the broker that leads the most partitions is full",
         Target::Rolling => "All nodes are restarted in order",
         Target::AllNodes => "All nodes die at once",
+        Target::Rack => "All nodes of a rack die at once",
     }
 }
 

@@ -68,6 +68,7 @@ fn defaults() -> BTreeMap<String, serde_json::Value> {
     file.log.dirs = Some(Vec::new());
     file.traces.headers = Some(Vec::new());
     file.listeners = vec![Default::default()];
+    file.drills = Some(Default::default());
     file.console.drills = Some("none".into());
     file.security = Some(toml::from_str(SECURITY).unwrap());
     let serde_json::Value::Object(sections) = serde_json::to_value(&file).unwrap() else {

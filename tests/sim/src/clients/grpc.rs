@@ -24,7 +24,7 @@ use crate::world::trace::{self, require};
 use crate::world::{dice, sleep_ms};
 
 impl Client {
-    fn channel(&self) -> Channel {
+    pub(super) fn channel(&self) -> Channel {
         let (interface, host) = (
             self.interface.clone(),
             address(self.any_broker() as u8).to_string(),
@@ -41,7 +41,7 @@ impl Client {
         Endpoint::from_static("http://broker").connect_with_connector_lazy(connect)
     }
 
-    fn timeout(&self) -> Duration {
+    pub(super) fn timeout(&self) -> Duration {
         Duration::from_millis(self.timeout_ms)
     }
 

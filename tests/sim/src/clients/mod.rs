@@ -5,6 +5,7 @@ pub mod admin;
 mod burst;
 pub mod commits;
 mod connection;
+pub mod drills;
 pub mod grpc;
 pub mod members;
 pub mod metadata;

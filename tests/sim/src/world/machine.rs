@@ -87,8 +87,10 @@ impl Machine {
         trace::note(format_args!("exits: {exit:?}"));
         let (host, has_failing_disk) = (self.host, self.has_failing_disk);
         self.kill();
-        let (Exit::DidNotStart(reason) | Exit::Failed(reason)) = exit else {
-            return trace::count("controlled shutdown");
+        let reason = match exit {
+            Exit::Stopped => return trace::count("controlled shutdown"),
+            Exit::CrashedByDrill => return trace::count("node crashed by a drill"),
+            Exit::DidNotStart(reason) | Exit::Failed(reason) => reason,
         };
         if has_failing_disk && DISK_ERRORS.iter().any(|it| reason.contains(it)) {
             trace::count("node ended by a disk error");

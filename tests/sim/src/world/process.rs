@@ -1,7 +1,7 @@
 //! One run of a node's program, and the environment that it gets.
 
 use std::io;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use ottla_log::unit::{Next, Scheduler, Unit};
 use ottla_model::TimestampMs;
 use ottla_node::config::NodeConfig;
 use ottla_node::env::{Blocking, Randomness, Runtime, Spawner, WallClock};
-use ottla_node::{Departure, Env, Hooks, Metrics, Node};
+use ottla_node::{Crash, Departure, Env, Hooks, Metrics, Node};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
@@ -56,6 +56,7 @@ impl Randomness for Dice {
 #[derive(Debug)]
 pub enum Exit {
     Stopped,
+    CrashedByDrill,
     DidNotStart(String),
     Failed(String),
 }
@@ -83,6 +84,7 @@ pub struct Process {
 #[derive(Default)]
 struct Controls {
     sigterm: Notify,
+    has_crashed: AtomicBool,
     /// Set once the node has started.
     metrics: OnceLock<Metrics>,
 }
@@ -98,6 +100,7 @@ impl Process {
         let units = Arc::new(Units::new(timing.disk));
         let threads = Arc::new(Threads {
             all: Mutex::default(),
+            node_env: OnceLock::new(),
             timing,
             units: Arc::clone(&units),
         });
@@ -125,14 +128,16 @@ impl Process {
 
     /// Runs for one millisecond. Nothing happens after the disk has lost power.
     pub fn run(&mut self) -> Option<Exit> {
-        let is_alive = || !self.disk.is_without_power();
-        self.env.enter(|| {
+        let has_crashed = || self.controls.has_crashed.load(Relaxed);
+        let is_alive = || !self.disk.is_without_power() && !has_crashed();
+        self.threads.node_env.get().unwrap_or(&self.env).enter(|| {
             self.units.run(is_alive);
             for thread in self.threads.due().iter().filter(|_| is_alive()) {
                 thread.run();
             }
         });
-        self.exit.try_recv().ok()
+        let crash = has_crashed().then_some(Exit::CrashedByDrill);
+        crash.or_else(|| self.exit.try_recv().ok())
     }
 
     /// Asks for a controlled shutdown.
@@ -157,7 +162,13 @@ impl Process {
 
 /// What `ottla server` does.
 async fn main(env: Env, config: NodeConfig, controls: Arc<Controls>, exit: oneshot::Sender<Exit>) {
-    let node = match Node::start_in(env, config, Hooks::default()).await {
+    let crashing = Arc::clone(&controls);
+    let crash = move || crashing.has_crashed.store(true, Relaxed);
+    let hooks = Hooks {
+        crash: Some(Crash(Arc::new(crash))),
+        ..Hooks::default()
+    };
+    let node = match Node::start_in(env, config, hooks).await {
         Ok(node) => node,
         Err(error) => return drop(exit.send(Exit::DidNotStart(error.to_string()))),
     };
@@ -178,6 +189,8 @@ async fn main(env: Env, config: NodeConfig, controls: Arc<Controls>, exit: onesh
 #[derive(Debug)]
 struct Threads {
     all: Mutex<Vec<Scheduled>>,
+    /// The environment that the node gives its threads, with a network that can go silent.
+    node_env: OnceLock<Arc<Env>>,
     timing: Timing,
     units: Arc<Units>,
 }
@@ -216,7 +229,8 @@ impl Threads {
 }
 
 impl Spawner for Threads {
-    fn runtime(&self, _: &str, _: Arc<Env>) -> io::Result<Runtime> {
+    fn runtime(&self, _: &str, env: Arc<Env>) -> io::Result<Runtime> {
+        self.node_env.get_or_init(|| env);
         let delay = match dice::percent(self.timing.slow_threads) {
             true => SLOW_THREAD,
             false => self.timing.thread,

@@ -41,8 +41,22 @@ fn t(partition: i32) -> Option<v1::TopicPartition> {
     })
 }
 
+fn drill_rows() -> [(&'static str, Row); 4] {
+    let calls = [
+        "DrillService/BeginDrill",
+        "DrillService/RenewDrill",
+        "DrillService/InjectFault",
+        "DrillService/EndDrill",
+    ];
+    // All requests begin with the id.
+    let request = v1::DrillLeaseRequest { drill_id: 1 };
+    let alter = [cluster(Operation::Alter)];
+    calls.map(|call| (call, row(Stranger::IsRefused, &alter, &request)))
+}
+
 pub fn rows() -> BTreeMap<&'static str, Row> {
     let mut all = BTreeMap::new();
+    all.extend(drill_rows());
     all.extend(log_rows());
     all.extend(admin_rows());
     all.extend(cluster_rows());
