@@ -1,4 +1,4 @@
-//! Growing, shrinking and upgrading a running cluster.
+//! Growing, shrinking, upgrading and monitoring a running cluster.
 
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use ottla_proto::v1;
 use ottla_proto::v1::operations_service_client::OperationsServiceClient;
 use tonic::Request;
 
+use crate::admin::BrokerTarget;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::failure::Failure;
@@ -105,5 +106,30 @@ impl Operations {
     ) -> Result<v1::UpgradeClusterResponse, ClientError> {
         let request = v1::UpgradeClusterRequest { validate_only };
         call!(self, "upgrading the cluster", upgrade_cluster, request)
+    }
+
+    /// What one broker has measured within the last 24 hours. There are no retries.
+    ///
+    /// # Errors
+    /// `UNSUPPORTED_VERSION` if the broker runs a version without time series.
+    pub async fn time_series(
+        &self,
+        broker: BrokerTarget,
+        request: &v1::DescribeTimeSeriesRequest,
+    ) -> Result<v1::DescribeTimeSeriesResponse, ClientError> {
+        let endpoint = broker.endpoint(&self.client)?;
+        let call = Call::new(&self.client, "reading time series").once_at(endpoint);
+        call.run(|connections, endpoint, limit| {
+            let mut request = Request::new(request.clone());
+            request.set_timeout(limit);
+            async move {
+                let mut client = OperationsServiceClient::new(connections.calls(&endpoint)?);
+                let response = client.describe_time_series(request).await;
+                let missing = "it keeps no time series";
+                let response = response.map_err(|status| Failure::of_new_call(&status, missing));
+                Ok(response?.into_inner())
+            }
+        })
+        .await
     }
 }

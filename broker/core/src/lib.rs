@@ -8,6 +8,7 @@ pub mod groups;
 pub mod leader_epochs;
 pub mod partition;
 pub mod producers;
+pub mod timeseries;
 pub mod transactions;
 
 pub use leader_epochs::LeaderEpochs;

@@ -1,5 +1,5 @@
 //! Counts records and bytes by topic. Replicas hold the counters of their topic, so that counting
-//! needs no lookup. Their number is limited: the topics after the first thousand share one.
+//! needs no lookup. Their number is limited: the topics beyond the limit share one.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -7,12 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use ottla_broker_core::timeseries::TOPICS_MAX;
 use ottla_model::TopicId;
 use ottla_model::batch::next_batch;
+use ottla_shell::metrics::Histogram;
 use parking_lot::Mutex;
 
-/// The most topics with counters of their own.
-pub const TOPICS_MAX: usize = 1_000;
+/// The most topics with metrics of their own.
+const EXPORTED_MAX: usize = 1_000;
 
 /// The traffic of clients with one topic, at the leaders of its partitions.
 #[derive(Debug, Default)]
@@ -25,6 +27,8 @@ pub struct Traffic {
     failed_writes: AtomicU64,
     reads: AtomicU64,
     failed_reads: AtomicU64,
+    /// Of the produce requests that wrote to the topic.
+    pub produce_latency: Histogram,
 }
 
 /// The counters of a topic at one moment.
@@ -121,56 +125,91 @@ pub fn records_in(batches: &Bytes) -> u64 {
 /// The counters of all topics.
 #[derive(Debug, Default)]
 pub struct TrafficBook {
-    topics: Mutex<BTreeMap<TopicId, Arc<Traffic>>>,
+    topics: Mutex<Topics>,
+    /// Shared by the topics beyond [`TOPICS_MAX`].
     others: Arc<Traffic>,
-    /// What deleted topics had, so that the total never falls.
-    deleted: Mutex<TrafficCounts>,
+}
+
+#[derive(Debug, Default)]
+struct Topics {
+    /// Those with metrics of their own.
+    exported: BTreeMap<TopicId, Arc<Traffic>>,
+    unexported: BTreeMap<TopicId, Arc<Traffic>>,
+    /// What deleted topics of either kind had, so that no sum falls.
+    deleted_exported: TrafficCounts,
+    deleted_unexported: TrafficCounts,
 }
 
 impl TrafficBook {
     /// The counters of a topic, for a new replica.
     pub fn of(&self, topic: TopicId) -> Arc<Traffic> {
-        let mut topics = self.topics.lock();
-        if let Some(known) = topics.get(&topic) {
+        let topics = &mut *self.topics.lock();
+        let (exported, unexported) = (&mut topics.exported, &mut topics.unexported);
+        if let Some(known) = exported.get(&topic).or(unexported.get(&topic)) {
             return Arc::clone(known);
         }
-        if topics.len() >= TOPICS_MAX {
+        if exported.len() + unexported.len() >= TOPICS_MAX {
             return Arc::clone(&self.others);
         }
-        Arc::clone(topics.entry(topic).or_default())
+        let kind = match exported.len() < EXPORTED_MAX {
+            true => exported,
+            false => unexported,
+        };
+        Arc::clone(kind.entry(topic).or_default())
     }
 
     /// Removes topics that `exists` does not know and of which no replica is left.
     pub fn remove_deleted(&self, exists: impl Fn(TopicId) -> bool) {
-        self.topics.lock().retain(|topic, traffic| {
-            let is_kept = Arc::strong_count(traffic) > 1 || exists(*topic);
-            if !is_kept {
-                *self.deleted.lock() += traffic.counts();
-            }
-            is_kept
-        });
+        let topics = &mut *self.topics.lock();
+        for (kind, deleted) in [
+            (&mut topics.exported, &mut topics.deleted_exported),
+            (&mut topics.unexported, &mut topics.deleted_unexported),
+        ] {
+            kind.retain(|topic, traffic| {
+                let is_kept = Arc::strong_count(traffic) > 1 || exists(*topic);
+                if !is_kept {
+                    *deleted += traffic.counts();
+                }
+                is_kept
+            });
+        }
     }
 
-    /// The counters of each topic but deleted ones, and those that further topics share, if there
-    /// are any.
+    /// The counters of each exported topic but deleted ones, and the sum of further topics, if
+    /// there are any.
     pub fn counts(
         &self,
         exists: impl Fn(TopicId) -> bool,
     ) -> (Vec<(TopicId, TrafficCounts)>, Option<TrafficCounts>) {
         self.remove_deleted(exists);
         let topics = self.topics.lock();
-        let counts = topics.iter().map(|(id, traffic)| (*id, traffic.counts()));
-        let others = self.others.counts();
+        let counts = topics.exported.iter();
+        let counts = counts.map(|(id, traffic)| (*id, traffic.counts()));
+        let mut others = self.others.counts();
+        others += topics.deleted_unexported;
+        for traffic in topics.unexported.values() {
+            others += traffic.counts();
+        }
         let has_others = others != TrafficCounts::default();
         (counts.collect(), has_others.then_some(others))
+    }
+
+    /// All topics with counters of their own.
+    pub fn each(&self) -> Vec<(TopicId, Arc<Traffic>)> {
+        let topics = self.topics.lock();
+        let all = topics.exported.iter().chain(&topics.unexported);
+        all.map(|(id, traffic)| (*id, Arc::clone(traffic)))
+            .collect()
     }
 
     /// The sum over all topics but those that are left out.
     pub fn total(&self, is_left_out: impl Fn(TopicId) -> bool) -> TrafficCounts {
         let topics = self.topics.lock();
-        let mut total = *self.deleted.lock();
-        total += self.others.counts();
-        for (_, traffic) in topics.iter().filter(|(id, _)| !is_left_out(**id)) {
+        let mut total = self.others.counts();
+        total += topics.deleted_exported;
+        total += topics.deleted_unexported;
+        let all = topics.exported.iter().chain(&topics.unexported);
+        for (_, traffic) in all.filter(|(id, _)| !is_left_out(**id)) {
             total += traffic.counts();
         }
         total
@@ -211,15 +250,15 @@ mod tests {
     }
 
     #[test]
-    fn topics_beyond_the_limit_share_counters_until_others_are_deleted() {
+    fn topics_beyond_the_limit_are_exported_together_until_others_are_deleted() {
         let book = TrafficBook::default();
-        let held: Vec<_> = (0..TOPICS_MAX as u128)
+        let held: Vec<_> = (0..EXPORTED_MAX as u128)
             .map(|n| book.of(TopicId::from_random(n)))
             .collect();
         let late = TopicId::from_random(u128::MAX);
         book.of(late).write_began();
         let (own, others) = book.counts(|_| false);
-        assert_eq!((own.len(), others.unwrap().writes), (TOPICS_MAX, 1));
+        assert_eq!((own.len(), others.unwrap().writes), (EXPORTED_MAX, 1));
         drop(held);
         assert_eq!(book.counts(|_| false).0.len(), 0);
         book.of(late).write_began();
@@ -227,6 +266,18 @@ mod tests {
         assert_eq!((own.len(), own[0].1.writes), (1, 1));
         // A counter never falls.
         assert_eq!(others.unwrap().writes, 1);
+    }
+
+    #[test]
+    fn topics_have_counters_of_their_own_as_long_as_they_can_have_series() {
+        let book = TrafficBook::default();
+        for number in 0..TOPICS_MAX as u128 + 2 {
+            book.of(TopicId::from_random(number)).write_began();
+        }
+        let each = book.each();
+        assert_eq!(each.len(), TOPICS_MAX);
+        assert!(each.iter().all(|(_, it)| it.counts().writes == 1));
+        assert_eq!(book.total(|_| false).writes, TOPICS_MAX as u64 + 2);
     }
 
     #[test]

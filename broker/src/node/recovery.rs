@@ -44,6 +44,7 @@ use crate::service::lag::LogEnds;
 use crate::service::logins::Logins;
 use crate::service::markers;
 use crate::service::produce::BYTES_IN_FLIGHT;
+use crate::service::timeseries::{self, Recorder};
 use crate::service::validation::Validators;
 use crate::service::{Broker, BrokerCell};
 use crate::upkeep::compaction::{Compaction, Schedule, Unreadable};
@@ -135,6 +136,7 @@ impl Starter {
             measures,
             meters: Meters::default(),
             log_ends: LogEnds::default(),
+            recorder: Recorder::new(clock),
             address_warning: AddressWarning::default(),
             fenced_since: FencedSince::default(),
             produce_bytes: Arc::new(Semaphore::new(BYTES_IN_FLIGHT)),
@@ -329,6 +331,7 @@ impl Starter {
         let (measures, image) = (Arc::clone(&broker.measures), Arc::clone(&broker.image));
         let throughput = periodic::note_throughput(measures, broker.clock, image);
         spawn(background.spawn(throughput));
+        spawn(background.spawn(timeseries::run(Arc::clone(broker))));
         spawn(background.spawn(Logins::run(Arc::clone(broker))));
         let manager = Arc::clone(&broker.manager);
         spawn(background.spawn(periodic::tick(manager)));

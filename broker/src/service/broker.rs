@@ -14,6 +14,7 @@ use super::brokers::FencedSince;
 use super::identify::KnownPasswords;
 use super::lag::LogEnds;
 use super::logins::Logins;
+use super::timeseries::Recorder;
 use super::validation::Validators;
 use crate::base::Measures;
 use crate::base::config::BrokerConfig;
@@ -53,6 +54,7 @@ pub struct Broker {
     /// What clients use of their quotas.
     pub meters: Meters,
     pub log_ends: LogEnds,
+    pub recorder: Recorder,
     pub address_warning: AddressWarning,
     pub fenced_since: FencedSince,
     /// Bytes that producers may still have in flight.

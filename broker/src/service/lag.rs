@@ -1,7 +1,7 @@
 //! How far consumer groups are behind. Their coordinator knows the committed offsets, and which
 //! partitions members have without one. The ends of the logs come from this broker's replicas where
 //! they are in sync, and from other leaders otherwise. Those are asked in the background, a few
-//! times a minute, and only while somebody wants to know.
+//! times a minute, while somebody wants to know. The time series do, if there are groups here.
 
 mod behind;
 mod end_history;
@@ -33,7 +33,7 @@ const PERIOD: Duration = Duration::from_secs(5);
 /// They are noted as long as somebody asked within this time.
 const INTEREST: Duration = Duration::from_secs(180);
 /// The most committed offsets that are looked at, one for each group and partition.
-const OFFSETS_MAX: usize = 20_000;
+pub const OFFSETS_MAX: usize = 20_000;
 /// The most partitions whose ends are noted.
 const PARTITIONS_MAX: usize = 10_000;
 /// The most partitions in one request to another broker.

@@ -34,6 +34,7 @@ pub mod router;
 pub mod settings;
 pub mod shown;
 pub mod subscribe;
+pub mod timeseries;
 pub mod topics;
 pub mod traced;
 pub mod transactions;

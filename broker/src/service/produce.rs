@@ -19,6 +19,7 @@ use super::joining::{InTransaction, join};
 use super::lookup::{PartitionError, PartitionRef};
 use super::records::RefusedRecord;
 use super::traced::ProduceTrace;
+use crate::base::traffic::Traffic;
 use crate::base::{Caller, TraceContext};
 use crate::partitions::pending::{AllAppended, PendingAppends};
 use crate::partitions::replica::{ProduceInput, Replica};
@@ -71,6 +72,8 @@ pub struct Submitted {
 #[derive(Debug, Default)]
 struct SubmittedPart {
     id: Option<TopicIdPartition>,
+    /// The counters of its topic, unless the part before has them.
+    traffic: Option<Arc<Traffic>>,
     refused: Vec<RefusedRecord>,
     /// Whether it was not one whole batch, and so never reached a log.
     is_malformed: bool,
@@ -81,7 +84,11 @@ impl Submitted {
     /// request.
     pub async fn outcome(&mut self) -> Result<Vec<Result<ProduceAck, PartitionError>>, ApiError> {
         let results = (&mut self.results).await.map_err(|_| stopping())?;
-        self.broker.measures.produce.observe(self.began.elapsed());
+        let latency = self.began.elapsed();
+        self.broker.measures.produce.observe(latency);
+        for traffic in self.parts.iter().filter_map(|part| part.traffic.as_ref()) {
+            traffic.produce_latency.observe(latency);
+        }
         if let Some(trace) = &mut self.trace {
             let ids = self.parts.iter().map(|part| part.id);
             trace.committed(&self.broker.image.current(), ids.zip(&results));
@@ -142,6 +149,7 @@ pub async fn submit(
     }
     let mut parts = Vec::with_capacity(request.parts.len());
     let mut names_left = REFUSED_RECORDS_MAX;
+    let mut last_topic = None;
     let deadline = broker.clock.now() + request.timeout.min(TIMEOUT_MAX);
     let accepted = request.parts.into_iter().zip(accepted);
     let mut accepted: Vec<_> = accepted.map(with_room).collect();
@@ -149,8 +157,10 @@ pub async fn submit(
     for (index, ((part, accepted), writer)) in accepted.into_iter().zip(writers).enumerate() {
         match accepted {
             Ok((replica, header)) => {
+                let is_new_topic = last_topic.replace(replica.id.topic) != Some(replica.id.topic);
                 parts.push(SubmittedPart {
                     id: Some(replica.id),
+                    traffic: is_new_topic.then(|| Arc::clone(&replica.traffic)),
                     ..SubmittedPart::default()
                 });
                 replica.traffic.write_began();
@@ -171,6 +181,7 @@ pub async fn submit(
                     id: super::lookup::find(&image, part.at).ok(),
                     is_malformed: !is_whole(&part.batch),
                     refused: refusal.records,
+                    traffic: None,
                 });
                 let error = refusal.error;
                 tracing::debug!(%caller, %error, "refused a write");

@@ -26,6 +26,7 @@ mod publish;
 mod quorum;
 mod replica;
 mod subscribe;
+mod timeseries;
 mod transactions;
 mod view;
 mod watch;

@@ -1,4 +1,4 @@
-//! `OperationsService`: grows, shrinks and upgrades a running cluster.
+//! `OperationsService`: grows, shrinks, upgrades and monitors a running cluster.
 
 use bytes::Bytes;
 use ottla_metadata::MetadataImage;
@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 
 use super::admin::{deadline, refusal, unexpected};
 use super::call::caller;
-use super::named;
+use super::{named, timeseries};
 use crate::base::Listener;
 use crate::service::lookup::find;
 use crate::service::reassignments::{Moving, moving};
@@ -114,6 +114,18 @@ impl OperationsService for OperationsRpc {
             AdminReply::Upgraded(upgraded) => Ok(Response::new(admin::upgraded(upgraded))),
             _ => Err(unexpected()),
         }
+    }
+
+    async fn describe_time_series(
+        &self,
+        request: Request<v1::DescribeTimeSeriesRequest>,
+    ) -> Result<Response<v1::DescribeTimeSeriesResponse>, Status> {
+        let broker = self.0.get().map_err(|error| to_status(&error))?;
+        let caller = caller(&request, Listener::Client);
+        let described = timeseries::describe(broker, caller, request.into_inner()).await;
+        described
+            .map(Response::new)
+            .map_err(|error| to_status(&error))
     }
 }
 

@@ -62,6 +62,10 @@ fn operations_rows() -> Vec<(&'static str, Row)> {
             replicas: vec![1],
         }],
     };
+    let of_topic = v1::DescribeTimeSeriesRequest {
+        range_seconds: 300,
+        scope: Some(v1::describe_time_series_request::Scope::Topic("t".into())),
+    };
     let describe = [cluster(Describe)];
     let alter = [cluster(Alter)];
     vec![
@@ -88,6 +92,10 @@ fn operations_rows() -> Vec<(&'static str, Row)> {
         (
             "OperationsService/UpgradeCluster",
             row(IsRefused, &alter, &v1::UpgradeClusterRequest::default()),
+        ),
+        (
+            "OperationsService/DescribeTimeSeries",
+            row(IsRefused, &[topic(Describe)], &of_topic),
         ),
     ]
 }
