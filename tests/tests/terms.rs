@@ -62,9 +62,9 @@ fn headings_have_the_terms_that_people_search_for() {
 fn the_manual_uses_the_standard_terms() {
     let docs = root().join("docs");
     for path in files_ending(".md") {
-        // The pages on testing use the names in the code, and that on the console its labels.
+        // The pages on testing use the names in the code.
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let is_exempt = name.starts_with("testing") || name.starts_with("console");
+        let is_exempt = name.starts_with("testing");
         let is_manual = path.parent() == Some(docs.as_path()) && !is_exempt;
         if !is_manual && path != root().join("README.md") {
             continue;

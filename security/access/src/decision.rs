@@ -64,14 +64,14 @@ impl fmt::Display for Because {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Because::SuperUser => f.write_str("a super user may do everything"),
-            Because::Rule(rule) => write!(f, "rule: {rule}"),
+            Because::Rule(rule) => write!(f, "ACL: {rule}"),
             Because::Open => {
                 f.write_str("the cluster is unsecured, so everybody may do everything")
             }
             Because::ResourceWithoutRules => {
                 f.write_str("no ACL is about this resource, and everybody may use such resources")
             }
-            Because::NoRule => f.write_str("no rule allows it"),
+            Because::NoRule => f.write_str("no ACL allows it"),
         }
     }
 }

@@ -1,4 +1,4 @@
-// An administrator changes permissions, users and quotas of a closed cluster.
+// An administrator changes ACLs, users and quotas of a secured cluster.
 import assert from "node:assert/strict";
 import { EVIL, Visitor, startBrowser, step, tabOrder } from "./visitor.mjs";
 
@@ -33,7 +33,7 @@ async function json(page) {
 
 async function addRule(page, { user, operation = "read", resource = "topic", name }) {
   await page.goto("/access");
-  await page.getByText("Add a rule").click();
+  await page.getByText("Add an ACL").click();
   await page.getByLabel("User (User:* for everybody)").fill(user);
   await page.getByLabel("Operation").selectOption(operation);
   await page.getByLabel("Resource").selectOption(resource);
@@ -45,16 +45,16 @@ async function addRule(page, { user, operation = "read", resource = "topic", nam
 const tabs = (page, name) => page.locator(".tabs").getByRole("link", { name }).click();
 
 async function useRules(page, visitor) {
-  assert.equal(await page.getByText("The cluster is open").count(), 0);
+  assert.equal(await page.getByText("The cluster is unsecured").count(), 0);
   await addRule(page, { user: "bob", name: "orders" });
   await addRule(page, { user: "bob", resource: "group", name: "billing" });
   await addRule(page, { user: `User:${EVIL}`, name: "texts" });
   assert((await page.locator("#live").innerText()).includes(EVIL));
   assert.equal(await page.locator("body script, body img").count(), 0);
 
-  await page.getByLabel("Rules for the user").fill("bob");
+  await page.getByLabel("ACLs for the user").fill("bob");
   await page.getByRole("button", { name: "Show" }).click();
-  await page.getByText("2 rules of 4").waitFor();
+  await page.getByText("2 ACLs of 4").waitFor();
   assert.equal((await json(page)).rules.length, 2);
   await visitor.picture(page, "console-access");
 
@@ -66,10 +66,10 @@ async function useRules(page, visitor) {
     await page.getByRole("button", { name: "Explain" }).click();
     await page.getByText(verdict).waitFor();
   };
-  await explain("read", "Allowed: rule: allow User:bob read on topic orders.");
-  await explain("write", "Denied: no rule allows it.");
+  await explain("read", "Allowed: ACL: allow User:bob read on topic orders.");
+  await explain("write", "Denied: no ACL allows it.");
   assert.deepEqual(await json(page),
-    { allowed: false, reason: "no rule allows it", rule: null });
+    { allowed: false, reason: "no ACL allows it", rule: null });
 }
 
 async function setPassword(page, { name, password }, again = password) {
@@ -134,7 +134,7 @@ async function useKeyboard(page) {
 
 /** Whoever would lose the right to change permissions is asked twice. */
 async function lockOut(page, visitor) {
-  const own = `Remove the rule: allow User:${ADMINISTRATOR} all on the cluster`;
+  const own = `Remove the ACL: allow User:${ADMINISTRATOR} all on the cluster`;
   const remove = async () => {
     await page.goto("/access");
     await page.getByRole("link", { name: own }).click();
@@ -157,7 +157,7 @@ async function main() {
   const page = await visitor.open("/access");
   await logIn(page, options.administrator);
   await page.getByRole("heading", { name: "Access" }).waitFor();
-  await step("rules", () => useRules(page, visitor));
+  await step("ACLs", () => useRules(page, visitor));
   await step("users", () => useUsers(browser, page));
   await step("quotas", () => useQuotas(page));
   await step("keyboard", () => useKeyboard(page));

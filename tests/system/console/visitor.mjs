@@ -43,7 +43,7 @@ export class Visitor {
     const context = await browser.newContext({
       baseURL: `${scheme}://${host}`,
       colorScheme: "light",
-      // The cluster's own authority signed its certificates.
+      // The cluster's own CA signed its certificates.
       ignoreHTTPSErrors: scheme === "https",
       javaScriptEnabled,
       viewport: { width: 1280, height: 800 },

@@ -283,7 +283,7 @@ async function readWithoutScript(page, { host }) {
     "/leaders": (it) => it.rows.map((row) => row.topic),
     "/quorum": (it) => it.controllers.map((controller) => controller.address),
     "/history": (it) => it.events.map((event) => event.text),
-    "/access": (it) => [it.open ? "The cluster is open" : "", "0 rules"],
+    "/access": (it) => [it.open ? "The cluster is unsecured" : "", "0 ACLs"],
     "/": (it) => it.nodes.map((node) => node.address),
   };
   for (const [path, named] of Object.entries(facts)) {
@@ -324,18 +324,18 @@ async function refuseStrangers(browser, { host }) {
   await context.close();
 }
 
-/** Rules and quotas of an open cluster. */
+/** ACLs and quotas of an unsecured cluster. */
 async function openAccess(page, visitor) {
   await page.goto("/access");
-  await page.getByText("The cluster is open: clients need not log in").waitFor();
-  await page.getByText("Add a rule").click();
+  await page.getByText("The cluster is unsecured: clients need not log in").waitFor();
+  await page.getByText("Add an ACL").click();
   await page.getByLabel("User (User:* for everybody)").fill("User:bob");
   await page.getByLabel("Name (* for all)").fill(TOPIC);
   await page.getByRole("button", { name: "Add" }).click();
-  await page.getByText("1 rule", { exact: true }).waitFor();
+  await page.getByText("1 ACL", { exact: true }).waitFor();
   await page.getByRole("link", { name: "Remove" }).click();
   await page.getByRole("button", { name: "Make the change" }).click();
-  await page.getByText("0 rules").waitFor();
+  await page.getByText("0 ACLs").waitFor();
 
   await page.getByRole("link", { name: "Quotas" }).click();
   await page.getByText("Set a quota").click();

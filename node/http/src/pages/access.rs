@@ -189,7 +189,7 @@ fn path_of(part: &[&str]) -> &'static str {
 
 fn tabs(part: &[&str]) -> Markup {
     let tabs = [
-        ("Rules", path_of(&[])),
+        ("ACLs", path_of(&[])),
         ("Explain", path_of(&["explain"])),
         ("Users", path_of(&["users"])),
         ("Quotas", path_of(&["quotas"])),

@@ -142,7 +142,9 @@ impl Page for Overview {
             div #live data-live {
                 (sentence(verdict))
                 @if verdict.open {
-                    p.quiet { "The cluster is open: everybody who reaches a broker may do everything." }
+                    p.quiet {
+                        "The cluster is unsecured: everybody who reaches a broker may do everything."
+                    }
                 }
                 ul.facts {
                     li { b { (verdict.brokers_up) " of " (verdict.brokers) } "brokers up" }

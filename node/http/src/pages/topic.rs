@@ -158,7 +158,7 @@ impl Topic {
 
     fn settings(&self, path: &str) -> Markup {
         if self.described.configs.is_empty() {
-            return html! { p.quiet { "The settings need the permission describe-configs." } };
+            return html! { p.quiet { "The settings need an ACL for describe-configs." } };
         }
         html! {
             h2 { "Settings" }

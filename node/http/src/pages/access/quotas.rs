@@ -195,7 +195,7 @@ impl Page for Quotas {
             div #live data-live {
                 @if self.open {
                     p.verdict.info {
-                        "The cluster is open. The user of clients that do not log in is "
+                        "The cluster is unsecured. The user of clients that do not log in is "
                         code { "ANONYMOUS" } "."
                     }
                 }

@@ -127,7 +127,7 @@ pub async fn remove(client: &Client, form: &Fields) -> Result<Wanted, Failure> {
     let rule = described(form)?;
     let all = rules::all(client).await?;
     if !all.contains(&rule) {
-        return Err(Failure::not_found("such rule"));
+        return Err(Failure::not_found("such ACL"));
     }
     Ok(AccessChange::RemoveRule(rule).into())
 }
@@ -149,7 +149,7 @@ impl Rules {
         let any = [("", "anything")].into_iter();
         html! {
             form.line role="search" {
-                label { "Rules for the user"
+                label { "ACLs for the user"
                     input type="search" name="principal" value=[value("principal")]
                         placeholder="User:bob";
                 }
@@ -165,7 +165,7 @@ impl Rules {
         let names = [("literal", "exactly"), ("prefixed", "as a prefix")];
         html! {
             details {
-                summary { "Add a rule" }
+                summary { "Add an ACL" }
                 form.line method="post" action="/access" {
                     label { "Permission"
                         (choice("permission", [("allow", "allow"), ("deny", "deny")], None))
@@ -181,7 +181,7 @@ impl Rules {
                     button.main { "Add" }
                 }
                 p.quiet {
-                    "A rule that denies wins over those that allow. Members of a group need to "
+                    "An ACL that denies wins over those that allow. Members of a group need to "
                     code { "read" } " the group and its topics."
                 }
             }
@@ -207,7 +207,7 @@ impl Rules {
                     td { @if rule.host == Host::Any { "any" } @else { (rule.host) } }
                     td {
                         a href={ "/access/remove" (fields(listed).text()) }
-                            aria-label={ "Remove the rule: " (rule) } { "Remove" }
+                            aria-label={ "Remove the ACL: " (rule) } { "Remove" }
                     }
                 } } }
             } }
@@ -242,11 +242,12 @@ impl Page for Rules {
             div #live data-live {
                 @if self.open {
                     p.verdict.info {
-                        "The cluster is open: clients need not log in, and rules have no effect."
+                        "The cluster is unsecured: clients need not log in, \
+                         and ACLs have no effect."
                     }
                 }
                 p.quiet {
-                    (counted(self.total, "rule"))
+                    (counted(self.total, "ACL"))
                     @if self.total < self.total_rules { " of " (self.total_rules) }
                     @if self.total > self.rules.len() { ", the first " (self.rules.len()) }
                 }
@@ -302,7 +303,7 @@ impl Explanation {
             }
             p {
                 a href={ "/access" (Fields::of(of.into_iter()).text()) } {
-                    "All rules that apply to this " (value("resource"))
+                    "All ACLs that apply to this " (value("resource"))
                 }
             }
         }
@@ -318,7 +319,7 @@ impl Page for Explanation {
         let value = |name| self.query.get(name);
         html! {
             (tabs(&["explain"]))
-            p { "May somebody do this, and which rule decides?" }
+            p { "May somebody do this, and which ACL decides?" }
             form.line {
                 label { "User"
                     input name="principal" value=[value("principal")] placeholder="you";
@@ -413,7 +414,7 @@ mod tests {
     #[test]
     fn an_open_cluster_says_so() {
         let shown = |open, rules: &[Rule]| page(open, rules, "").html().into_string();
-        assert!(shown(true, &rules()).contains("rules have no effect"));
-        assert!(!shown(false, &rules()).contains("cluster is open"));
+        assert!(shown(true, &rules()).contains("ACLs have no effect"));
+        assert!(!shown(false, &rules()).contains("cluster is unsecured"));
     }
 }

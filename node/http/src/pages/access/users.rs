@@ -139,7 +139,7 @@ impl Users {
                     }
                     td {
                         a href={ "/access" (query("principal", &format!("User:{}", user.name))) }
-                            aria-label={ "Rules for " (user.name) } { "Rules" }
+                            aria-label={ "ACLs for " (user.name) } { "ACLs" }
                         " · "
                         a href={ "/access/quotas" (query("search", &user.name)) }
                             aria-label={ "Quotas of " (user.name) } { "Quotas" }
@@ -174,7 +174,7 @@ impl Page for Users {
             (self.form())
             div #live data-live {
                 @if self.open {
-                    p.verdict.info { "The cluster is open: clients need not log in." }
+                    p.verdict.info { "The cluster is unsecured: clients need not log in." }
                 }
                 p.quiet {
                     (counted(self.total, "user")) " with a password"
