@@ -39,7 +39,17 @@ function patch(old, fresh) {
   return old;
 }
 
-// Makes an element equal to a newer one. The focus and the tables' positions stay.
+const FIELDS = "input:not([type=hidden]), select, textarea";
+const edited = new WeakSet();
+addEventListener("input", ({ target }) => edited.add(target), true);
+
+// Puts a field that was replaced in the place of its successor, with what was typed into it.
+function restore(field, action, within) {
+  const isSuccessor = (it) => it.name === field.name && it.form?.getAttribute("action") === action;
+  if (!field.isConnected) [...within.querySelectorAll(FIELDS)].find(isSuccessor)?.replaceWith(field);
+}
+
+// Makes an element equal to a newer one. The focus, typed text and the tables' positions stay.
 function renew(old, fresh) {
   const focused = old.contains(document.activeElement) ? document.activeElement : null;
   const href = focused?.getAttribute("href");
@@ -47,9 +57,12 @@ function renew(old, fresh) {
     [...within.querySelectorAll("a, .scroll")].filter((it) => it.getAttribute("href") === href);
   const index = focused ? alike(old).indexOf(focused) : -1;
   const scrolled = [...old.querySelectorAll(".scroll")].map((it) => it.scrollLeft);
+  const used = [...old.querySelectorAll(FIELDS)].filter((it) => it === focused || edited.has(it));
+  const actions = used.map((it) => it.form?.getAttribute("action"));
   const now = patch(old, fresh);
+  used.forEach((field, at) => restore(field, actions[at], now));
   now.querySelectorAll(".scroll").forEach((it, at) => { it.scrollLeft = scrolled[at] ?? 0; });
-  alike(now)[index]?.focus({ preventScroll: true });
+  (focused?.isConnected ? focused : alike(now)[index])?.focus({ preventScroll: true });
 }
 
 function isSelected(element) {
@@ -57,12 +70,16 @@ function isSelected(element) {
   return !selection.isCollapsed && selection.containsNode(element, true);
 }
 
-// An element that is replaced between the press of a button and its release gets no click.
-let isPressed = false;
-addEventListener("pointerdown", () => { isPressed = true; }, true);
-for (const type of ["pointerup", "pointercancel"]) {
-  addEventListener(type, () => { isPressed = false; }, true);
-}
+// An element that is replaced or moved between the press of a button and the click gets no click,
+// so nothing changes meanwhile. The click of a finger comes a moment after its release.
+const CLICK_MS = 100;
+let pressedUntil = 0;
+const isPressed = () => performance.now() < pressedUntil;
+const release = () => { pressedUntil = Math.min(pressedUntil, performance.now() + CLICK_MS); };
+addEventListener("pointerdown", () => { pressedUntil = Infinity; }, true);
+for (const type of ["pointerup", "pointercancel"]) addEventListener(type, release, true);
+// A context menu takes the release for itself.
+addEventListener("pointermove", ({ buttons }) => { if (buttons === 0) release(); }, true);
 
 // Elements with data-live follow what the server shows now.
 async function refresh() {
@@ -75,7 +92,7 @@ async function refresh() {
     try {
       const now = await load(location.href);
       took = performance.now() - began;
-      if (isPressed) continue;
+      if (isPressed()) continue;
       const held = live.filter(isSelected);
       for (const old of live) {
         const fresh = now.getElementById(old.id);
@@ -95,6 +112,7 @@ async function follow(table) {
   while (next) {
     try {
       const page = await load(next + "&wait=1");
+      while (isPressed()) await pause(CLICK_MS);
       const found = page.getElementById(table.id);
       next = found.dataset.tail;
       for (const row of [...found.tBodies[0].rows].reverse()) {
@@ -109,6 +127,20 @@ async function follow(table) {
     }
   }
 }
+
+// The values of the step of a chart that is under the pointer.
+const tip = Object.assign(document.createElement("div"), { id: "tip", hidden: true });
+document.body.append(tip);
+function showTip({ target, clientX, clientY }) {
+  tip.textContent = target.dataset?.tip ?? "";
+  tip.hidden = !tip.textContent;
+  if (tip.hidden) return;
+  const rightmost = document.documentElement.clientWidth - tip.offsetWidth - 4;
+  const above = clientY - tip.offsetHeight - 12;
+  tip.style.left = `${Math.min(clientX + 12, rightmost)}px`;
+  tip.style.top = `${above < 0 ? clientY + 20 : above}px`;
+}
+for (const type of ["pointermove", "pointerdown", "scroll"]) addEventListener(type, showTip);
 
 // "/" goes to the search, "g" and a letter to a page.
 let isGoing = false;
