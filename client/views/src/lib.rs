@@ -17,6 +17,7 @@ pub mod place;
 pub mod position;
 pub mod record;
 pub mod text;
+pub mod timeseries;
 pub mod timestamp;
 pub mod topics;
 pub mod transactions;

@@ -10,6 +10,7 @@ use http_body_util::Full;
 use maud::Markup;
 use ottla_client::{ClientError, ConsumeError, ProduceError};
 use ottla_model::ErrorCode;
+use ottla_model::error::ApiError;
 use ottla_proto::status::grpc_code;
 use serde::Serialize;
 
@@ -193,6 +194,12 @@ impl From<ClientError> for Failure {
             (None, ClientError::Config(_)) => Failure::invalid(text),
             (None, _) => Failure::new(StatusCode::SERVICE_UNAVAILABLE, text),
         }
+    }
+}
+
+impl From<ApiError> for Failure {
+    fn from(error: ApiError) -> Failure {
+        Failure::coded(error.code, error.message)
     }
 }
 

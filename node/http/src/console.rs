@@ -2,7 +2,7 @@
 //! opened by the first page, and closed when the visitor does not look any more. Pages of the same
 //! moment share what takes many calls.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -13,6 +13,7 @@ use ottla_client::{Client, ClientConfig, ClientError, Proxy};
 use ottla_views::clients::{self, Connected};
 use ottla_views::groups::behind::{self, Behind};
 use ottla_views::observe::{self, Expected, Look};
+use ottla_views::timeseries::{self, Range, Scope, TimeSeries};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -24,6 +25,10 @@ const IDLE_MAX: Duration = Duration::from_secs(300);
 const LOOK_AGE_MAX: Duration = Duration::from_millis(400);
 /// How old the list of groups that are behind may be. Coordinators look every few seconds.
 const BEHIND_AGE_MAX: Duration = Duration::from_secs(2);
+/// How old time series may be. Brokers sample every five seconds.
+const SERIES_AGE_MAX: Duration = Duration::from_secs(1);
+/// The most time series that are kept for a visitor.
+const SERIES_MAX: usize = 8;
 /// How long each call of a page may take.
 const CALL_MAX: Duration = Duration::from_secs(10);
 
@@ -100,6 +105,8 @@ impl Consoles {
     }
 }
 
+type SharedSeries = (Scope, Range, Arc<Shared<TimeSeries>>);
+
 /// A visitor's way to the cluster.
 pub struct Console {
     config: ClientConfig,
@@ -108,6 +115,8 @@ pub struct Console {
     look: Shared<Look>,
     connected: Shared<Connected>,
     behind: Shared<Behind>,
+    /// The oldest first.
+    series: parking_lot::Mutex<VecDeque<SharedSeries>>,
 }
 
 impl Console {
@@ -119,6 +128,7 @@ impl Console {
             look: Shared::default(),
             connected: Shared::default(),
             behind: Shared::default(),
+            series: parking_lot::Mutex::default(),
         }
     }
 
@@ -161,6 +171,30 @@ impl Console {
         let find = async |before: Option<&Behind>| Ok(behind::find(client, before).await);
         let Ok(behind) = recent::<_, Infallible>(&self.behind, BEHIND_AGE_MAX, find).await;
         behind
+    }
+
+    /// Metrics over time, from all brokers of the scope.
+    pub async fn time_series(
+        &self,
+        client: &Client,
+        scope: &Scope,
+        range: Range,
+    ) -> Result<Arc<TimeSeries>, ClientError> {
+        let read = async |_: Option<&TimeSeries>| timeseries::read(client, scope, range).await;
+        recent(&self.shared_series(scope, range), SERIES_AGE_MAX, read).await
+    }
+
+    fn shared_series(&self, scope: &Scope, range: Range) -> Arc<Shared<TimeSeries>> {
+        let mut all = self.series.lock();
+        if let Some((.., shared)) = all.iter().find(|it| it.0 == *scope && it.1 == range) {
+            return Arc::clone(shared);
+        }
+        if all.len() >= SERIES_MAX {
+            all.pop_front();
+        }
+        let shared = Arc::default();
+        all.push_back((scope.clone(), range, Arc::clone(&shared)));
+        shared
     }
 }
 

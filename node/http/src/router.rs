@@ -2,11 +2,13 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use futures::FutureExt as _;
 use http::header::{CONTENT_DISPOSITION, HeaderValue, WWW_AUTHENTICATE};
 use http::{Method, StatusCode};
 use ottla_client::Client;
 use ottla_model::ErrorCode;
 use ottla_shell::metrics::{CONTENT_TYPE, Metrics};
+use ottla_views::timeseries::Scope;
 use serde::Serialize;
 
 use crate::answer::{Answer, Failure};
@@ -15,8 +17,8 @@ use crate::door::Site;
 use crate::pages::layout::{self, segment};
 use crate::pages::login::Login;
 use crate::pages::{
-    access, brokers, clients, drills, groups, history, leaders, messages, overview, quorum, topic,
-    topics,
+    access, brokers, charts, clients, drills, groups, history, leaders, messages, overview, quorum,
+    reassignments, topic, topics, transactions,
 };
 use crate::request::{Fields, Request};
 use crate::visitor::{Denied, Visitor, keep};
@@ -280,15 +282,20 @@ async fn show(
 ) -> Result<Answer, Failure> {
     let json = request.wants_json;
     let query = request.query.clone();
+    if let [of @ .., "charts"] = path
+        && let Some(scope) = scope(of)?
+    {
+        let charts = charts::load(console, client, scope, &query).await?;
+        return Ok(Answer::page(&charts, json));
+    }
+    if let Some(scope) = scope(path)? {
+        // Unboxed, the type of the future exceeds the compiler's recursion limit.
+        return show_with_charts(console, client, scope, request)
+            .boxed()
+            .await;
+    }
     Ok(match *path {
-        [] => match overview::load(console, client).await {
-            Err(error) if !json && error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-                Answer::page(&overview::Hidden, json)
-            }
-            overview => Answer::page(&overview?, json),
-        },
         ["topics"] => Answer::page(&topics::list(client, query)?, json),
-        ["topics", name] => Answer::page(&topic::describe(client, name).await?, json),
         ["topics", name, "messages"] => {
             Answer::page(&messages::load(client, name, query).await?, json)
         }
@@ -311,18 +318,62 @@ async fn show(
             }
         }
         ["groups"] => Answer::page(&groups::list(client, query).await?, json),
-        ["groups", name] => Answer::page(&groups::describe(client, name).await?, json),
         ["groups", name, "reset"] => {
             Answer::page(&groups::reset(client, name, query, false).await?, json)
         }
         ["clients"] => Answer::page(&clients::list(console, client, query).await, json),
         ["brokers"] => Answer::page(&brokers::list(client), json),
-        ["brokers", id] => Answer::page(&brokers::describe(client, number(id)?).await?, json),
         ["access", ref part @ ..] => access::show(client, visitor, part, request).await?,
         ["history"] => Answer::page(&history::load(client, query).await?, json),
         ["leaders"] => Answer::page(&leaders::load(client, query)?, json),
         ["quorum"] => Answer::page(&quorum::load(client).await?, json),
+        ["reassignments"] => Answer::page(&reassignments::list(client).await?, json),
+        ["transactions"] => Answer::page(&transactions::list(client, query).await?, json),
+        ["transactions", id] => Answer::page(&transactions::describe(client, id).await?, json),
         _ => return Err(Failure::not_found("such page")),
+    })
+}
+
+/// What the page at a path is about, if it has charts.
+fn scope(path: &[&str]) -> Result<Option<Scope>, Failure> {
+    Ok(match *path {
+        [] => Some(Scope::Cluster),
+        ["brokers", id] => Some(Scope::Broker(number(id)?)),
+        ["topics", name] => Some(Scope::Topic(name.to_owned())),
+        ["groups", name] => Some(Scope::Group(name.to_owned())),
+        _ => None,
+    })
+}
+
+async fn show_with_charts(
+    console: &Console,
+    client: &Client,
+    scope: Scope,
+    request: &Request,
+) -> Result<Answer, Failure> {
+    let json = request.wants_json;
+    let charts = charts::within(console, client, scope.clone(), request);
+    Ok(match &scope {
+        Scope::Cluster => match tokio::join!(overview::load(console, client), charts) {
+            (Err(error), _)
+                if !json && error.code() == Some(ErrorCode::ClusterAuthorizationFailed) =>
+            {
+                Answer::page(&overview::Hidden, json)
+            }
+            (page, charts) => Answer::page(&page?.with(charts?), json),
+        },
+        Scope::Broker(id) => {
+            let (page, charts) = tokio::join!(brokers::describe(client, *id), charts);
+            Answer::page(&page?.with(charts?), json)
+        }
+        Scope::Topic(name) => {
+            let (page, charts) = tokio::join!(topic::describe(client, name), charts);
+            Answer::page(&page?.with(charts?), json)
+        }
+        Scope::Group(name) => {
+            let (page, charts) = tokio::join!(groups::describe(console, client, name), charts);
+            Answer::page(&page?.with(charts?), json)
+        }
     })
 }
 
@@ -379,6 +430,14 @@ async fn change(client: &Client, path: &[&str], request: &Request) -> Result<Ans
         ["groups", name, "delete"] => {
             client.groups().delete(name).await?;
             "/groups".to_owned()
+        }
+        ["transactions", id, "abort"] => {
+            transactions::abort(client, id, form).await?;
+            transactions::path(id)
+        }
+        ["reassignments", "cancel"] => {
+            reassignments::cancel(client, form).await?;
+            "/reassignments".to_owned()
         }
         ["access", ref part @ ..] => match access::change(client, part, request).await? {
             access::Outcome::Made(shown_at) => shown_at.to_owned(),

@@ -27,11 +27,12 @@ def install(folder):
     return folder
 
 
-def walk(cluster, script, options):
+def walk(cluster, script, options, **more_actions):
     """Runs a walk. It asks on its standard output for nodes to be killed and started."""
     actions = {
         "kill": cluster.kill,
         "restart": lambda node_id: cluster.restart_broker(cluster.node(node_id)),
+        **more_actions,
     }
     process = cluster.spawn(["node", script, json.dumps(options)], stdin=subprocess.PIPE,
                             stdout=subprocess.PIPE, text=True)
@@ -65,10 +66,11 @@ def prepare(_):
 
 @pytest.fixture(scope="module")
 def options(pytestconfig):
-    """What both walks are told."""
+    """What all walks are told."""
     pictures = pytestconfig.option.pictures
     yield {"browser": shutil.which("chromium") or fail("chromium is not installed"),
-           "pictures": pictures and str(pictures)}
+           "pictures": pictures and str(pictures),
+           "screenshots": str(TARGET / "console" / "screenshots")}
     if pictures:
         shrink(pictures)
 
@@ -83,3 +85,19 @@ def test_walk(options, cluster):
 def test_walk_on_a_secured_cluster(options, cluster):
     walk(cluster, install(TARGET / "console") / "closed.mjs",
          options | {"broker": cluster.bootstrap, "administrator": administrator(cluster)})
+
+
+def test_charts(options, cluster):
+    topic = "archive"
+    cluster.run("topic", "create", topic, "--partitions", "3", "--replication-factor", "1")
+
+    def reassign(node_id):
+        """Moves all partitions of the topic to a broker, so slowly that they do not get there."""
+        plan = cluster.data_dir / "plan.json"
+        moves = [{"topic": topic, "partition": it, "replicas": [node_id]} for it in range(3)]
+        plan.write_text(json.dumps({"version": 1, "partitions": moves}))
+        cluster.run("partition", "reassign", "apply", str(plan), "--bandwidth", "20KiB")
+
+    brokers = {node["id"]: node["client"] for node in cluster.with_role("broker")}
+    walk(cluster, install(TARGET / "console") / "charts.mjs",
+         options | {"brokers": brokers, "moved": topic}, reassign=reassign)

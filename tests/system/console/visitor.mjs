@@ -3,11 +3,27 @@
 import assert from "node:assert/strict";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
+import { createInterface } from "node:readline";
 import { chromium } from "playwright-core";
 
 // Texts of users that are dangerous if a page takes them for its own.
 export const EVIL = `<script>alert(1)</script><img src="x" onerror="alert(2)">'"&amp;`;
 const FOCUSABLE = "a[href], button, input:not([type=hidden]), select, textarea, summary";
+
+let answers;
+/** Has test_console.py do something to a node. */
+export async function ask(action, node) {
+  answers ??= createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+  console.log(JSON.stringify([action, Number(node)]));
+  assert.equal((await answers.next()).value, "done");
+}
+
+export async function json(host, path, headers) {
+  const response = await fetch(`http://${host}${path}`, { headers });
+  assert.equal(response.status, 200, `${path}: ${response.status}`);
+  assert.equal(response.headers.get("content-type"), "application/json");
+  return response.json();
+}
 
 export async function startBrowser(executablePath) {
   return chromium.launch({

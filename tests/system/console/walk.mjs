@@ -1,8 +1,7 @@
 // Walks through the console. test_console.py starts it with a cluster, and kills and starts nodes for it.
 import assert from "node:assert/strict";
-import { createInterface } from "node:readline";
 import kafkajs from "kafkajs";
-import { EVIL, Visitor, startBrowser, step, tabOrder } from "./visitor.mjs";
+import { EVIL, Visitor, ask, json, startBrowser, step, tabOrder } from "./visitor.mjs";
 
 const options = JSON.parse(process.argv[2]);
 const TOPIC = "orders";
@@ -12,12 +11,6 @@ const TOLD_WITHIN_MS = 2_000;
 const TEXTS = "texts";
 const ORDERS = 300;
 const FIRST_ORDER_AT = Date.now() - 3_600_000;
-
-const answers = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
-async function ask(action, node) {
-  console.log(JSON.stringify([action, Number(node)]));
-  assert.equal((await answers.next()).value, "done");
-}
 
 const brokers = Object.values(options.brokers);
 const kafka = (clientId) =>
@@ -53,13 +46,6 @@ async function readAll(clientId, groupId, topic, count) {
 const heading = (page, name) => page.getByRole("heading", { level: 1, name, exact: true }).waitFor();
 const rows = (page) => page.locator("#records tbody tr");
 const show = (page) => page.getByRole("button", { name: "Show", exact: true }).click();
-
-async function json(host, path, headers) {
-  const response = await fetch(`http://${host}${path}`, { headers });
-  assert.equal(response.status, 200, `${path}: ${response.status}`);
-  assert.equal(response.headers.get("content-type"), "application/json");
-  return response.json();
-}
 
 async function createTopic(page) {
   await page.goto("/");
@@ -161,7 +147,6 @@ async function resetGroup(page, visitor) {
   await send(TOPIC, Array.from({ length: 25 }, (_, it) => order(ORDERS + 10 + it, since + it)));
   // The open page tells it.
   await page.getByText("25 records are not read yet").waitFor();
-  await visitor.picture(page, "console-group");
   await page.goto("/");
   const late = page.locator("#live tr", { has: page.getByRole("link", { name: GROUP }) });
   await late.getByText("1m").waitFor();
@@ -231,7 +216,7 @@ async function showTexts(page, { host }) {
 // The pages of the menu, by the key that leads there after "g".
 const MENU = {
   o: "/", t: "/topics", g: "/groups", c: "/clients", b: "/brokers", l: "/leaders", q: "/quorum",
-  h: "/history", a: "/access", d: "/drills",
+  x: "/transactions", r: "/reassignments", h: "/history", a: "/access", d: "/drills",
 };
 
 /** Each page can be reached and used without a mouse. */
@@ -260,7 +245,7 @@ async function useKeyboard(page) {
 async function compareJson({ host }) {
   // What changes from one moment to the next.
   const moving = new Set(["last_contact_ms", "log_end", "high_watermark", "lag", "lag_ms",
-    "throughput", "requests", "bytes_in", "bytes_out"]);
+    "throughput", "requests", "bytes_in", "bytes_out", "catch_up"]);
   const settled = (value) => JSON.stringify(value, (key, it) => (moving.has(key) ? 0 : it));
   const group = `/groups/${GROUP}`;
   const pages = [...Object.values(MENU), `/topics/${TOPIC}`, `/topics/${TOPIC}/messages?from=start`,
@@ -420,6 +405,7 @@ async function killBroker(browser, visitor, plain, victim) {
   await stranded.context.close();
   await visitor.picture(quorum, "console-quorum");
   await overview.locator(":focus").blur();
+  await overview.evaluate(() => scrollTo(0, 0));
   await visitor.picture(overview, "console-overview");
 }
 

@@ -1,6 +1,7 @@
 //! Consumer groups: what they read, how far they are behind, and where they are to continue.
 
 pub mod behind;
+pub mod catch_up;
 pub mod describe;
 pub mod list;
 mod oldest;

@@ -9,6 +9,7 @@ use ottla_model::{NodeId, TopicId};
 use ottla_views::history::Event;
 use serde::Serialize;
 
+use super::charts::Charts;
 use super::history;
 use super::layout::{number, segment};
 use crate::answer::Page;
@@ -127,6 +128,8 @@ pub struct Described {
     replica_count: usize,
     /// The largest replicas.
     replicas: Vec<Replica>,
+    #[serde(skip)]
+    charts: Option<Charts>,
 }
 
 pub async fn describe(client: &Client, id: i32) -> Result<Described, ClientError> {
@@ -181,6 +184,7 @@ fn described(client: &Client, id: i32, answer: DescribeBrokerResponse) -> Descri
         data_dir: answer.data_dir,
         disk_full: answer.disk_full,
         failure: None,
+        charts: None,
         events: Vec::new(),
         bytes,
         replica_count,
@@ -196,19 +200,25 @@ impl Page for Described {
     fn html(&self) -> Markup {
         html! {
             h1 { "Broker " (self.id) }
-            @if let Some(failure) = &self.failure {
-                p.verdict.bad { "The broker does not answer." }
-                p.quiet { (failure) }
-            } @else {
-                (self.stored())
+            div #live data-live {
+                @if let Some(failure) = &self.failure {
+                    p.verdict.bad { "The broker does not answer." }
+                    p.quiet { (failure) }
+                } @else {
+                    (self.stored())
+                }
+                h2 { "What happened" }
+                (history::table(&self.events))
             }
-            h2 { "What happened" }
-            (history::table(&self.events))
         }
     }
 }
 
 impl Described {
+    pub fn with(self, charts: Option<Charts>) -> Described {
+        Described { charts, ..self }
+    }
+
     fn stored(&self) -> Markup {
         html! {
             p {
@@ -220,6 +230,7 @@ impl Described {
                 li { b { (number(self.replica_count as i128)) } "replicas" }
                 li { b { (number(i128::from(self.bytes / 1_000_000))) } "MB stored" }
             }
+            @if let Some(charts) = &self.charts { (charts.section()) }
             h2 { "Replicas, the largest first" }
             div.scroll { table {
                 thead { tr {

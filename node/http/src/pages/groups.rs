@@ -7,15 +7,19 @@ use std::time::Duration;
 use maud::{Markup, html};
 use ottla_client::Client;
 use ottla_model::units::show_duration;
+use ottla_views::groups::catch_up::{self, CatchUp};
 use ottla_views::groups::describe::{self, Described, Partition};
 use ottla_views::groups::list::{self, Listed};
 use ottla_views::groups::reset::{self, Plan, ResetError};
 use ottla_views::position::Position;
 use ottla_views::text::counted;
+use ottla_views::timeseries::{Range, Scope};
 use serde::Serialize;
 
+use super::charts::{Charts, Unit};
 use super::layout::{number, or_dash, segment};
 use crate::answer::{Failure, Page};
+use crate::console::Console;
 use crate::request::Fields;
 
 /// How many groups a page lists.
@@ -81,11 +85,72 @@ impl Page for Groups {
 
 /// A group.
 #[derive(Debug, Serialize)]
-#[serde(transparent)]
-pub struct Group(Described);
+pub struct Group {
+    #[serde(flatten)]
+    described: Described,
+    catch_up: CatchUp,
+    #[serde(skip)]
+    charts: Option<Charts>,
+}
 
-pub async fn describe(client: &Client, name: &str) -> Result<Group, Failure> {
-    Ok(Group(describe::describe(client, name.to_owned()).await?))
+pub async fn describe(console: &Console, client: &Client, name: &str) -> Result<Group, Failure> {
+    let scope = Scope::Group(name.to_owned());
+    let (described, recent) = tokio::join!(
+        describe::describe(client, name.to_owned()),
+        console.time_series(client, &scope, Range::FiveMinutes)
+    );
+    let described = described?;
+    let lag = described.partitions.iter().filter_map(|it| it.lag).sum();
+    let is_unknown = |it: &Partition| it.lag.is_none() && it.end != Some(0);
+    let catch_up = match recent {
+        Ok(recent) if lag > 0 || !described.partitions.iter().any(is_unknown) => {
+            catch_up::estimate(lag, &recent)
+        }
+        _ => CatchUp::Unknown,
+    };
+    Ok(Group {
+        described,
+        catch_up,
+        charts: None,
+    })
+}
+
+/// When a group will have caught up, in a sentence.
+fn outlook(catch_up: CatchUp) -> String {
+    let rate = |it| Unit::Records.show(it);
+    match catch_up {
+        CatchUp::CaughtUp => String::new(),
+        CatchUp::KeepingUp => "The group keeps up with its producers.".to_owned(),
+        CatchUp::CatchingUp {
+            in_ms,
+            records_per_second,
+        } => format!(
+            "It will have caught up in about {}: its lag shrinks by {} records a second.",
+            roughly(in_ms),
+            rate(records_per_second)
+        ),
+        CatchUp::Steady => "It is not catching up: its lag stays about the same.".to_owned(),
+        CatchUp::FallingBehind { records_per_second } => format!(
+            "It is falling behind: its lag grows by {} records a second.",
+            rate(records_per_second)
+        ),
+        CatchUp::Stalled { for_ms } => format!(
+            "It is stalled: its offsets have not advanced for at least {}.",
+            age(for_ms)
+        ),
+        CatchUp::Unknown => "There are too few samples to say when it will catch up.".to_owned(),
+    }
+}
+
+/// An estimate, rounded up to the precision that it deserves.
+fn roughly(millis: i64) -> String {
+    let seconds = millis.unsigned_abs().div_ceil(1_000);
+    let precision = match seconds {
+        ..120 => 5,
+        120..7_200 => 60,
+        _ => 3_600,
+    };
+    show_duration(Duration::from_secs(seconds.next_multiple_of(precision)))
 }
 
 /// A duration for people, in whole seconds if it is longer than one.
@@ -98,9 +163,13 @@ pub fn age(millis: i64) -> String {
 }
 
 impl Group {
+    pub fn with(self, charts: Option<Charts>) -> Group {
+        Group { charts, ..self }
+    }
+
     /// The group's lag in one sentence.
     fn lag(&self) -> Markup {
-        let partitions = || self.0.partitions.iter();
+        let partitions = || self.described.partitions.iter();
         let records: i64 = partitions().filter_map(|it| it.lag).sum();
         let oldest = partitions().filter_map(|it| it.lag_ms).max().unwrap_or(0);
         let is_uncommitted = |it: &&Partition| it.committed.is_none() && it.end != Some(0);
@@ -116,9 +185,13 @@ impl Group {
             } @else if records == 0 {
                 p.verdict { "The group is not behind." }
             } @else {
-                p.verdict.bad[oldest > 60_000] {
+                @let is_losing = matches!(
+                    self.catch_up,
+                    CatchUp::Stalled { .. } | CatchUp::FallingBehind { .. }
+                );
+                p.verdict.bad[oldest > 60_000 || is_losing] {
                     (number(records)) " records are not read yet. The oldest has been waiting for "
-                    (age(oldest)) "."
+                    (age(oldest)) ". " b { (outlook(self.catch_up)) }
                 }
             }
         }
@@ -132,7 +205,7 @@ impl Group {
                     th { "Topic" } th.n { "Partition" } th.n { "Committed" } th.n { "End" }
                     th.n { "Lag" } th.n { "Waiting for" } th { "Read by" }
                 } }
-                tbody { @for it in &self.0.partitions { tr {
+                tbody { @for it in &self.described.partitions { tr {
                     td { a href={ "/topics/" (segment(&it.topic)) } { (it.topic) } }
                     td.n { (it.partition) }
                     td.n { (or_dash(it.committed)) } td.n { (or_dash(it.end)) }
@@ -151,23 +224,23 @@ impl Group {
 
     fn members(&self) -> Markup {
         html! {
-            h2 { (counted(self.0.members.len(), "member")) }
+            h2 { (counted(self.described.members.len(), "member")) }
             div.scroll { table {
                 thead { tr {
                     th { "Member" } th { "Client" } th { "Host" } th.n { "Partitions" }
                 } }
-                tbody { @for member in &self.0.members { tr {
+                tbody { @for member in &self.described.members { tr {
                     td { (member.id) } td { (member.client) } td { (member.host) }
                     td.n { (member.partitions.values().map(BTreeSet::len).sum::<usize>()) }
                 } } }
             } }
             h2 { "What happened" }
-            @if self.0.history.is_empty() {
+            @if self.described.history.is_empty() {
                 p.quiet { "Nothing is known." }
             }
             div.scroll { table {
                 thead { tr { th { "Time" } th.n { "Epoch" } th { "Event" } } }
-                tbody { @for event in self.0.history.iter().rev() { tr {
+                tbody { @for event in self.described.history.iter().rev() { tr {
                     td { (event.time) } td.n { (event.epoch) } td { (event.what) }
                 } } }
             } }
@@ -177,18 +250,20 @@ impl Group {
 
 impl Page for Group {
     fn title(&self) -> String {
-        format!("Groups: {}", self.0.name)
+        format!("Groups: {}", self.described.name)
     }
 
     fn html(&self) -> Markup {
-        let path = format!("/groups/{}", segment(&self.0.name));
+        let path = format!("/groups/{}", segment(&self.described.name));
         html! {
-            h1 { (self.0.name) }
+            h1 { (self.described.name) }
             div #live data-live {
                 p {
-                    (self.0.state) ", protocol " (self.0.protocol) ", epoch " (self.0.epoch)
+                    (self.described.state) ", protocol " (self.described.protocol)
+                    ", epoch " (self.described.epoch)
                 }
                 (self.lag())
+                @if let Some(charts) = &self.charts { (charts.section()) }
                 (self.partitions())
                 (self.members())
             }
@@ -201,7 +276,7 @@ impl Page for Group {
                 button { "Show the plan" }
             }
             form.line method="post" action={ (path) "/delete" }
-                data-ask={ "Delete the group " (self.0.name) " with its offsets?" } {
+                data-ask={ "Delete the group " (self.described.name) " with its offsets?" } {
                 button.danger { "Delete the group" }
             }
         }

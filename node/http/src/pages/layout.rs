@@ -5,13 +5,15 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use crate::answer::Failure;
 
 /// The pages of the menu: title, path, and the key that leads there after `g`.
-const MENU: [(&str, &str, &str); 10] = [
+const MENU: [(&str, &str, &str); 12] = [
     ("Overview", "/", "o"),
     ("Topics", "/topics", "t"),
     ("Groups", "/groups", "g"),
+    ("Transactions", "/transactions", "x"),
     ("Clients", "/clients", "c"),
     ("Brokers", "/brokers", "b"),
     ("Leaders", "/leaders", "l"),
+    ("Reassignments", "/reassignments", "r"),
     ("Quorum", "/quorum", "q"),
     ("History", "/history", "h"),
     ("Access", "/access", "a"),

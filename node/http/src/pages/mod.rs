@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod brokers;
+pub mod charts;
 pub mod clients;
 pub mod drills;
 pub mod groups;
@@ -12,5 +13,7 @@ pub mod login;
 pub mod messages;
 pub mod overview;
 pub mod quorum;
+pub mod reassignments;
 pub mod topic;
 pub mod topics;
+pub mod transactions;

@@ -11,6 +11,7 @@ use ottla_views::observe::Throughput;
 use ottla_views::text::counted;
 use serde::Serialize;
 
+use super::charts::Charts;
 use super::clients::missing;
 use super::groups::age;
 use super::layout::{number, segment};
@@ -38,6 +39,8 @@ pub struct Overview {
     groups_missing: Vec<Silent>,
     /// The latest events, newest first; empty if no controller answers.
     events: Vec<Event>,
+    #[serde(skip)]
+    charts: Option<Charts>,
 }
 
 pub async fn load(console: &Console, client: &Client) -> Result<Overview, ClientError> {
@@ -52,6 +55,7 @@ pub async fn load(console: &Console, client: &Client) -> Result<Overview, Client
     events.truncate(EVENTS);
     Ok(Overview {
         events,
+        charts: None,
         verdict: look.verdict.clone(),
         throughput: look.throughput,
         groups_behind: behind.groups.clone(),
@@ -96,6 +100,10 @@ fn throughput(now: &Throughput) -> Markup {
 }
 
 impl Overview {
+    pub fn with(self, charts: Option<Charts>) -> Overview {
+        Overview { charts, ..self }
+    }
+
     fn groups(&self) -> Markup {
         let groups = &self.groups_behind;
         html! {
@@ -143,7 +151,8 @@ impl Page for Overview {
                 (sentence(verdict))
                 @if verdict.open {
                     p.quiet {
-                        "The cluster is unsecured: everybody who reaches a broker may do everything."
+                        "The cluster is unsecured: everybody who reaches a broker \
+                         may do everything."
                     }
                 }
                 ul.facts {
@@ -154,6 +163,7 @@ impl Page for Overview {
                     li { b { (number(verdict.leaderless as i128)) } "without leader" }
                 }
                 (throughput(&self.throughput))
+                @if let Some(charts) = &self.charts { (charts.section()) }
                 (self.groups())
                 h2 { "Controllers" }
                 p {

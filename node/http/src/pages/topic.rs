@@ -13,6 +13,7 @@ use ottla_views::topics::Described;
 use serde::Serialize;
 use tokio::time::timeout;
 
+use super::charts::Charts;
 use super::layout::{number, or_dash, partition_link, segment};
 use crate::answer::{Failure, Page};
 use crate::request::Fields;
@@ -32,6 +33,8 @@ pub struct Topic {
     described: Described,
     /// The last change of each setting that the history knows.
     changes: BTreeMap<String, Change>,
+    #[serde(skip)]
+    charts: Option<Charts>,
 }
 
 /// When a setting was changed, and by whom.
@@ -77,7 +80,11 @@ pub async fn describe(client: &Client, name: &str) -> Result<Topic, Failure> {
     let mut described = Described::from(admin.describe_topic(name).await?);
     described.add_offsets(&admin, OFFSETS_PATIENCE).await;
     let changes = changes(client, &described).await;
-    Ok(Topic { described, changes })
+    Ok(Topic {
+        described,
+        changes,
+        charts: None,
+    })
 }
 
 /// Changes a setting; without a value, the default applies again.
@@ -108,6 +115,7 @@ pub fn tabs(name: &str, here: &str) -> Markup {
     let tabs = [
         ("Partitions", path.clone()),
         ("Messages", format!("{path}/messages")),
+        ("Charts", format!("{path}/charts")),
     ];
     html! {
         h1 { (name) }
@@ -120,6 +128,10 @@ pub fn tabs(name: &str, here: &str) -> Markup {
 }
 
 impl Topic {
+    pub fn with(self, charts: Option<Charts>) -> Topic {
+        Topic { charts, ..self }
+    }
+
     fn partitions(&self) -> Markup {
         let partitions = &self.described.partitions;
         html! {
@@ -203,7 +215,10 @@ impl Page for Topic {
         let next = self.described.partitions.len() + 1;
         html! {
             (tabs(name, "Partitions"))
-            div #live data-live { (self.partitions()) }
+            div #live data-live {
+                @if let Some(charts) = &self.charts { (charts.section()) }
+                (self.partitions())
+            }
             (self.settings(&path))
             h2 { "Change the topic" }
             form.line method="post" action={ (path) "/partitions" } {
