@@ -41,6 +41,8 @@ struct Row {
     stranger: Stranger,
     /// What a user needs, as options of `ottla acl`.
     rights: &'static [&'static str],
+    /// The status for those who have the rights, if what the page is about does not exist.
+    absent: Option<u16>,
 }
 
 const fn read(
@@ -55,6 +57,7 @@ const fn read(
         form: None,
         stranger,
         rights,
+        absent: None,
     }
 }
 
@@ -70,12 +73,14 @@ const fn change(
         form: Some(form),
         stranger: Stranger::Refused,
         rights,
+        absent: None,
     }
 }
 
 const SEE_TOPIC: &str = "--operation describe --topic hidden";
 const READ_TOPIC: &str = "--operation read --topic hidden";
 const SEE_GROUP: &str = "--operation describe --group secret";
+const SEE_TRANSACTION: &str = "--operation describe --transactional-id secret";
 const SEE_CLUSTER: &str = "--operation describe --cluster";
 const SEE_QUOTAS: &str = "--operation describe-configs --cluster";
 const CHANGE_ACCESS: &str = "--operation alter --cluster";
@@ -162,6 +167,49 @@ fn rows() -> Vec<Row> {
         read(r#"["history"]"#, "/history", Refused, &[SEE_CLUSTER]),
         read(r#"["leaders"]"#, "/leaders", SeesNothing, &[SEE_TOPIC]),
         read(r#"["quorum"]"#, "/quorum", Refused, &[SEE_CLUSTER]),
+        read("", "/charts", SeesNothing, &[SEE_TOPIC]),
+        read("", "/brokers/1/charts", SeesNothing, &[SEE_TOPIC]),
+        read("", "/topics/hidden/charts", Refused, &[SEE_TOPIC]),
+        read("", "/groups/secret/charts", Refused, &[SEE_GROUP]),
+        read(
+            r#"["reassignments"]"#,
+            "/reassignments",
+            Refused,
+            &[SEE_CLUSTER],
+        ),
+        Row {
+            absent: Some(409),
+            ..change(
+                r#"["reassignments", "cancel"]"#,
+                "/reassignments/cancel",
+                "topic=hidden&partition=0",
+                &["--operation alter --cluster"],
+            )
+        },
+        read(
+            r#"["transactions"]"#,
+            "/transactions",
+            SeesNothing,
+            &[SEE_TRANSACTION],
+        ),
+        Row {
+            absent: Some(404),
+            ..read(
+                r#"["transactions", id]"#,
+                "/transactions/secret",
+                Refused,
+                &[SEE_TRANSACTION],
+            )
+        },
+        Row {
+            absent: Some(404),
+            ..change(
+                r#"["transactions", id, "abort"]"#,
+                "/transactions/secret/abort",
+                "number=1",
+                &["--operation write --transactional-id secret"],
+            )
+        },
         change(
             "",
             "/topics",
@@ -361,11 +409,12 @@ fn every_page_of_a_closed_node_asks_who_looks() {
         }
         rule("add");
         let (status, text) = ask(&cluster, &anybody, Some("entitled"), row.path, row.form);
-        assert!([200, 303].contains(&status), "{what}: {status} {text}");
+        let expected = row.absent.map_or(vec![200, 303], |absent| vec![absent]);
+        assert!(expected.contains(&status), "{what}: {status} {text}");
         rule("remove");
         if row.form.is_none() {
             let (status, text) = ask(&cluster, &anybody, Some("admin"), row.path, row.form);
-            assert_eq!(status, 200, "{what}: {text}");
+            assert_eq!(status, row.absent.unwrap_or(200), "{what}: {text}");
         }
     }
     // Some programs do not name their protocol when they encrypt a connection.
