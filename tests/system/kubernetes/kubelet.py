@@ -44,7 +44,7 @@ class Container:
         self.directory.mkdir(parents=True)
         self.log = self.directory / "log"
         self.token = None
-        self.process = self.child = None
+        self.process = self.child = self.status_pipe = None
         self.restarts = 0
         self.ended = 0.0
         self.last = None
@@ -170,8 +170,9 @@ class Container:
             self.process = subprocess.Popen(command, stdout=log, stderr=log, pass_fds=[writing],
                                             stdin=subprocess.DEVNULL, start_new_session=True)
         os.close(writing)
-        with os.fdopen(reading) as status:
-            line = status.readline()
+        # It stays open: otherwise bwrap ends with SIGPIPE instead of the program's exit code.
+        self.status_pipe = os.fdopen(reading)
+        line = self.status_pipe.readline()
         self.child = json.loads(line)["child-pid"] if line else self.process.pid
 
     def signal(self, number):
@@ -225,6 +226,7 @@ class Container:
     def note_end(self):
         self.ended = time.monotonic()
         self.restarts += 1
+        self.status_pipe.close()
         code, self.process = self.process.returncode, None
         text = self.log.read_text(errors="replace")[-1500:] if code else ""
         self.last = {"terminated": {"exitCode": code, "reason": "Error" if code else "Completed",
