@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use ottla_metadata::{Endpoint, MetadataImage};
+use ottla_model::drill::{Fault, FaultKind};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId};
+use ottla_proto::drill::{fault_kind, fault_kind_wire, millis};
 use ottla_proto::status::from_status;
 use ottla_proto::v1;
 use ottla_proto::v1::fault_service_client::FaultServiceClient;
@@ -21,9 +23,35 @@ use crate::base::net::control_channel;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
+/// What a node says of itself.
+#[derive(Debug, Clone)]
+pub struct NodeState {
+    pub node: NodeId,
+    /// Changes with each start.
+    pub process_id: u64,
+    pub rack: String,
+    pub allowed: Vec<FaultKind>,
+    pub has_fault: bool,
+    /// Zero unless it is a controller.
+    pub session_timeout: Duration,
+}
+
+impl From<v1::DescribeFaultsResponse> for NodeState {
+    fn from(wire: v1::DescribeFaultsResponse) -> NodeState {
+        NodeState {
+            node: NodeId(wire.node_id),
+            process_id: wire.process_id,
+            rack: wire.rack,
+            allowed: wire.allowed.into_iter().flat_map(fault_kind).collect(),
+            has_fault: wire.has_fault,
+            session_timeout: Duration::from_millis(wire.session_timeout_ms.into()),
+        }
+    }
+}
+
 /// A node that has responded.
 pub struct Probed {
-    pub state: v1::DescribeFaultsResponse,
+    pub state: NodeState,
     client: FaultServiceClient<Channel>,
 }
 
@@ -47,7 +75,10 @@ async fn probe(node: NodeId, endpoint: &Endpoint, dialer: &Dialer) -> Result<Pro
     let mut client = FaultServiceClient::new(control_channel(node, endpoint, dialer));
     let state = response(client.describe_faults(v1::DescribeFaultsRequest {})).await;
     let reason = match state {
-        Ok(state) if state.node_id == node.0 => return Ok(Probed { state, client }),
+        Ok(state) if state.node_id == node.0 => {
+            let state = state.into();
+            return Ok(Probed { state, client });
+        }
         Ok(state) => format!("node {} responds instead", state.node_id),
         Err(reason) => reason,
     };
@@ -60,11 +91,13 @@ async fn probe(node: NodeId, endpoint: &Endpoint, dialer: &Dialer) -> Result<Pro
 
 impl Probed {
     /// Starts the countdown of a fault. After an error, the node may have done so all the same.
-    pub async fn arm(&self, request: v1::ArmFaultRequest) -> Result<(), String> {
-        let process_id = self.state.process_id;
+    pub async fn arm(&self, drill_id: u64, fault: &Fault, principal: &str) -> Result<(), String> {
         let request = v1::ArmFaultRequest {
-            process_id,
-            ..request
+            drill_id,
+            process_id: self.state.process_id,
+            kind: fault_kind_wire(fault.kind),
+            duration_ms: millis(fault.duration),
+            principal: principal.to_owned(),
         };
         let mut client = self.client.clone();
         response(client.arm_fault(request)).await.map(drop)

@@ -9,21 +9,40 @@ use ottla_model::drill::{COUNTDOWN, DrillRequest, DrillStep, Fault, FaultKind, S
 use ottla_model::error::ApiError;
 use ottla_model::units::show_duration;
 use ottla_model::{ErrorCode, NodeId};
-use ottla_proto::drill::{fault_kind, fault_kind_wire, millis};
-use ottla_proto::v1;
 use ottla_shell::env;
 use tokio::time::Instant;
 
 use super::Broker;
 use super::admin::{change_permitted, permit_change};
 use crate::base::Caller;
-use crate::cluster::faults::{Probed, probe_all};
+use crate::cluster::faults::{NodeState, Probed, probe_all};
 
 /// By how much a silence exceeds the session timeout: at least, and by default.
 const BEYOND_SESSION_MIN: Duration = Duration::from_secs(1);
 const BEYOND_SESSION: Duration = Duration::from_secs(2);
 
-type NodeState = v1::DescribeFaultsResponse;
+/// The fault that a caller asks for.
+#[derive(Debug)]
+pub struct FaultRequest {
+    pub kind: FaultKind,
+    /// The nodes that fail, or else all of `rack`.
+    pub nodes: Vec<NodeId>,
+    pub rack: String,
+    /// Zero for the default.
+    pub duration: Duration,
+    pub validate_only: bool,
+}
+
+/// A fault that is armed, or could be.
+#[derive(Debug)]
+pub struct Injected {
+    pub fault: Fault,
+    /// All nodes of the cluster.
+    pub nodes: Vec<NodeState>,
+    /// The least time from the arrival of the request to the fault.
+    pub begins_in: Duration,
+    pub principal: String,
+}
 
 /// The calls of one caller for one drill.
 pub struct Drill<'a> {
@@ -66,58 +85,42 @@ impl<'a> Drill<'a> {
         decided.map(drop).map_err(|refused| refused.error)
     }
 
-    pub async fn inject(
-        &self,
-        request: &v1::InjectFaultRequest,
-    ) -> Result<v1::InjectFaultResponse, ApiError> {
-        let (arrived, kind) = (Instant::now(), fault_kind(request.kind)?);
+    pub async fn inject(&self, request: &FaultRequest) -> Result<Injected, ApiError> {
+        let arrived = Instant::now();
         // The controller has the better reason for a node that would not respond.
         self.step(DrillStep::Check(Vec::new())).await?;
         let (broker, image) = (self.broker, self.broker.image.current());
         let probed = probe_all(&image, &broker.controllers, &broker.config.dialer).await?;
-        let states: Vec<&NodeState> = probed.iter().map(|it| &it.state).collect();
+        let nodes: Vec<NodeState> = probed.iter().map(|it| it.state.clone()).collect();
         let fault = Fault {
             id: env::random(),
-            kind,
-            nodes: victims(request, kind, &states)?,
-            duration: duration(request.duration_ms, kind, &states)?,
-        };
-        let node = |state: &&NodeState| v1::DrillNode {
-            node_id: state.node_id,
-            fails: fault.nodes.contains(&NodeId(state.node_id)),
-            rack: state.rack.clone(),
-            process_id: state.process_id,
+            kind: request.kind,
+            nodes: victims(request, &nodes)?,
+            duration: duration(request.duration, request.kind, &nodes)?,
         };
         let principal = self.caller.principal.as_ref().map(ToString::to_string);
-        let mut response = v1::InjectFaultResponse {
-            nodes: states.iter().map(node).collect(),
-            duration_ms: millis(fault.duration),
-            begins_in_us: 0,
-            principal: principal.unwrap_or_default(),
-        };
+        let principal = principal.unwrap_or_default();
+        let mut begins_in = Duration::ZERO;
         if request.validate_only {
-            self.step(DrillStep::Check(fault.nodes)).await?;
-            return Ok(response);
+            self.step(DrillStep::Check(fault.nodes.clone())).await?;
+        } else {
+            self.step(DrillStep::Inject(fault.clone())).await?;
+            begins_in = arrived.elapsed() + COUNTDOWN;
+            self.arm(&fault, &probed, &principal).await?;
         }
-        self.step(DrillStep::Inject(fault.clone())).await?;
-        let begins_in = arrived.elapsed() + COUNTDOWN;
-        response.begins_in_us = u32::try_from(begins_in.as_micros()).unwrap_or(u32::MAX);
-        self.arm(&fault, &probed, &response.principal).await?;
-        Ok(response)
+        Ok(Injected {
+            fault,
+            nodes,
+            begins_in,
+            principal,
+        })
     }
 
     async fn arm(&self, fault: &Fault, nodes: &[Probed], principal: &str) -> Result<(), ApiError> {
-        let request = v1::ArmFaultRequest {
-            drill_id: self.id,
-            process_id: 0,
-            kind: fault_kind_wire(fault.kind),
-            duration_ms: millis(fault.duration),
-            principal: principal.to_owned(),
-        };
-        let is_victim = |it: &&Probed| fault.nodes.contains(&NodeId(it.state.node_id));
+        let is_victim = |it: &&Probed| fault.nodes.contains(&it.state.node);
         let arming = nodes.iter().filter(is_victim).map(async |node| {
-            node.arm(request.clone()).await.map_err(|reason| {
-                let id = node.state.node_id;
+            node.arm(self.id, fault, principal).await.map_err(|reason| {
+                let id = node.state.node;
                 let message = format!("the {fault} may be incomplete: node {id}: {reason}");
                 ApiError::new(ErrorCode::UnknownServerError, message)
             })
@@ -134,23 +137,18 @@ fn invalid(field: &str, message: impl Into<String>) -> ApiError {
 }
 
 /// The nodes that a request names, if each allows the fault and no node has one.
-fn victims(
-    request: &v1::InjectFaultRequest,
-    kind: FaultKind,
-    nodes: &[&NodeState],
-) -> Result<Vec<NodeId>, ApiError> {
-    let (ids, rack) = (&request.node_ids, request.rack.as_str());
+fn victims(request: &FaultRequest, nodes: &[NodeState]) -> Result<Vec<NodeId>, ApiError> {
+    let (ids, rack) = (&request.nodes, request.rack.as_str());
     if !ids.is_empty() && !rack.is_empty() {
         return Err(invalid("rack", "name nodes or a rack, not both"));
     }
     let missing = |message: String| Err(ApiError::new(ErrorCode::ResourceNotFound, message));
-    let is_known = |id: &&i32| nodes.iter().any(|it| it.node_id == **id);
+    let is_known = |id: &&NodeId| nodes.iter().any(|it| it.node == **id);
     if let Some(id) = ids.iter().find(|id| !is_known(id)) {
         return missing(format!("the cluster has no node {id}"));
     }
-    let is_named =
-        |it: &NodeState| ids.contains(&it.node_id) || (it.rack == rack && !rack.is_empty());
-    let victims: Vec<&NodeState> = nodes.iter().copied().filter(|it| is_named(it)).collect();
+    let is_named = |it: &NodeState| ids.contains(&it.node) || (it.rack == rack && !rack.is_empty());
+    let victims: Vec<&NodeState> = nodes.iter().filter(|it| is_named(it)).collect();
     if victims.is_empty() && !rack.is_empty() {
         let rack: String = rack.chars().take(256).collect();
         return missing(format!("no node has node.rack = {rack:?}"));
@@ -160,39 +158,41 @@ fn victims(
     }
     let refuse = |message: String| Err(ApiError::new(ErrorCode::PolicyViolation, message));
     if let Some(node) = nodes.iter().find(|it| it.has_fault) {
-        return refuse(format!("node {} still has a drill's fault", node.node_id));
+        return refuse(format!("node {} still has a drill's fault", node.node));
     }
-    let kind = fault_kind_wire(kind);
-    match victims.iter().find(|it| !it.allowed.contains(&kind)) {
+    match victims
+        .iter()
+        .find(|it| !it.allowed.contains(&request.kind))
+    {
         Some(node) if node.allowed.is_empty() => refuse(format!(
             "node {} does not allow drills; set drills.enabled = true in its configuration, and \
              restart it",
-            node.node_id
+            node.node
         )),
         Some(node) => refuse(format!(
             "node {} shares its process, so it cannot crash alone",
-            node.node_id
+            node.node
         )),
-        None => Ok(victims.iter().map(|it| NodeId(it.node_id)).collect()),
+        None => Ok(victims.iter().map(|it| it.node).collect()),
     }
 }
 
 /// A silence within the session timeout would cause no failover.
 fn duration(
-    requested_ms: u32,
+    requested: Duration,
     kind: FaultKind,
-    nodes: &[&NodeState],
+    nodes: &[NodeState],
 ) -> Result<Duration, ApiError> {
-    let session = nodes.iter().map(|it| it.session_timeout_ms).max();
-    let session = Duration::from_millis(session.unwrap_or(0).into());
-    let (least, requested) = (
-        session + BEYOND_SESSION_MIN,
-        Duration::from_millis(requested_ms.into()),
-    );
-    match (kind, requested_ms) {
-        (FaultKind::Crash, 0) => Ok(Duration::ZERO),
-        (FaultKind::Crash, _) => Err(invalid("duration_ms", "a crash has no duration")),
-        (_, 0) => Ok(session + BEYOND_SESSION),
+    let session = nodes
+        .iter()
+        .map(|it| it.session_timeout)
+        .max()
+        .unwrap_or_default();
+    let least = session + BEYOND_SESSION_MIN;
+    match (kind, requested.is_zero()) {
+        (FaultKind::Crash, true) => Ok(Duration::ZERO),
+        (FaultKind::Crash, false) => Err(invalid("duration_ms", "a crash has no duration")),
+        (_, true) => Ok(session + BEYOND_SESSION),
         _ if (least..=SILENCE_MAX).contains(&requested) => Ok(requested),
         _ => Err(invalid(
             "duration_ms",
@@ -209,24 +209,26 @@ fn duration(
 mod tests {
     use super::*;
 
-    fn node(node_id: i32, rack: &str, allowed: &[FaultKind]) -> NodeState {
+    fn node(id: i32, rack: &str, allowed: &[FaultKind]) -> NodeState {
         NodeState {
-            node_id,
+            node: NodeId(id),
+            process_id: 1,
             rack: rack.to_owned(),
-            allowed: allowed.iter().copied().map(fault_kind_wire).collect(),
-            session_timeout_ms: 3_000,
-            ..NodeState::default()
+            allowed: allowed.to_vec(),
+            has_fault: false,
+            session_timeout: Duration::from_secs(3),
         }
     }
 
     fn crash(nodes: &[NodeState], ids: &[i32], rack: &str) -> String {
-        let request = v1::InjectFaultRequest {
-            node_ids: ids.to_vec(),
+        let request = FaultRequest {
+            kind: FaultKind::Crash,
+            nodes: ids.iter().copied().map(NodeId).collect(),
             rack: rack.to_owned(),
-            ..v1::InjectFaultRequest::default()
+            duration: Duration::ZERO,
+            validate_only: false,
         };
-        let nodes: Vec<_> = nodes.iter().collect();
-        match victims(&request, FaultKind::Crash, &nodes) {
+        match victims(&request, nodes) {
             Ok(victims) => ottla_model::drill::named(&victims),
             Err(error) => error.message,
         }
@@ -260,8 +262,11 @@ mod tests {
 
     #[test]
     fn a_silence_outlasts_the_session_and_has_an_end() {
-        let node = node(1, "", &[]);
-        let of = |ms, kind| duration(ms, kind, &[&node]).ok().map(millis);
+        let nodes = [node(1, "", &[])];
+        let of = |ms: u32, kind| {
+            let found = duration(Duration::from_millis(ms.into()), kind, &nodes);
+            found.ok().map(|it| it.as_millis())
+        };
         assert_eq!(of(0, FaultKind::Pause), Some(5_000));
         assert_eq!(of(4_000, FaultKind::Isolate), Some(4_000));
         assert_eq!(of(3_999, FaultKind::Pause), None);

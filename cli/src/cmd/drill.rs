@@ -4,6 +4,7 @@
 use std::fs::{self, File};
 use std::mem::ManuallyDrop;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -30,9 +31,9 @@ pub enum DrillCommand {
     Controller(DrillArgs),
     /// Kill the broker that leads the most partitions
     Broker(DrillArgs),
-    /// Pause a broker's process for longer than its session lasts
+    /// Pause a broker for longer than the session timeout
     ///
-    /// The other brokers take over. Then the process continues, and must not acknowledge writes on
+    /// The other brokers take over. Then the broker continues, and must not acknowledge writes on
     /// its own
     Pause(DrillArgs),
     /// Cut a broker off from the other nodes, but not from its clients
@@ -122,20 +123,22 @@ struct DeployedArgs {
         conflicts_with_all = ["data_dir", "combined"]
     )]
     bootstrap: Vec<String>,
-    /// The broker that fails in every round, instead of the one that leads the most partitions
+    /// For broker, pause and isolate: the broker that fails in every round, instead
+    /// of the one that leads the most partitions
     #[arg(long, value_name = "ID", requires = "bootstrap")]
     node: Option<i32>,
-    /// The rack that fails in every round, instead of the one that leads the most partitions
+    /// For rack: the one that fails in every round, instead of that which leads the most partitions
     #[arg(long, value_name = "NAME", requires = "bootstrap")]
     rack: Option<String>,
-    /// How long a pause or an isolation lasts; by default 2 s more than the session timeout
+    /// How long a pause or an isolation lasts; by default 2 s more than the session timeout; a
+    /// bare number means seconds
     #[arg(long, value_parser = duration::parse, requires = "bootstrap")]
     duration: Option<Duration>,
-    /// How long the cluster may take to be healthy after each fault
+    /// How long the cluster may take to be healthy after each fault; a bare number means seconds
     #[arg(long, default_value = "10m", value_name = "DURATION", value_parser = duration::parse)]
     healthy_timeout: Duration,
     /// Only check and show the plan
-    #[arg(long, requires = "bootstrap", conflicts_with = "report")]
+    #[arg(long, requires = "bootstrap")]
     dry_run: bool,
     /// Do not ask for confirmation
     #[arg(long, requires = "bootstrap")]
@@ -243,9 +246,19 @@ async fn run_deployed(drill: DeployedDrill, is_confirmed: bool) -> CommandResult
         confirm("Run the drill?", "nodes of this cluster will fail")?;
     }
     let mut stop = signals::stop_or_quit()?;
+    let is_interrupted = AtomicBool::new(false);
+    let signals = async {
+        let signal = stop.wait().await;
+        is_interrupted.store(true, Ordering::Relaxed);
+        output::note(format_args!(
+            "{signal}: no further fault; the audit follows once the cluster is healthy. Repeat it \
+             to exit at once"
+        ));
+        stop.wait().await
+    };
     tokio::select! {
-        report = drill.run() => Ok(report?),
-        signal = stop.wait() => Err(anyhow::anyhow!(
+        report = drill.run(&is_interrupted) => Ok(report?),
+        signal = signals => Err(anyhow::anyhow!(
             "stopped by {signal}; the fault and the drill's lease end by themselves"
         ).into()),
     }

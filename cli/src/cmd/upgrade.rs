@@ -1,5 +1,6 @@
 //! `ottla cluster upgrade` and `can-stop`: changes of a running cluster's software.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
@@ -59,6 +60,8 @@ pub async fn upgrade(args: UpgradeArgs) -> CommandResult {
     let is_newest = planned.level == planned.level_before;
     if !is_newest {
         tell(&planned);
+    } else if let Some(warning) = mixed_versions(&client.admin().describe_cluster().await?) {
+        output::note(warning);
     }
     let upgrades = !is_newest && !args.dry_run;
     if upgrades && !args.yes {
@@ -76,7 +79,7 @@ pub async fn upgrade(args: UpgradeArgs) -> CommandResult {
     Ok(output::print(format, &done, |done| match done.upgraded {
         true => format!("the cluster is at feature level {}\n", done.level),
         false if is_newest => format!(
-            "the cluster is at feature level {}, the newest that this version knows\n",
+            "the cluster is at feature level {}, the newest that its controller knows\n",
             done.level
         ),
         false => format!("the cluster stays at feature level {}\n", done.level_before),
@@ -98,6 +101,18 @@ async fn plan(client: &Client) -> CommandResult<UpgradeClusterResponse> {
             planned => return Ok(planned?),
         }
     }
+}
+
+/// A controller of an earlier version knows of no higher level.
+fn mixed_versions(view: &ClusterView) -> Option<String> {
+    let versions: BTreeSet<&str> = view.brokers.iter().map(|it| it.version.as_str()).collect();
+    (versions.len() > 1).then(|| {
+        format!(
+            "warning: a rolling upgrade is in progress: brokers run the versions {}; run this \
+             command again once all nodes have the new one",
+            Vec::from_iter(versions).join(" and ")
+        )
+    })
 }
 
 fn tell(planned: &UpgradeClusterResponse) {
@@ -187,4 +202,26 @@ fn text(told: &CanStop) -> String {
         text.push_str("it is the active controller: restart it after the others\n");
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brokers_of_two_versions_are_an_upgrade_in_progress() {
+        let warning = |versions: [&str; 2]| {
+            let broker = |version: &str| ottla_client::v1::BrokerView {
+                version: version.to_owned(),
+                ..Default::default()
+            };
+            let brokers = versions.map(broker).into();
+            mixed_versions(&ClusterView {
+                brokers,
+                ..Default::default()
+            })
+        };
+        assert_eq!(warning(["0.3.0", "0.3.0"]), None);
+        assert!(warning(["0.3.0", "0.2.0"]).is_some_and(|it| it.contains("0.2.0 and 0.3.0")));
+    }
 }

@@ -148,6 +148,9 @@ pub async fn read(client: &Client, scope: &Scope, range: Range) -> Result<TimeSe
         return Err(refusal);
     }
     let mut series = combine::combine(now_ms(), range, &parts);
+    if !missing.is_empty() {
+        combine::drop_zeros_before(&mut series, usize::MAX);
+    }
     series.missing = missing;
     match elections {
         Some(elections) => combine::mark_elections(&mut series, elections),

@@ -75,8 +75,8 @@ fn nodes_to_check<'a>(
     check_nodes(image, LEVEL_0_3, "drills")?;
     if let Some(other) = image.drill.as_ref().filter(|_| own.is_none()) {
         refuse(format!(
-            "another drill is running ({:x}); if its command has died, its lease expires within \
-             {} s",
+            "another drill is running ({:x}); if its command has died, its lease expires {} s \
+             after its last call, or after the last controller failover",
             other.drill,
             lease(other).as_secs()
         ))?;

@@ -1,15 +1,15 @@
 """`ottla drill … --bootstrap` on a deployment with a Kafka application, which must lose nothing."""
 
 import json
+import signal
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+from deployed.deployment import BOOTSTRAP, BROKERS, RACKS, Deployment
 from harness import run, wait_for
 from plugin import kept_on_failure
-
-from deployed.deployment import BOOTSTRAP, BROKERS, RACKS, Deployment
 
 # A drill stops when a node fails, as one does on a machine that is overloaded.
 pytestmark = pytest.mark.alone
@@ -148,3 +148,19 @@ def test_a_drill_stops_when_another_node_fails(cluster):
     report = json.loads(drill.communicate(timeout=180)[0])
     assert drill.returncode == 3 and f"node {bystander} has" in report["stopped"], report["stopped"]
     assert len(report["rounds"]) == 1 and report["audit"]["lost"] == 0
+
+
+def test_a_victim_that_restarts_during_its_pause_stops_the_drill(cluster):
+    drill = begin_pause(cluster, BROKERS[1], "--times", 1)
+    cluster.nodes[BROKERS[1]].kill()
+    report = json.loads(drill.communicate(timeout=180)[0])
+    assert drill.returncode == 3 and f"node {BROKERS[1]} has restarted" in report["stopped"], report["stopped"]
+
+
+def test_an_interrupted_drill_is_audited_and_leaves_nothing(cluster):
+    drill = begin_pause(cluster, BROKERS[1])
+    drill.send_signal(signal.SIGINT)
+    report = json.loads(drill.communicate(timeout=180)[0])
+    assert drill.returncode == 3 and "interrupted" in report["stopped"], report["stopped"]
+    assert len(report["rounds"]) == 1 and report["audit"]["acknowledged"] > 0 and not drill_topics(cluster)
+    assert f"drill {report['drill_id']} ended" in cluster.run("metadata", "history")

@@ -289,7 +289,7 @@ fn direct_text(direct: &DirectWrites) -> String {
         .map(|(error, count)| format!("{count} {error}"))
         .collect();
     format!(
-        "writers that kept to the node: {} acknowledged; refused: {}",
+        "writers pinned to the node: {} acknowledged; refused: {}",
         direct.acknowledged,
         match refused.is_empty() {
             true => "none".to_owned(),

@@ -228,7 +228,7 @@ pub fn round_line(target: Target, round: &Round, scene: &Scene) -> String {
     };
     let shown = |duration: Option<Duration>| or_dash(duration.map(show));
     format!(
-        "round {}: {failed}, back after {}, longest write pause {}, healthy after {}; {} \
+        "round {}: {failed}, failover after {}, longest write pause {}, healthy after {}; {} \
          acknowledged so far",
         round.round,
         shown(round.objective()),

@@ -53,14 +53,20 @@ pub fn estimate(lag: i64, recent: &TimeSeries) -> CatchUp {
 
     let is_stuck = |(lag, rate): &(f64, f64)| *lag > 0.0 && *rate == 0.0;
     let stuck = samples.iter().take_while(|it| is_stuck(it)).count();
-    if stuck >= STALL_MIN {
+    let pause = usual_pause(&samples);
+    let stall_min = STALL_MIN.max(pause + 2);
+    if stuck >= stall_min {
         let for_ms = (stuck as i64 - 1) * recent.step_ms;
         return CatchUp::Stalled { for_ms };
     }
     // What came before the end of a stall, or before the backlog, says nothing of the trend.
-    let stall = (samples.windows(STALL_MIN)).position(|it| it.iter().all(is_stuck));
+    let stall = (samples.windows(stall_min)).position(|it| it.iter().all(is_stuck));
     let idle = samples.iter().position(|it| *it == (0.0, 0.0));
-    let ends = [stall.map(|it| it + 1), idle, Some(WINDOW)];
+    let ends = [
+        stall.map(|it| it + 1),
+        idle,
+        Some(WINDOW.max(2 * (pause + 1))),
+    ];
     samples.truncate(ends.into_iter().flatten().min().unwrap_or(WINDOW));
     if samples.len() < TREND_MIN {
         return CatchUp::Unknown;
@@ -68,14 +74,25 @@ pub fn estimate(lag: i64, recent: &TimeSeries) -> CatchUp {
     let consumed = samples.iter().map(|(_, rate)| rate).sum::<f64>() / samples.len() as f64;
     let lags: Vec<f64> = samples.iter().rev().map(|(lag, _)| *lag).collect();
     let growth = slope(&lags).map(|it| it * 1e3 / recent.step_ms as f64);
+    let between_commits = (pause + 2) as f64 * recent.step_ms as f64 / 1e3;
     match growth {
-        _ if lag as f64 <= consumed * KEEPS_UP_SECONDS => CatchUp::KeepingUp,
+        _ if lag as f64 <= consumed * KEEPS_UP_SECONDS.max(between_commits) => CatchUp::KeepingUp,
         Some(growth) if growth < 0.0 => CatchUp::CatchingUp {
             in_ms: (lag as f64 / -growth * 1e3) as i64,
             records_per_second: -growth,
         },
         Some(records_per_second) => CatchUp::FallingBehind { records_per_second },
         None => CatchUp::Steady,
+    }
+}
+
+/// How many samples the group lets pass between commits: the shorter of its last two pauses.
+fn usual_pause(newest_first: &[(f64, f64)]) -> usize {
+    let pauses: Vec<_> = newest_first.split(|(_, rate)| *rate > 0.0).collect();
+    match pauses[..] {
+        // The first is in progress, and the start of the last is unknown.
+        [_, last, before, _, ..] => last.len().min(before.len()),
+        _ => 0,
     }
 }
 
@@ -153,6 +170,20 @@ mod tests {
         let samples = [(100, 100), (300, 100), (500, 100)];
         check(500, &samples, CatchUp::KeepingUp);
         check(0, &samples, CatchUp::CaughtUp);
+    }
+
+    #[test]
+    fn a_group_that_commits_every_30_seconds_is_stalled_only_after_longer() {
+        let samples = |since_commit: u32| {
+            let period = (0..6).map(|at| (at * 500, if at == 0 { 600 } else { 0 }));
+            let regular = period.cycle().take(19);
+            Vec::from_iter(regular.chain((1..=since_commit).map(|at| (at * 500, 0))))
+        };
+        for since_commit in 1..=5 {
+            let lag = i64::from(since_commit) * 500;
+            check(lag, &samples(since_commit), CatchUp::KeepingUp);
+        }
+        check(3_500, &samples(7), CatchUp::Stalled { for_ms: 30_000 });
     }
 
     #[test]

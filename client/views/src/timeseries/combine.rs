@@ -62,7 +62,30 @@ pub fn combine(now_ms: i64, range: Range, parts: &[Part]) -> TimeSeries {
     series.series = metrics(sums(&series, parts));
     series.marks = marks(&series, parts);
     series.notes = notes(&series, parts);
+    let last_start = late_starts(&series, parts).map(|(_, first)| first).max();
+    drop_zeros_before(&mut series, last_start.unwrap_or(0));
     series
+}
+
+/// Where the part of a broker is missing, no traffic at the others is a gap, not an outage.
+pub fn drop_zeros_before(series: &mut TimeSeries, step: usize) {
+    use Metric::{BytesInPerSecond, BytesOutPerSecond, RecordsInPerSecond};
+    for metric in [BytesInPerSecond, BytesOutPerSecond, RecordsInPerSecond] {
+        let values = series.series.get_mut(&metric).into_iter().flatten();
+        for value in values.take(step) {
+            value.take_if(|it| *it == 0.0);
+        }
+    }
+    (series.series).retain(|_, values| values.iter().any(Option::is_some));
+}
+
+/// The brokers that have started later than the others, with their first step.
+fn late_starts(series: &TimeSeries, parts: &[Part]) -> impl Iterator<Item = (i32, usize)> {
+    let earliest = parts.iter().filter_map(|it| it.first_sample(series)).min();
+    let start = |it: &Part| (it.broker, it.first_sample(series).unwrap_or(series.steps));
+    // Brokers that start together may take their first samples a step apart.
+    let is_late = move |(_, first): &(i32, usize)| earliest.is_some_and(|it| *first > it + 1);
+    parts.iter().map(start).filter(is_late)
 }
 
 fn sums(series: &TimeSeries, parts: &[Part]) -> BTreeMap<Wire, Values> {
@@ -154,14 +177,12 @@ fn marks(series: &TimeSeries, parts: &[Part]) -> Vec<Mark> {
 }
 
 fn notes(series: &TimeSeries, parts: &[Part]) -> Vec<String> {
-    let earliest = parts.iter().filter_map(|it| it.first_sample(series)).min();
+    let late: BTreeMap<i32, usize> = late_starts(series, parts).collect();
     let mut notes = Vec::new();
     for part in parts {
-        let (broker, first) = (part.broker, part.first_sample(series));
-        let first = first.unwrap_or(series.steps);
-        // Brokers that start together may take their first samples a step apart.
-        if earliest.is_some_and(|earliest| first > earliest + 1) {
-            let since = timestamp::show(series.start_of(first));
+        let broker = part.broker;
+        if let Some(first) = late.get(&broker) {
+            let since = timestamp::show(series.start_of(*first));
             notes.push(format!(
                 "The values before {since} lack broker {broker}, which has started since."
             ));
@@ -271,6 +292,18 @@ mod tests {
         for (note, expected) in series.notes.iter().zip(expected) {
             assert!(note.contains(expected), "{note}");
         }
+    }
+
+    #[test]
+    fn the_past_of_a_restarted_broker_is_a_gap_not_an_outage() {
+        let none = f64::NAN;
+        let parts = [
+            part(1, 6_000, &[(Wire::BytesIn, &[5.0, 0.0, 0.0])]),
+            part(2, 6_000, &[(Wire::BytesIn, &[none, none, 0.0])]),
+        ];
+        let series = combine(NOW, Range::FiveMinutes, &parts);
+        let values = last(&series, Metric::BytesInPerSecond, 3);
+        assert_eq!(values, [Some(5.0), None, Some(0.0)]);
     }
 
     #[test]

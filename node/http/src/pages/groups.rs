@@ -103,6 +103,7 @@ pub async fn describe(console: &Console, client: &Client, name: &str) -> Result<
     let lag = described.partitions.iter().filter_map(|it| it.lag).sum();
     let is_unknown = |it: &Partition| it.lag.is_none() && it.end != Some(0);
     let catch_up = match recent {
+        _ if lag > 0 && !has_unread_record(&described) => CatchUp::Unknown,
         Ok(recent) if lag > 0 || !described.partitions.iter().any(is_unknown) => {
             catch_up::estimate(lag, &recent)
         }
@@ -113,6 +114,12 @@ pub async fn describe(console: &Console, client: &Client, name: &str) -> Result<
         catch_up,
         charts: None,
     })
+}
+
+/// Lag may consist of transaction markers alone, which consumers never get.
+fn has_unread_record(group: &Described) -> bool {
+    let is_waiting = |it: &Partition| it.lag > Some(0) && it.lag_ms.is_some();
+    group.partitions.iter().any(is_waiting)
 }
 
 /// When a group will have caught up, in a sentence.
@@ -184,13 +191,19 @@ impl Group {
             @if uncommitted > 0 && records == 0 {
             } @else if records == 0 {
                 p.verdict { "The group is not behind." }
+            } @else if !has_unread_record(&self.described) {
+                p.verdict.info {
+                    "The lag is " (number(records)) ", but no unread record was found. \
+                     Transaction markers count as lag, as in Kafka."
+                }
             } @else {
                 @let is_losing = matches!(
                     self.catch_up,
                     CatchUp::Stalled { .. } | CatchUp::FallingBehind { .. }
                 );
                 p.verdict.bad[oldest > 60_000 || is_losing] {
-                    (number(records)) " records are not read yet. The oldest has been waiting for "
+                    (number(records)) @if records == 1 { " record is" } @else { " records are" }
+                    " not read yet. The oldest has been waiting for "
                     (age(oldest)) ". " b { (outlook(self.catch_up)) }
                 }
             }

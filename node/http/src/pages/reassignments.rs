@@ -134,7 +134,7 @@ impl Page for Reassignments {
                     }
                 } @else {
                     ul.facts {
-                        li { b { (number(self.total as i128)) } "partitions moving" }
+                        li { b { (number(self.total as i128)) } "moving" }
                         li { b { (show_bytes_about(self.bytes_copied)) } "copied" }
                         li { b { (show_bytes_about(left)) } "left" }
                     }

@@ -4,6 +4,7 @@
 mod choice;
 mod rounds;
 
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -186,12 +187,13 @@ impl DeployedDrill {
         })
     }
 
-    /// Runs the drill. If it is dropped, the cluster ends the lease and deletes the topic.
-    pub async fn run(self) -> anyhow::Result<Report> {
+    /// Runs the drill. Once `is_interrupted` is set, it injects no further fault. If it is
+    /// dropped, the cluster ends the lease and deletes the topic.
+    pub async fn run(self, is_interrupted: &AtomicBool) -> anyhow::Result<Report> {
         let drill = self.client.drill(self.id);
         drill.begin().await?;
         let report = tokio::select! {
-            report = self.drill(&drill) => report,
+            report = self.drill(&drill, is_interrupted) => report,
             error = keep_lease(&drill) => return Err(error),
         };
         if report.is_err() {
@@ -203,7 +205,7 @@ impl DeployedDrill {
         report
     }
 
-    async fn drill(&self, drill: &Drill) -> anyhow::Result<Report> {
+    async fn drill(&self, drill: &Drill, is_interrupted: &AtomicBool) -> anyhow::Result<Report> {
         let (client, options, started_ms) = (&self.client, &self.options, now_ms());
         client.admin().create_topic(self.topic.clone()).await?;
         let load = Load {
@@ -218,6 +220,7 @@ impl DeployedDrill {
         let mut rounds = Rounds {
             options,
             drill,
+            is_interrupted,
             workload: &workload,
             impact: &mut impact,
             processes: self.checked.nodes.clone(),

@@ -1,6 +1,7 @@
 //! The rounds of a drill on a deployed cluster. They stop as soon as anything else fails.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
@@ -29,6 +30,7 @@ const CONTROLLER_TIMEOUT_MS: i64 = 3_000;
 pub struct Rounds<'a> {
     pub options: &'a DeployedOptions,
     pub drill: &'a Drill,
+    pub is_interrupted: &'a AtomicBool,
     pub workload: &'a Workload,
     pub impact: &'a mut Impact,
     /// All nodes, as they were when the cluster was last healthy.
@@ -84,6 +86,9 @@ impl Rounds<'_> {
             brokers.partition(|(id, _)| ready.victims.contains(id));
         let direct = self.direct_writers(failing.first(), &affected).await?;
         let (_, through) = others.first().context("the cluster has no other broker")?;
+        if self.is_interrupted.load(Ordering::Relaxed) {
+            bail!("it was interrupted before the fault");
+        }
         let sent = scene.now();
         let fault = self.drill.inject(through.clone(), ready.request).await?;
         // The fault comes no earlier, so no time is reported shorter than it was.
@@ -105,7 +110,7 @@ impl Rounds<'_> {
         if let Some(direct) = direct {
             direct.stop().await;
         }
-        self.check_processes(nodes, &victims)
+        self.check_processes(nodes, if duration.is_zero() { &victims } else { &[] })
     }
 
     async fn ready(&self) -> anyhow::Result<Ready> {
@@ -161,16 +166,16 @@ impl Rounds<'_> {
     }
 
     /// Notices a node that was restarted too quickly for anything else to tell.
-    fn check_processes(&mut self, now: Vec<DrillNode>, victims: &[i32]) -> anyhow::Result<()> {
+    fn check_processes(&mut self, now: Vec<DrillNode>, crashed: &[i32]) -> anyhow::Result<()> {
         let before = std::mem::replace(&mut self.processes, now);
         let runs = |node: &DrillNode| {
             self.processes
                 .iter()
                 .any(|it| it.process_id == node.process_id)
         };
-        let mut others = before.iter().filter(|it| !victims.contains(&it.node_id));
+        let mut others = before.iter().filter(|it| !crashed.contains(&it.node_id));
         match others.find(|it| !runs(it)) {
-            Some(node) => bail!("node {} has restarted, and is no victim", node.node_id),
+            Some(node) => bail!("node {} has restarted, but not by the drill", node.node_id),
             None => Ok(()),
         }
     }

@@ -31,6 +31,9 @@ const EVENTS: [Event; 4] = [
     ("healthy", "good", "■", |it| it.healthy),
 ];
 
+/// How far below its line each symbol is drawn. Detection and election often coincide.
+const SHIFTS: [f64; 4] = [0.0, 11.0, 5.0, 5.0];
+
 /// An axis from 1 ms to a power of ten.
 struct Axis {
     decades: u32,
@@ -90,7 +93,7 @@ pub fn timeline(rounds: &[Round]) -> Markup {
                     (round.round) ": " (round.began_ms.map(timestamp::show).unwrap_or_default())
                 }
                 line.grid x1=(LEFT) x2=(RIGHT) y1=(y) y2=(y) {}
-                @for ((name, class, symbol, time), shift) in EVENTS.iter().zip([0.0, 11.0, 5.0, 5.0]) {
+                @for ((name, class, symbol, time), shift) in EVENTS.iter().zip(SHIFTS) {
                     @if let Some(time) = time(round) {
                         text class={ "mark " (class) } y=(y + shift)
                             x=(x(axis.share(to_milliseconds(time)))) {

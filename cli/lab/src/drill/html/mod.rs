@@ -37,6 +37,7 @@ impl Report {
                     @if let Some(deployment) = &self.deployment { (impact(deployment)) }
                     h2 { "Method" }
                     p.note { (METHOD) }
+                    p.note { (TERMS) }
                 }
             }
         };
@@ -51,6 +52,12 @@ const METHOD: &str = "Idempotent producers wrote numbered records with acks=all 
     new record. Healthy is when every node responded and every replica was in sync. At the end the \
     whole topic was read again, and compared with every acknowledgement and with what the \
     consumers had read.";
+
+const TERMS: &str = "LED counts the drill's partitions that lost their leader. A pause is the \
+    longest time in any partition without an acknowledgement, or without a record for the \
+    consumer. A record is misplaced if it is stored at another offset than the acknowledged one, \
+    unexpected if it is stored although it was refused or never sent, and changed if a consumer \
+    read another record at its offset during the drill.";
 
 fn verdict(report: &Report) -> Markup {
     let passed = report.passed();
