@@ -47,7 +47,7 @@ impl Report {
 
 const METHOD: &str = "Idempotent producers wrote numbered records with acks=all to a topic of the \
     drill's own, and consumers followed them. Times count from the fault, on the clock of the \
-    machine that ran the drill. Detection and election are when the first surviving broker reported \
+    machine that ran the drill. Detection and election are when a surviving broker first reported \
     them. The first acknowledgement is when every partition that lost its leader had accepted a \
     new record. Healthy is when every node responded and every replica was in sync. At the end the \
     whole topic was read again, and compared with every acknowledgement and with what the \
