@@ -14,6 +14,9 @@ use super::{os, trace};
 
 /// The most steps of a process in one millisecond.
 const STEPS_MAX: usize = 64;
+/// The longest that a call waits for the timers of other units. It is below the interval of
+/// checkpoints, so that their timer hides no lost signal.
+const TIMER_WAIT_MS_MAX: u64 = 5_000;
 
 pub struct Units(Mutex<State>);
 
@@ -120,6 +123,22 @@ impl Units {
 }
 
 impl State {
+    /// Lets time pass until the next timer of a unit that is waited for, such as a lane that
+    /// lingers, and returns that unit.
+    fn sleep_until_timer(&mut self) -> Option<u64> {
+        let timers = self.all.iter().filter_map(|it| match (&it.unit, it.state) {
+            (Some(unit), Waits::ForSignal(until)) if unit.is_waited_for() => {
+                Some((until.saturating_sub(os::now()), it.number))
+            }
+            _ => None,
+        });
+        let (left, number) = timers
+            .min()
+            .filter(|(left, _)| *left <= TIMER_WAIT_MS_MAX)?;
+        self.slept = self.slept.max(Duration::from_millis(left));
+        Some(number)
+    }
+
     fn find(&mut self, number: u64) -> &mut Started {
         let found = self.all.iter_mut().find(|it| it.number == number);
         found.expect("a unit that has not ended")
@@ -157,6 +176,7 @@ impl Scheduler for Units {
                 return self.0.lock().slept += timeout;
             }
             let number = self.choose(|unit, _| unit.is_waited_for());
+            let number = number.or_else(|| self.0.lock().sleep_until_timer());
             self.step(number.expect("a deadlock: the units that a call waits for have no work"));
         }
     }
