@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use ottla_broker_core::drill::NodeState;
 use ottla_metadata::{Endpoint, MetadataImage};
-use ottla_model::drill::{Fault, FaultKind};
+use ottla_model::drill::Fault;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId};
 use ottla_proto::drill::{fault_kind, fault_kind_wire, millis};
@@ -23,29 +24,14 @@ use crate::base::net::control_channel;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a node says of itself.
-#[derive(Debug, Clone)]
-pub struct NodeState {
-    pub node: NodeId,
-    /// Changes with each start.
-    pub process_id: u64,
-    pub rack: String,
-    pub allowed: Vec<FaultKind>,
-    pub has_fault: bool,
-    /// Zero unless it is a controller.
-    pub session_timeout: Duration,
-}
-
-impl From<v1::DescribeFaultsResponse> for NodeState {
-    fn from(wire: v1::DescribeFaultsResponse) -> NodeState {
-        NodeState {
-            node: NodeId(wire.node_id),
-            process_id: wire.process_id,
-            rack: wire.rack,
-            allowed: wire.allowed.into_iter().flat_map(fault_kind).collect(),
-            has_fault: wire.has_fault,
-            session_timeout: Duration::from_millis(wire.session_timeout_ms.into()),
-        }
+fn node_state(wire: v1::DescribeFaultsResponse) -> NodeState {
+    NodeState {
+        node: NodeId(wire.node_id),
+        process_id: wire.process_id,
+        rack: wire.rack,
+        allowed: wire.allowed.into_iter().flat_map(fault_kind).collect(),
+        has_fault: wire.has_fault,
+        session_timeout: Duration::from_millis(wire.session_timeout_ms.into()),
     }
 }
 
@@ -76,7 +62,7 @@ async fn probe(node: NodeId, endpoint: &Endpoint, dialer: &Dialer) -> Result<Pro
     let state = response(client.describe_faults(v1::DescribeFaultsRequest {})).await;
     let reason = match state {
         Ok(state) if state.node_id == node.0 => {
-            let state = state.into();
+            let state = node_state(state);
             return Ok(Probed { state, client });
         }
         Ok(state) => format!("node {} responds instead", state.node_id),

@@ -50,14 +50,20 @@ impl KafkaClient {
     }
 }
 
-/// What a page of the node says.
-pub fn get(cluster: &Cluster, path: &str) -> String {
+/// The whole response to a GET request.
+pub fn response(cluster: &Cluster, path: &str) -> String {
     let mut stream = TcpStream::connect(&cluster.bootstrap).expect("a connection");
     let host = &cluster.bootstrap;
     let request = format!("GET {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).expect("it is sent");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("an answer");
+    answer
+}
+
+/// What a page of the node says.
+pub fn get(cluster: &Cluster, path: &str) -> String {
+    let answer = response(cluster, path);
     let (head, body) = answer.split_once("\r\n\r\n").expect("a body");
     assert!(head.starts_with("HTTP/1.1 200"), "{path}: {answer}");
     body.to_owned()

@@ -9,7 +9,7 @@ use ottla_model::batch::{BatchBuilder, NewRecord};
 use ottla_model::compression::Compression;
 
 use crate::cluster::Cluster;
-use crate::connections::{PATIENCE, get, json, metric};
+use crate::connections::{PATIENCE, get, json, metric, response};
 
 const SENT: &str = "ottla_topic_sent_records_total{topic=\"t\"}";
 const AGE: &str = "ottla_consumer_group_lag_seconds{group=\"g\",topic=\"t\"}";
@@ -66,6 +66,9 @@ fn a_group_keeps_its_history_and_its_delay_over_a_restart_and_looking_is_no_traf
     let late = &json(&get(&cluster, "/api/v1/"))["groups_behind"][0];
     assert!(late["lag_ms"].as_i64() >= Some(3_600_000), "{late}");
     get(&cluster, "/groups/g");
+    get(&cluster, "/groups/g/charts");
+    let page = response(&cluster, "/groups/unknown/charts");
+    assert!(page.starts_with("HTTP/1.1 404"), "{page}");
     assert_eq!(metric(&get(&cluster, "/metrics"), SENT), sent);
 }
 

@@ -286,6 +286,7 @@ async fn show(
         && let Some(scope) = scope(of)?
     {
         let charts = charts::load(console, client, scope, &query).await?;
+        charts.check_group(client).await?;
         return Ok(Answer::page(&charts, json));
     }
     if let Some(scope) = scope(path)? {

@@ -123,10 +123,10 @@ def test_refusals_change_nothing(cluster):
     cluster.nodes[node].kill()
 
 
-def begin_pause(cluster, node, *options):
+def begin_pause(cluster, node, *options, user="admin"):
     """A drill whose victim is silent."""
     count = cluster.log(node).read_text().count("a drill injects a fault")
-    command = cluster.command("drill", "pause", *FAST, "--node", node, "-o", "json", *options)
+    command = cluster.command("drill", "pause", *FAST, "--node", node, "-o", "json", *options, user=user)
     drill = cluster.spawn(*command, stdout=subprocess.PIPE)
     wait_for("the fault", lambda: cluster.log(node).read_text().count("a drill injects a fault") > count)
     return drill
@@ -164,3 +164,13 @@ def test_an_interrupted_drill_is_audited_and_leaves_nothing(cluster):
     assert drill.returncode == 3 and "interrupted" in report["stopped"], report["stopped"]
     assert len(report["rounds"]) == 1 and report["audit"]["acknowledged"] > 0 and not drill_topics(cluster)
     assert f"drill {report['drill_id']} ended" in cluster.run("metadata", "history")
+
+
+def test_a_drill_that_cannot_be_audited_keeps_its_topic(cluster):
+    drill = begin_pause(cluster, BROKERS[1], "--times", 1, user="ops")
+    [topic] = drill_topics(cluster)
+    cluster.run("acl", "add", "--deny", "User:ops", "--operation", "read", "--topic", topic)
+    assert drill.wait(timeout=180) == 1
+    assert drill_topics(cluster) == [topic]
+    assert "604800000" in cluster.run("topic", "describe", topic, "-o", "json")
+    cluster.run("topic", "delete", topic)

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use maud::{Markup, html};
 use ottla_client::{Client, NodeId};
+use ottla_views::groups::describe::describe;
 use ottla_views::timeseries::{Metric, Range, Scope, TimeSeries};
 use ottla_views::timestamp;
 use serde::{Serialize, Serializer};
@@ -144,6 +145,17 @@ pub async fn within(
 }
 
 impl Charts {
+    /// Refuses an unknown group. Its series look like those of a group without offsets.
+    pub async fn check_group(&self, client: &Client) -> Result<(), Failure> {
+        if let Scope::Group(name) = &self.scope
+            && self.series.series.is_empty()
+            && self.series.missing.is_empty()
+        {
+            describe(client, name.clone()).await?;
+        }
+        Ok(())
+    }
+
     /// The path of the page that the charts are about, without a final slash.
     fn parent(&self) -> String {
         match &self.scope {

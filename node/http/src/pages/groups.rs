@@ -369,3 +369,41 @@ impl Page for Reset {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn verdict(lag: i64, lag_ms: Option<i64>) -> String {
+        let partition = Partition {
+            committed: Some(5),
+            end: Some(5 + lag),
+            lag: Some(lag),
+            lag_ms,
+            ..Partition::default()
+        };
+        let described = Described {
+            name: "g".to_owned(),
+            state: String::new(),
+            protocol: String::new(),
+            assignor: String::new(),
+            epoch: 1,
+            members: Vec::new(),
+            partitions: vec![partition],
+            history: Vec::new(),
+        };
+        let group = Group {
+            described,
+            catch_up: CatchUp::Unknown,
+            charts: None,
+        };
+        group.lag().into_string()
+    }
+
+    #[test]
+    fn lag_without_an_unread_record_is_explained_by_transaction_markers() {
+        assert!(verdict(1, None).contains("Transaction markers count as lag"));
+        assert!(verdict(1, Some(2_000)).contains("1 record is not read yet"));
+        assert!(verdict(0, None).contains("not behind"));
+    }
+}

@@ -10,6 +10,9 @@ use ottla_views::drills::Target;
 use crate::drill::run::PARTITIONS;
 use crate::error::usage;
 
+/// A week: longer than a drill, and a bound for a topic that is kept or cannot be deleted.
+const RETENTION_MS: u64 = 7 * 24 * 3_600_000;
+
 /// What fails at once.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Choice {
@@ -89,7 +92,7 @@ pub fn topic(name: String, view: &ClusterView) -> NewTopic {
         ("min.insync.replicas", min_isr.to_string()),
         // The audit reads every record, whatever the cluster's defaults are.
         ("cleanup.policy", "delete".to_owned()),
-        ("retention.ms", "-1".to_owned()),
+        ("retention.ms", RETENTION_MS.to_string()),
         ("retention.bytes", "-1".to_owned()),
     ];
     NewTopic {

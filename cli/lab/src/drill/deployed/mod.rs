@@ -196,11 +196,10 @@ impl DeployedDrill {
             report = self.drill(&drill, is_interrupted) => report,
             error = keep_lease(&drill) => return Err(error),
         };
-        if report.is_err() {
-            delete(&self.client, &self.topic.name, self.options.progress).await;
-        }
         if let Err(error) = drill.end().await {
-            (self.options.progress)(&format!("the drill's lease is left to expire: {error}"));
+            (self.options.progress)(&format!(
+                "the drill's lease is left to expire, which deletes its topic: {error}"
+            ));
         }
         report
     }
@@ -215,7 +214,11 @@ impl DeployedDrill {
             grpc_partitions: self.plan.partitions / 2,
             rate: options.rate,
         };
-        let workload = Workload::start(client, load, addresses(&self.view)).await?;
+        let workload = Workload::start(client, load, addresses(&self.view)).await;
+        if workload.is_err() {
+            delete(client, &self.topic.name, options.progress).await;
+        }
+        let workload = workload?;
         let mut impact = Impact::begin(client).await;
         let mut rounds = Rounds {
             options,
@@ -233,7 +236,10 @@ impl DeployedDrill {
         }
         let (clients, groups) = impact.end().await;
         let report = workload.audit(options.target, rounds, options.slo, options.progress);
-        let report = report.await.context("the records could not be audited")?;
+        let report = report.await.with_context(|| {
+            let topic = &self.topic.name;
+            format!("the records could not be audited; the topic {topic} is kept")
+        })?;
         let deployment = Deployment {
             cluster_id: self.plan.cluster_id.clone(),
             drill_id: format!("{:x}", self.id),
