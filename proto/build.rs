@@ -18,6 +18,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "ottla/v1/drill.proto",
         "ottla/v1/group.proto",
         "ottla/v1/log.proto",
+        "ottla/v1/mirror.proto",
         "ottla/v1/operations.proto",
         "ottla/v1/transaction.proto",
         "google/protobuf/any.proto",
@@ -28,8 +29,29 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         out.join("client.bin"),
         prost::Message::encode_to_vec(&client),
     )?;
-    tonic_prost_build::configure()
-        .bytes(".")
-        .compile_fds(descriptors)?;
+    // Commands and the console print these as JSON.
+    let printed = [
+        "CheckMirrorResponse",
+        "CheckedTopic",
+        "Mirror",
+        "MirrorLag",
+        "MirrorPartition",
+        "MirrorTopic",
+        "SwitchMirrorResponse",
+    ];
+    let ordered = [
+        "Mirror",
+        "CheckMirrorRequest",
+        "CreateMirrorRequest",
+        "AlterMirrorRequest",
+    ];
+    let builder = tonic_prost_build::configure().bytes(".");
+    let builder = (ordered.iter()).fold(builder, |it, name| {
+        it.btree_map(format!(".ottla.v1.{name}"))
+    });
+    let builder = printed.iter().fold(builder, |builder, name| {
+        builder.type_attribute(format!(".ottla.v1.{name}"), "#[derive(serde::Serialize)]")
+    });
+    builder.compile_fds(descriptors)?;
     Ok(())
 }

@@ -39,6 +39,7 @@ pub(crate) fn config(dir: &Path, identity: BrokerIdentity, controller: SocketAdd
         disk: Arc::new(RealDisk),
         data_dir: dir.to_owned(),
         log_dirs: Vec::new(),
+        mirror_config_dir: dir.join("mirrors"),
         identity,
         incarnation: IncarnationId::from_bytes([1; 16]),
         client_endpoint: here.clone(),

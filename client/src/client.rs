@@ -20,6 +20,7 @@ use crate::encryption::Socket;
 use crate::error::{ClientError, FailedAttempt};
 use crate::failure::Failure;
 use crate::groups::{GroupConsumer, GroupConsumerConfig, Groups};
+use crate::mirrors::Mirrors;
 use crate::operations::Operations;
 use crate::producer::{Producer, ProducerConfig};
 use crate::retry::{Call, is_unknown_topic};
@@ -99,6 +100,11 @@ impl Client {
     /// The calls of the drill with this id, which is chosen at random and not 0.
     pub fn drill(&self, id: u64) -> Drill {
         Drill::new(self.clone(), id)
+    }
+
+    /// Mirrors of other clusters.
+    pub fn mirrors(&self) -> Mirrors {
+        Mirrors::new(self.clone())
     }
 
     /// Starts a producer. Settings outside their range are set to the nearest valid value.

@@ -91,6 +91,7 @@ mod format;
 mod groups;
 mod link;
 mod links;
+mod mirrors;
 mod operations;
 mod producer;
 mod retry;
@@ -123,6 +124,7 @@ pub use format::{
 pub use groups::{
     CommitFuture, GroupConsumer, GroupConsumerConfig, Groups, Rebalance, RebalanceListener,
 };
+pub use mirrors::Mirrors;
 pub use operations::Operations;
 pub use ottla_model::compression::Compression;
 pub use ottla_model::error::{ApiError, Outcome};

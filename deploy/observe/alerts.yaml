@@ -125,3 +125,20 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}"
           runbook: docs/alerts.md#ottlagroupbehind
+
+      - alert: OttlaMirrorStopped
+        expr: max by (mirror) (ottla_mirror_stopped_topics) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} has stopped copying {{ $value }} topics"
+          runbook: docs/alerts.md#ottlamirrorstopped
+
+      - alert: OttlaMirrorBehind
+        expr: max by (mirror) (ottla_mirror_lag_seconds) > 300
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind its source"
+          runbook: docs/alerts.md#ottlamirrorbehind

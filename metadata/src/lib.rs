@@ -15,14 +15,15 @@ pub use batch::MetadataBatch;
 pub use delta::{MetadataDelta, ReplayError};
 pub use image::{
     Activation, Activations, BrokerRegistration, ControllerRegistration, LEVEL_0_2, LEVEL_0_3,
-    LEVEL_FEATURE, LEVEL_NEWEST, LEVELS, Level, MetadataImage, PartitionImage, TopicImage, Topics,
-    overrides, release,
+    LEVEL_FEATURE, LEVEL_NEWEST, LEVELS, Level, MetadataImage, MirrorImage, PartitionImage,
+    TopicImage, Topics, overrides, release,
 };
 pub use record::{
     AccessChanged, BrokerChanged, BrokerRegistered, BrokerUnregistered, Cause, ChangeAuthored,
     ClusterCreated, ConfigChanged, ConfigResource, ControllerActivated, ControllerRegistered,
     DrillChanged, DrillEvent, Endpoint, FeatureLevelChanged, LeaderChange, MetadataRecord,
-    PartitionChanged, PartitionCreated, Predecessor, ProducerIdsAllocated, QuorumChanged,
-    RecordError, TopicCreated, TopicDeleted,
+    MirrorAccessCopied, MirrorChanged, MirrorDefinition, MirrorTopicChanged, PartitionChanged,
+    PartitionCreated, Predecessor, ProducerIdsAllocated, QuorumChanged, RecordError, TopicCreated,
+    TopicDeleted,
 };
 pub use snapshot::{decode_snapshot, encode_snapshot, snapshot_from_bytes, snapshot_to_bytes};

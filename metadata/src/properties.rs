@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_access::{AccessChange, Entity, EntityName, Limit, LimitKey};
+use ottla_model::mirror::{MirrorState, MirroredTopic};
 use ottla_model::name::TopicName;
 use ottla_model::{
     BrokerEpoch, ClusterId, DirectoryId, IncarnationId, NodeId, PartitionIndex, ProducerId,
@@ -31,7 +32,8 @@ fn activated(controller: NodeId, activation_id: u64) -> MetadataRecord {
 fn record_for(image: &MetadataImage, step: Step, number: usize) -> MetadataRecord {
     let (kind, a, b, c) = step;
     let broker = NodeId(i32::from(a % 5));
-    match kind % 17 {
+    match kind % 20 {
+        17..=19 => mirror_record(image, step),
         16 => crate::DrillChanged {
             drill: u64::from(a),
             event: match b % 3 {
@@ -128,6 +130,41 @@ fn record_for(image: &MetadataImage, step: Step, number: usize) -> MetadataRecor
             version: c.to_string(),
         }
         .into(),
+    }
+}
+
+fn mirror_record(image: &MetadataImage, (kind, a, b, c): Step) -> MetadataRecord {
+    use MirrorState::{FailedOver, Mirroring, Promoted, Stopped};
+    let (topic, mirror) = (some_topic(image, a), "m".to_owned());
+    match (kind % 20, b % 4) {
+        (17, 0) => {
+            let change = AccessChange::SetLimit {
+                entity: Entity::User(EntityName::Default),
+                key: LimitKey::ProducerByteRate,
+                limit: Limit::new(f64::from(c % 3)),
+            };
+            MirrorAccessCopied { mirror, change }.into()
+        }
+        (17, _) => MirrorChanged {
+            name: mirror,
+            definition: (!c.is_multiple_of(4)).then(|| MirrorDefinition {
+                source_cluster: "c".to_owned(),
+                configs: [("fetch.min.bytes".to_owned(), (1 + c / 2).to_string())].into(),
+                is_paused: a.is_multiple_of(2),
+            }),
+        }
+        .into(),
+        (_, state) => {
+            let mirrored = MirroredTopic {
+                mirror,
+                source_id: c.is_multiple_of(2).then_some(topic),
+                state: [Mirroring, Stopped, Promoted, FailedOver][usize::from(state)],
+                reason: c.to_string(),
+                synced_at: TimestampMs(i64::from(c)),
+                accepts_loss: c.is_multiple_of(3),
+            };
+            MirrorTopicChanged { topic, mirrored }.into()
+        }
     }
 }
 

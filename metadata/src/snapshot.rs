@@ -1,6 +1,7 @@
 //! Snapshots: an image as rows that restore it exactly, with epochs and offset, and as the bytes of
 //! a file with a checksum. The caller writes the file.
 
+mod mirror_row;
 mod row;
 
 #[cfg(test)]

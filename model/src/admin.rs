@@ -5,6 +5,7 @@ use ottla_access::AccessChange;
 
 use crate::drill::DrillRequest;
 use crate::error::ApiError;
+use crate::mirror::MirrorRequest;
 use crate::name::TopicName;
 use crate::{NodeId, TopicId, TopicIdPartition};
 
@@ -31,6 +32,7 @@ pub enum AdminRequest {
         validate_only: bool,
     },
     Drill(DrillRequest),
+    Mirror(MirrorRequest),
 }
 
 /// The result of a change. It holds once the change is committed. With `validate_only`, it says

@@ -1,9 +1,11 @@
-//! The registry of settings, with Kafka's names and meanings: of topics, of consumer groups and of
-//! the cluster. Each is declared once; validation, descriptions and the manual follow from that.
+//! The registry of settings, with Kafka's names and meanings: of topics, of consumer groups, of
+//! mirrors and of the cluster. Each is declared once; validation, descriptions and the manual
+//! follow from that.
 
 mod cluster;
 mod group;
 mod key;
+mod mirror;
 mod registry;
 mod scope;
 mod topic;
@@ -12,6 +14,7 @@ mod typed;
 pub use cluster::{ClusterConfig, REFILL_RATE, TRANSACTION_MIN_ISR};
 pub use group::GroupConfig;
 pub use key::{ConfigKey, ConfigType};
+pub use mirror::{MirrorConfig, is_mirrored_setting};
 pub use scope::{ConfigError, Overrides, Scope, Setting, Synonym};
 pub use topic::{CleanupPolicy, TimestampType, TopicConfig};
 pub use typed::{shown_value, typed_value};

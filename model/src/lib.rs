@@ -11,6 +11,7 @@ pub mod drill;
 pub mod error;
 pub mod ids;
 pub mod limits;
+pub mod mirror;
 pub mod name;
 pub mod offset;
 pub mod partitioner;

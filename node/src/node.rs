@@ -215,6 +215,7 @@ impl Node {
             disk: Arc::clone(&self.env.disk),
             data_dir: dir,
             log_dirs: directory::log_dirs(config),
+            mirror_config_dir: config.mirror_config_dir(),
             identity,
             incarnation: IncarnationId::from_random(env::random()),
             client_endpoint: endpoint(&config.advertise.client),

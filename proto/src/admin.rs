@@ -15,32 +15,32 @@ use crate::convert::topic_id;
 use crate::v1;
 use crate::v1::decide_request::Request as Ask;
 use crate::v1::decide_response::Response as Answer;
-use crate::{access, drill};
+use crate::{access, drill, mirror};
 
 type Converted<T> = Result<T, ApiError>;
 
-fn name(text: String) -> Converted<TopicName> {
+pub(crate) fn name(text: String) -> Converted<TopicName> {
     TopicName::new(text)
         .map_err(|error| ApiError::new(ErrorCode::InvalidTopic, error.to_string()).in_field("name"))
 }
 
-fn id_bytes(id: TopicId) -> Bytes {
+pub(crate) fn id_bytes(id: TopicId) -> Bytes {
     Bytes::copy_from_slice(id.as_bytes())
 }
 
-fn optional_id(id: &Bytes, field: &str) -> Converted<Option<TopicId>> {
+pub(crate) fn optional_id(id: &Bytes, field: &str) -> Converted<Option<TopicId>> {
     match id.is_empty() {
         true => Ok(None),
         false => topic_id(id, field).map(Some),
     }
 }
 
-fn configs(wire: Vec<v1::ConfigEntry>) -> Vec<(String, String)> {
+pub(crate) fn configs(wire: Vec<v1::ConfigEntry>) -> Vec<(String, String)> {
     let pair = |v1::ConfigEntry { name, value }| (name, value);
     wire.into_iter().map(pair).collect()
 }
 
-fn config_entries(configs: &[(String, String)]) -> Vec<v1::ConfigEntry> {
+pub(crate) fn config_entries(configs: &[(String, String)]) -> Vec<v1::ConfigEntry> {
     let entry = |(name, value): &(String, String)| v1::ConfigEntry {
         name: name.clone(),
         value: value.clone(),
@@ -343,6 +343,7 @@ pub fn decode_request(
         Ask::AlterAccess(wire) => AdminRequest::AlterAccess(access::changes(wire.changes)?),
         Ask::ReassignPartitions(wire) => AdminRequest::Reassign(reassign(wire)?),
         Ask::DrillStep(wire) => AdminRequest::Drill(drill::decode(wire)?),
+        Ask::MirrorChange(wire) => AdminRequest::Mirror(mirror::decode(wire)?),
         Ask::ElectLeaders(wire) => AdminRequest::ElectLeaders(elect_leaders(wire, find)?),
     })
 }
@@ -411,6 +412,7 @@ pub fn encode_request(request: &AdminRequest) -> Ask {
             })
         }
         AdminRequest::Drill(request) => Ask::DrillStep(drill::encode(request)),
+        AdminRequest::Mirror(request) => Ask::MirrorChange(mirror::encode(request)),
         AdminRequest::ElectLeaders(elect) => Ask::ElectLeaders(elect_wire(elect)),
     }
 }
@@ -424,7 +426,7 @@ pub fn encode_reply(request: &AdminRequest, reply: &AdminReply) -> Option<Answer
             Reply::TopicCreated(created),
         ) => Answer::CreateTopic(topic_created(created, name.to_string())),
         (Request::AlterTopic(_), Reply::Done) => Answer::AlterTopic(v1::AlterTopicResponse {}),
-        (Request::AlterCluster(_) | Request::AlterGroup(_), Reply::Done) => {
+        (Request::AlterCluster(_) | Request::AlterGroup(_) | Request::Mirror(_), Reply::Done) => {
             Answer::AlterCluster(v1::AlterClusterResponse {})
         }
         (Request::CreatePartitions(_), Reply::Done) => {

@@ -7,6 +7,7 @@ pub mod admin;
 pub mod convert;
 pub mod drill;
 pub mod messages;
+pub mod mirror;
 mod rope;
 pub mod status;
 

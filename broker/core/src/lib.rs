@@ -7,6 +7,7 @@
 pub mod drill;
 pub mod groups;
 pub mod leader_epochs;
+pub mod mirror;
 pub mod partition;
 pub mod producers;
 pub mod timeseries;

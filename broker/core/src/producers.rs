@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ottla_model::batch::BatchHeader;
 use ottla_model::limits::{PRODUCER_BATCHES, PRODUCERS_PER_PARTITION_MAX};
+use ottla_model::mirror::PROMOTED_EPOCH;
 use ottla_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, TimestampMs};
 
 /// How a batch relates to its producer's earlier ones.
@@ -91,6 +92,8 @@ pub struct Producers {
     transactions: Transactions,
     /// Present while the state is read from the log.
     meanwhile: Option<Meanwhile>,
+    /// Whether the producers of a mirror's source are forgotten. Their ids are another cluster's.
+    is_past_barrier: bool,
 }
 
 /// The sequence number after `sequence`; 2³¹−1 is followed by 0.
@@ -183,8 +186,17 @@ impl Producers {
     /// Records a batch that is in the log, with its final offsets. Batches are passed in the log's
     /// order. A batch that was passed before has no effect.
     pub fn observe(&mut self, header: &BatchHeader) {
+        if header.begins_skip() {
+            self.transactions.forget_open();
+        }
         if !header.is_idempotent() {
             return;
+        }
+        // The markers that the barrier writes do not pass it: a replica may have only some.
+        if header.leader_epoch < PROMOTED_EPOCH {
+            self.is_past_barrier = false;
+        } else if !header.attributes.is_control() {
+            self.pass_barrier();
         }
         match &mut self.meanwhile {
             Some(meanwhile) => meanwhile.observe(header),
@@ -201,6 +213,28 @@ impl Producers {
             timestamp: header.max_timestamp,
         };
         self.remember(header.producer_id, header.producer_epoch, batch);
+    }
+
+    pub(crate) fn is_past_barrier(&self) -> bool {
+        self.is_past_barrier
+    }
+
+    /// Forgets the producers of a mirror's source, once.
+    pub(crate) fn pass_barrier(&mut self) {
+        if !std::mem::replace(&mut self.is_past_barrier, true) {
+            self.by_id.clear();
+            self.by_last_offset.clear();
+        }
+    }
+
+    /// The producers with an open transaction, in ascending order of their ids.
+    pub fn in_transaction(&self) -> impl ExactSizeIterator<Item = ProducerId> + '_ {
+        self.transactions.open.keys().copied()
+    }
+
+    /// The largest timestamp of a producer's last batch.
+    pub(crate) fn last_timestamp_of(&self, id: ProducerId) -> Option<TimestampMs> {
+        self.by_id.get(&id).map(|it| it.last().timestamp)
     }
 
     /// A marker can raise the producer's epoch, which fences earlier transactions.
@@ -382,6 +416,9 @@ impl Producers {
 
     /// Adds the batches that were appended while this state was read from the log.
     pub fn absorb(&mut self, later: Producers) {
+        if later.is_past_barrier {
+            self.pass_barrier();
+        }
         for id in later.by_last_offset.into_values() {
             let Some(producer) = later.by_id.get(&id) else {
                 continue;

@@ -26,6 +26,8 @@ pub struct BrokerConfig {
     pub data_dir: PathBuf,
     /// The directories for replicas (`log.dirs`). If there are none, the data directory has them.
     pub log_dirs: Vec<PathBuf>,
+    /// The only directory whose files mirrors may name.
+    pub mirror_config_dir: PathBuf,
     /// The identity of the directory.
     pub identity: BrokerIdentity,
     /// Random for each run of the process.

@@ -6,6 +6,7 @@ mod caller;
 pub mod config;
 mod errors;
 pub mod identity;
+pub mod kafka_access;
 mod login_policy;
 mod measures;
 pub mod memory;

@@ -11,4 +11,5 @@ pub mod peers;
 pub mod producer_ids;
 pub mod quorum;
 pub mod registration;
+pub mod source;
 pub mod watcher;

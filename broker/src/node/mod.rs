@@ -21,6 +21,7 @@ use ottla_proto::v1::cluster_service_server::ClusterServiceServer;
 use ottla_proto::v1::drill_service_server::DrillServiceServer;
 use ottla_proto::v1::group_service_server::GroupServiceServer;
 use ottla_proto::v1::log_service_server::LogServiceServer;
+use ottla_proto::v1::mirror_service_server::MirrorServiceServer;
 use ottla_proto::v1::operations_service_server::OperationsServiceServer;
 use ottla_proto::v1::replica_service_server::ReplicaServiceServer;
 use ottla_proto::v1::transaction_service_server::TransactionServiceServer;
@@ -39,7 +40,8 @@ use crate::base::stop::Stop;
 use crate::base::{Caller, Fatal, Listener};
 use crate::doors::grpc::{
     AccessRpc, AdminRpc, ClusterRpc, Counted, DrillRpc, GroupRpc, Health, HoldUntilSent,
-    Identified, LogRpc, OperationsRpc, Paced, ProbeIdentity, ReplicaRpc, TransactionRpc, Watches,
+    Identified, LogRpc, MirrorRpc, OperationsRpc, Paced, ProbeIdentity, ReplicaRpc, TransactionRpc,
+    Watches,
 };
 use crate::doors::kafka;
 use crate::partitions::dirs::LogDirs;
@@ -188,6 +190,8 @@ impl BrokerNode {
             .max_decoding_message_size(CLUSTER_MESSAGE_BYTES_MAX);
         let drills = DrillServiceServer::new(DrillRpc(cell.clone()))
             .max_decoding_message_size(SMALL_MESSAGE_BYTES_MAX);
+        let mirrors = MirrorServiceServer::new(MirrorRpc(cell.clone()))
+            .max_decoding_message_size(ADMIN_MESSAGE_BYTES_MAX);
         let log = self.log_service(Listener::Client);
         routes
             .add_service(self.for_clients(log))
@@ -196,6 +200,7 @@ impl BrokerNode {
             .add_service(self.for_clients(cluster))
             .add_service(self.for_clients(drills))
             .add_service(self.for_clients(groups))
+            .add_service(self.for_clients(mirrors))
             .add_service(self.for_clients(transactions))
             .add_service(self.for_clients(operations));
         add_reflection(&mut routes);

@@ -43,6 +43,7 @@ use crate::service::identify::KnownPasswords;
 use crate::service::lag::LogEnds;
 use crate::service::logins::Logins;
 use crate::service::markers;
+use crate::service::mirrors::Links;
 use crate::service::produce::BYTES_IN_FLIGHT;
 use crate::service::timeseries::{self, Recorder};
 use crate::service::validation::Validators;
@@ -131,7 +132,8 @@ impl Starter {
             unread: Arc::default(),
             incoming: Arc::new(UnreadRoom::of_requests()),
             answers: Arc::new(UnreadRoom::of_answers()),
-            disk_reads: DiskReads::new(config.machine.disk_reads()),
+            disk_reads: Arc::new(DiskReads::new(config.machine.disk_reads())),
+            mirrors: Links::default(),
             peers: Peers::new(config.dialer.clone()),
             measures,
             meters: Meters::default(),
@@ -340,6 +342,8 @@ impl Starter {
         let coordinators = Arc::clone(&broker.transactions);
         spawn(background.spawn(coordinators.run()));
         spawn(background.spawn(markers::run(Arc::clone(broker))));
+        let fetching = self.runtimes.replication.clone();
+        spawn(background.spawn(Links::run(Arc::clone(broker), fetching)));
         let registration = Arc::clone(&broker.registration);
         spawn(background.spawn(self.health.clone().follow(registration)));
     }

@@ -6,10 +6,13 @@ mod losses;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use ottla_broker_core::partition::{Assignment, Input, LogState, Partition, PartitionSetup, Role};
+use ottla_broker_core::partition::{
+    Assignment, Input, LogState, Partition, PartitionSetup, Role, Writes,
+};
 use ottla_log::{CompactionSettings, LogError, LogSettings, PLACE_FROM_BYTES, PartitionLog};
 use ottla_metadata::{BrokerRegistration, MetadataImage, PartitionImage, TopicImage};
 use ottla_model::config::TopicConfig;
+use ottla_model::mirror::MirrorState;
 use ottla_model::{DirectoryId, IncarnationId, NodeId, Offset, TopicId, TopicIdPartition};
 use ottla_shell::error_chain;
 use parking_lot::{Mutex, RwLock};
@@ -327,7 +330,12 @@ impl ReplicaManager {
         let Some(replica) = self.get_or_create(id, &topic.config) else {
             return;
         };
-        replica.log().set_settings(log_settings(&topic.config));
+        let mut settings = log_settings(&topic.config);
+        if topic.read_only().is_some() {
+            // The log's start follows the source's.
+            (settings.retention_ms, settings.retention_bytes) = (None, None);
+        }
+        replica.log().set_settings(settings);
         replica.assign(assignment(image, topic, partition, !this_run));
         let leader = partition.leader.filter(|leader| *leader != self.node_id);
         self.context.leader_links.follow(&replica, leader);
@@ -456,6 +464,11 @@ fn assignment(
             topic.config.max_message_bytes
         },
         timestamp_type: topic.config.timestamp_type,
+        writes: match topic.read_only().map(|it| it.state) {
+            None => Writes::Producers,
+            Some(MirrorState::Promoting) => Writes::Switching,
+            Some(_) => Writes::Mirror,
+        },
         is_from_earlier_run,
     }
 }

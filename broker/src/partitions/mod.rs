@@ -8,6 +8,7 @@ pub mod disk_space;
 pub mod isr;
 mod journal_room;
 pub mod manager;
+pub mod mirror;
 pub mod pending;
 pub mod replica;
 pub mod replication;

@@ -101,6 +101,7 @@ pub fn permit_change(
         | AdminRequest::DrainBroker(_)
         | AdminRequest::Upgrade { .. }
         | AdminRequest::Drill(_)
+        | AdminRequest::Mirror(_)
         | AdminRequest::ElectLeaders(_)
         | AdminRequest::Reassign(_) => (Operation::Alter, cluster),
         AdminRequest::AlterAccess(changes) => return permit_changes(broker, caller, changes),

@@ -14,6 +14,7 @@ use super::brokers::FencedSince;
 use super::identify::KnownPasswords;
 use super::lag::LogEnds;
 use super::logins::Logins;
+use super::mirrors::Links;
 use super::timeseries::Recorder;
 use super::validation::Validators;
 use crate::base::Measures;
@@ -49,7 +50,8 @@ pub struct Broker {
     pub incoming: Arc<UnreadRoom>,
     /// The buffer for responses that producers have not read yet.
     pub answers: Arc<UnreadRoom>,
-    pub disk_reads: DiskReads,
+    pub disk_reads: Arc<DiskReads>,
+    pub mirrors: Links,
     pub measures: Arc<Measures>,
     /// What clients use of their quotas.
     pub meters: Meters,

@@ -6,12 +6,14 @@ use std::time::Duration;
 use ottla_access::{Operation, Resource};
 use ottla_broker_core::groups::{
     Beat, Beaten, Commit, Context, Effects, GroupDescription, GroupSummary, Groups, Join,
-    JoinRefused, Joined, Leaving, ListedOffset, MemberRef, Name, NamedPartitions, Reply, ReplyId,
-    Sync, Synced, TransactionPart,
+    JoinRefused, Joined, Leaving, ListedOffset, MemberRef, Name, NamedPartitions, NewOffset, Reply,
+    ReplyId, Sync, Synced, TransactionPart,
 };
 use ottla_broker_core::partition::Confirmed;
 use ottla_broker_core::transactions::Producer;
+use ottla_metadata::MetadataImage;
 use ottla_model::error::ApiError;
+use ottla_model::mirror::GroupOutcome;
 use ottla_model::{ErrorCode, TopicIdPartition};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -140,6 +142,28 @@ impl Errors for Vec<Result<(), ErrorCode>> {
     fn errors(&self) -> Vec<ErrorCode> {
         self.iter().filter_map(|it| it.err()).collect()
     }
+}
+
+impl Errors for GroupOutcome {
+    fn errors(&self) -> Vec<ErrorCode> {
+        Vec::new()
+    }
+}
+
+/// Takes offsets that a group has at a mirror's source. `offsets` gets the metadata of the moment
+/// at which the coordinator decides.
+pub(super) async fn take_mirrored(
+    broker: &Broker,
+    group: &str,
+    only_compares: bool,
+    offsets: impl FnOnce(&MetadataImage) -> Vec<NewOffset>,
+) -> GroupOutcome {
+    let (caller, name) = (Caller::this_broker("mirror"), Name::from(group));
+    let taken = decided(broker, &caller, group, |groups, context, effects| {
+        let offsets = offsets(&broker.image.current());
+        groups.take_mirrored(context, (&name, offsets), only_compares, effects)
+    });
+    taken.await.unwrap_or_else(GroupOutcome::Failed)
 }
 
 /// Asks for something that is decided at once.

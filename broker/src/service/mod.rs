@@ -21,6 +21,7 @@ pub mod login;
 pub mod logins;
 pub mod lookup;
 pub mod markers;
+pub mod mirrors;
 pub mod offsets;
 pub mod oversight;
 mod permit;

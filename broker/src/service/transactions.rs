@@ -10,6 +10,7 @@ use ottla_broker_core::transactions::{
     Summary, Transactions,
 };
 use ottla_model::error::ApiError;
+use ottla_model::mirror::MirroredCommit;
 use ottla_model::{ErrorCode, TopicIdPartition};
 use tokio::time::{sleep, timeout};
 
@@ -216,6 +217,20 @@ pub async fn abort(broker: &Broker, caller: &Caller, abort: &Abort) -> Result<()
     };
     match ask(broker, &abort.id, request).await? {
         Reply::Aborted(result) => result.map_err(told),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Notes a commit of a mirror's source.
+pub(super) async fn take_mirrored(
+    broker: &Broker,
+    commit: &MirroredCommit,
+) -> Result<(), ApiError> {
+    let request = |core: &mut Transactions, context: &Context, reply, effects: &mut Effects| {
+        core.take_mirrored(context, reply, commit, effects);
+    };
+    match ask(broker, &commit.transactional_id, request).await? {
+        Reply::Mirrored(result) => result.map_err(told),
         _ => Err(unexpected()),
     }
 }

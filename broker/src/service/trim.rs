@@ -37,6 +37,10 @@ pub async fn trim(
         broker.permit_topic(caller, Operation::Delete, part.at.topic)?;
         check_not_internal(&topic(&image, part.at.topic)?.name)?;
         let replica = broker.replica(&image, part.at)?;
+        if topic(&image, part.at.topic)?.read_only().is_some() {
+            let message = "the topic is a read-only mirror; delete the records at its source";
+            return Err(ApiError::new(ErrorCode::PolicyViolation, message).into());
+        }
         let cleanup = topic(&image, part.at.topic)?.config.cleanup;
         if part.spares_compacted && cleanup.compact && !cleanup.delete {
             let message = "the records of a compacted topic are not deleted";

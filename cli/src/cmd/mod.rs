@@ -15,6 +15,7 @@ pub mod group;
 pub mod leave;
 pub mod log;
 pub mod metadata;
+pub mod mirror;
 pub mod produce;
 pub mod quorum;
 pub mod quota;

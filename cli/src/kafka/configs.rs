@@ -321,7 +321,7 @@ fn lines(settings: &[Setting], own: Scope, all: bool, cluster: &[DescribedConfig
             Some(Scope::Group) => "DYNAMIC_GROUP_CONFIG",
             Some(Scope::Cluster) if is_static(cluster, it.name) => "STATIC_BROKER_CONFIG",
             Some(Scope::Cluster) => "DYNAMIC_DEFAULT_BROKER_CONFIG",
-            None => "DEFAULT_CONFIG",
+            None | Some(Scope::Mirror) => "DEFAULT_CONFIG",
         };
         format!("{source}:{}={}", it.name, it.value)
     };

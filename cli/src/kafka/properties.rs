@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_java::Stores;
-use ottla_java::properties::{read_file, resolve_providers};
+use ottla_java::client::{self, ClientSecurity};
+use ottla_java::properties::read_file;
 
 use super::flags::Given;
 use crate::exit::{CommandError, CommandResult};
@@ -31,10 +31,7 @@ impl Properties {
     /// The settings of a client. Kafka trims their values, unlike those of formatters and readers.
     pub fn of_client(given: &Given, pairs: Option<&str>) -> CommandResult<Properties> {
         let mut properties = Properties::given(given, "command-config", pairs)?;
-        resolve_providers(&mut properties.values)?;
-        for value in properties.values.values_mut() {
-            *value = value.trim_matches(|it| it <= ' ').to_owned();
-        }
+        client::resolve(&mut properties.values)?;
         Ok(properties)
     }
 
@@ -57,9 +54,9 @@ impl Properties {
         number.map(Some).ok_or_else(wrong)
     }
 
-    /// Takes the settings of the keystore and the truststore.
-    pub fn take_stores(&mut self) -> Stores {
-        Stores::take(&mut self.values)
+    /// Takes the settings of TLS and SASL.
+    pub fn take_security(&mut self) -> CommandResult<ClientSecurity> {
+        Ok(ClientSecurity::take(&mut self.values)?)
     }
 
     /// Sets a value that takes precedence over the given one.

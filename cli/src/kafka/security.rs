@@ -1,79 +1,31 @@
 //! The settings of Kafka's clients for encryption and identity.
 
 use ottla_client::{Credentials, Security};
-use ottla_java::jaas;
+use ottla_java::client::{ClientSecurity, SaslLogin};
 
 use super::properties::Properties;
-use crate::exit::{CommandError, CommandResult};
+use crate::exit::CommandResult;
 use crate::output;
 
 /// Takes the settings that say how to connect.
 pub fn take(properties: &mut Properties) -> CommandResult<Security> {
-    let protocol = properties.take("security.protocol");
-    let protocol = protocol.map_or("PLAINTEXT".to_owned(), |it| it.to_uppercase());
-    let (is_encrypted, has_user) = match protocol.as_str() {
-        "PLAINTEXT" => (false, false),
-        "SSL" => (true, false),
-        "SASL_PLAINTEXT" => (false, true),
-        "SASL_SSL" => (true, true),
-        _ => {
-            return Err(CommandError::usage(format_args!(
-                "security.protocol cannot be '{protocol}'; use PLAINTEXT, SSL, SASL_PLAINTEXT or \
-                 SASL_SSL"
-            )));
-        }
-    };
-    // As in Kafka, settings that the protocol does not need are no error.
-    let stores = properties.take_stores();
-    let login = Login::take(properties);
+    let ClientSecurity { stores, login } = properties.take_security()?;
+    let is_encrypted = stores.is_some();
     Ok(Security {
-        tls: is_encrypted
-            .then(|| stores.files(|it| output::note(it)))
+        tls: stores
+            .map(|it| it.files(|it| output::note(it)))
             .transpose()?,
-        credentials: has_user
-            .then(|| login.credentials(is_encrypted))
-            .transpose()?,
+        credentials: login.map(|it| credentials(it, is_encrypted)),
     })
 }
 
-struct Login {
-    mechanism: Option<String>,
-    module: Option<String>,
-}
-
-impl Login {
-    fn take(properties: &mut Properties) -> Login {
-        Login {
-            mechanism: properties.take("sasl.mechanism"),
-            module: properties.take("sasl.jaas.config"),
-        }
-    }
-
-    fn credentials(self, is_encrypted: bool) -> CommandResult<Credentials> {
-        let mechanism = self.mechanism.unwrap_or_else(|| "GSSAPI".to_owned());
-        if !["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"].contains(&mechanism.as_str()) {
-            return Err(CommandError::usage(format_args!(
-                "sasl.mechanism cannot be {mechanism}; use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512"
-            )));
-        }
-        let options = jaas::options(&self.module.unwrap_or_default())
-            .map_err(|why| CommandError::usage(format_args!("sasl.jaas.config: {why}")))?;
-        let option = |name: &str| options.get(name).filter(|it| !it.is_empty()).cloned();
-        match (option("username"), option("password")) {
-            (Some(user), Some(password)) => {
-                let credentials = Credentials::Password { user, password };
-                // The tools send the password itself, which SCRAM is chosen to avoid.
-                Ok(match mechanism == "PLAIN" && !is_encrypted {
-                    true => Credentials::WithoutTls(Box::new(credentials)),
-                    false => credentials,
-                })
-            }
-            _ => Err(CommandError::usage(
-                "sasl.jaas.config needs a user and a password, such as \
-                 org.apache.kafka.common.security.plain.PlainLoginModule required \
-                 username=\"USER\" password=\"PASSWORD\";",
-            )),
-        }
+fn credentials(login: SaslLogin, is_encrypted: bool) -> Credentials {
+    let SaslLogin { user, password, .. } = login;
+    let credentials = Credentials::Password { user, password };
+    // The tools send the password itself, which SCRAM is chosen to avoid.
+    match login.mechanism == "PLAIN" && !is_encrypted {
+        true => Credentials::WithoutTls(Box::new(credentials)),
+        false => credentials,
     }
 }
 

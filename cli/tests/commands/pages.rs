@@ -186,6 +186,34 @@ fn rows() -> Vec<Row> {
                 &["--operation alter --cluster"],
             )
         },
+        read(r#"["mirrors"]"#, "/mirrors", Refused, &[SEE_CLUSTER]),
+        Row {
+            absent: Some(404),
+            ..read(
+                r#"["mirrors", name]"#,
+                "/mirrors/old",
+                Refused,
+                &[SEE_CLUSTER],
+            )
+        },
+        Row {
+            absent: Some(404),
+            ..change(
+                r#"["mirrors", name, "pause"]"#,
+                "/mirrors/old/pause",
+                "",
+                &[CHANGE_ACCESS],
+            )
+        },
+        Row {
+            absent: Some(404),
+            ..change(
+                r#"["mirrors", name, "resume"]"#,
+                "/mirrors/old/resume",
+                "",
+                &[CHANGE_ACCESS],
+            )
+        },
         read(
             r#"["transactions"]"#,
             "/transactions",

@@ -11,6 +11,7 @@ pub mod everywhere;
 pub mod groups;
 pub mod health;
 pub mod history;
+pub mod mirrors;
 pub mod nearest;
 pub mod observe;
 pub mod place;

@@ -1,6 +1,6 @@
 //! Changes of permissions, credentials and quotas.
 
-use ottla_access::AccessChange;
+use ottla_access::{Access, AccessChange};
 use ottla_metadata::{AccessChanged, ChangeAuthored, LEVEL_0_2};
 use ottla_model::ErrorCode;
 use ottla_model::admin::AdminReply;
@@ -23,22 +23,16 @@ pub(crate) fn alter(
     changes: Vec<AccessChange>,
 ) -> Result<AdminReply, ApiError> {
     check_nodes(draft.image(), LEVEL_0_2, WHAT)?;
-    if changes.len() > CHANGES_MAX {
-        let message = format!("a request has at most {CHANGES_MAX} changes of access");
-        return Err(ApiError::new(ErrorCode::InvalidRequest, message).in_field("changes"));
-    }
+    check_count(&changes)?;
     for (index, change) in changes.into_iter().enumerate() {
         let refused = |message: String| {
             let error = ApiError::new(ErrorCode::InvalidRequest, message);
             error.in_field(format!("changes[{index}]"))
         };
-        change.check().map_err(|error| refused(error.to_string()))?;
         let access = &draft.image().access;
+        check(access, &change).map_err(refused)?;
         if access.has(&change) {
             continue;
-        }
-        if matches!(change, AccessChange::AddRule(_)) && access.rules.len() >= RULES_MAX {
-            return Err(refused(format!("a cluster has at most {RULES_MAX} ACLs")));
         }
         if matches!(change, AccessChange::SetCredential { .. }) && access.secret.is_empty() {
             // 128 random bits, in the length that the hash takes.
@@ -48,6 +42,24 @@ pub(crate) fn alter(
         draft.push(AccessChanged(change))?;
     }
     Ok(AdminReply::Done)
+}
+
+pub(crate) fn check_count(changes: &[AccessChange]) -> Result<(), ApiError> {
+    if changes.len() <= CHANGES_MAX {
+        return Ok(());
+    }
+    let message = format!("a request has at most {CHANGES_MAX} changes of access");
+    Err(ApiError::new(ErrorCode::InvalidRequest, message).in_field("changes"))
+}
+
+/// Refuses a change that is invalid, or for which there is no room.
+pub(crate) fn check(access: &Access, change: &AccessChange) -> Result<(), String> {
+    change.check().map_err(|error| error.to_string())?;
+    let adds = matches!(change, AccessChange::AddRule(_)) && !access.has(change);
+    match adds && access.rules.len() >= RULES_MAX {
+        true => Err(format!("a cluster has at most {RULES_MAX} ACLs")),
+        false => Ok(()),
+    }
 }
 
 /// Notes who made the changes of this decision, if there are any and every node knows the record.

@@ -9,8 +9,8 @@ use ottla_model::{Instant, NodeId};
 use crate::draft::Draft;
 use crate::session::Sessions;
 use crate::{
-    access, cluster_config, draining, drill, election, group_config, internal_topic, reassignment,
-    release, topic, topic_config, unregistration,
+    access, cluster_config, draining, drill, election, group_config, internal_topic, mirror,
+    reassignment, release, topic, topic_config, unregistration,
 };
 
 /// Answers [`crate::Request::Admin`]. `gone` are brokers that are about to be fenced.
@@ -22,6 +22,7 @@ pub(crate) fn decide(
     random: u128,
     request: AdminRequest,
 ) -> Result<AdminReply, ApiError> {
+    mirror::check_local_change(draft.image(), &request)?;
     match request {
         AdminRequest::CreateTopic(it) => topic::create_topic(draft, random, it),
         AdminRequest::CreateInternalTopic(name) => internal_topic::create(draft, random, &name),
@@ -38,6 +39,7 @@ pub(crate) fn decide(
         AdminRequest::Reassign(partitions) => reassignment::reassign(draft, gone, &partitions),
         AdminRequest::AlterAccess(changes) => access::alter(draft, random, changes),
         AdminRequest::Drill(it) => drill::decide(draft, gone, it),
+        AdminRequest::Mirror(it) => mirror::decide(draft, gone, random, it),
         AdminRequest::Upgrade { validate_only } => release::upgrade(draft, validate_only),
     }
 }

@@ -22,6 +22,7 @@ mod election;
 mod fencing;
 mod group_config;
 mod internal_topic;
+mod mirror;
 mod partition_change;
 mod placement;
 mod producer_ids;

@@ -10,7 +10,7 @@ use ottla_metadata::{
 use ottla_model::{MetadataOffset, NodeId, PartitionIndex, TimestampMs, TopicId, TopicIdPartition};
 use ottla_proto::v1;
 
-use super::{access, object, words};
+use super::{access, mirror, object, words};
 use crate::feed::CommittedBatch;
 
 /// A record and its surroundings.
@@ -126,6 +126,8 @@ fn object_of(change: &Change<'_>) -> v1::HistoryObject {
         | R::FeatureLevelChanged(_)
         | R::AccessChanged(_)
         | R::DrillChanged(_)
+        | R::MirrorChanged(_)
+        | R::MirrorAccessCopied(_)
         | R::ChangeAuthored(_) => object::cluster(),
         R::BrokerRegistered(record) => object::broker(record.broker),
         R::BrokerChanged(record) => object::broker(record.broker),
@@ -136,6 +138,7 @@ fn object_of(change: &Change<'_>) -> v1::HistoryObject {
         R::ControllerActivated(record) => object::controller(record.controller),
         R::TopicCreated(record) => topic(record.topic, None),
         R::TopicDeleted(record) => topic(record.topic, None),
+        R::MirrorTopicChanged(record) => topic(record.topic, None),
         R::PartitionCreated(record) => topic(record.topic, Some(record.partition)),
         R::PartitionChanged(record) => topic(record.topic, Some(record.partition)),
         R::ConfigChanged(record) => match record.resource {
@@ -199,6 +202,9 @@ fn add_change(change: &Change<'_>, event: &mut v1::HistoryEvent) -> Option<Cause
                 after: Some(words::drill(&record.event)),
             });
         }
+        R::MirrorChanged(record) => event.setting = Some(mirror::changed(change.before, record)),
+        R::MirrorTopicChanged(record) => event.setting = Some(mirror::topic(change.before, record)),
+        R::MirrorAccessCopied(record) => event.setting = Some(mirror::copied(record)),
         R::ChangeAuthored(_) => {}
         R::ProducerIdsAllocated(_) => {
             event.setting = Some(v1::SettingChange {

@@ -7,6 +7,7 @@ mod event;
 #[cfg(test)]
 mod fixture;
 mod images;
+mod mirror;
 mod object;
 mod store;
 mod words;

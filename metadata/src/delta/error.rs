@@ -25,6 +25,10 @@ pub enum ReplayError {
         id: TopicIdPartition,
         reason: &'static str,
     },
+    #[error("mirror {mirror} does not exist")]
+    NoSuchMirror { mirror: String },
+    #[error("topic {topic} is still mirrored")]
+    StillMirrored { topic: TopicId },
     #[error("the next producer id cannot go from {from} to {to}")]
     ProducerIdsGoBack { from: ProducerId, to: ProducerId },
 }

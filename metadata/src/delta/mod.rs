@@ -5,6 +5,7 @@
 
 mod broker;
 mod error;
+mod mirror;
 mod topic;
 
 #[cfg(test)]
@@ -87,6 +88,9 @@ impl MetadataDelta {
             R::DrillChanged(record) => {
                 self.image.drill = record.is_running().then(|| Arc::new(record.clone()));
             }
+            R::MirrorChanged(record) => self.mirror_changed(record)?,
+            R::MirrorTopicChanged(record) => self.mirror_topic_changed(record)?,
+            R::MirrorAccessCopied(record) => self.mirror_access_copied(record)?,
             // For the history only.
             R::ChangeAuthored(_) => {}
         }
@@ -181,6 +185,7 @@ impl MetadataDelta {
             if old.is_none_or(|old| {
                 old.configs != topic.configs
                     || old.config != topic.config
+                    || old.mirrored != topic.mirrored
                     || old.partition_count() != topic.partition_count()
             }) {
                 self.changed_topics.insert(topic.id);

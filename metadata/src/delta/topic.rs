@@ -27,6 +27,7 @@ impl MetadataDelta {
             partitions: Vector::new(),
             configs,
             config,
+            mirrored: None,
         });
         self.changed_topics.insert(record.topic);
         Ok(())
@@ -44,6 +45,11 @@ impl MetadataDelta {
             self.changed_partitions.remove(&partition);
         }
         self.changed_topics.remove(&id);
+        if let Some(mirrored) = &topic.mirrored
+            && let Some(mirror) = self.image.mirror_mut(&mirrored.mirror)
+        {
+            mirror.topics.remove(&id);
+        }
         if self.base.topic(id).is_some() {
             self.deleted_topics.insert(id, topic.name.clone());
         } else {

@@ -53,6 +53,7 @@ pub const LEVELS: &[Level] = &[
             "settings of groups and coordinators, and the cluster's defaults for topics",
             "several listeners, and settings of the cluster in the configurations of brokers",
             "drills on the running cluster",
+            "mirrors of other clusters",
         ],
     },
 ];

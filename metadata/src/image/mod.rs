@@ -7,6 +7,7 @@ mod activations;
 mod broker;
 mod index;
 mod level;
+mod mirror;
 mod partition;
 mod topic;
 mod topics;
@@ -24,6 +25,7 @@ pub use activations::{Activation, Activations};
 pub use broker::{BrokerRegistration, ControllerRegistration, release};
 pub(crate) use index::PartitionIndexes;
 pub use level::{LEVEL_0_2, LEVEL_0_3, LEVEL_FEATURE, LEVEL_NEWEST, LEVELS, Level};
+pub use mirror::MirrorImage;
 pub use partition::PartitionImage;
 pub use topic::TopicImage;
 pub use topics::Topics;
@@ -58,6 +60,7 @@ pub struct MetadataImage {
     pub activations: Activations,
     /// The last record of the drill that is running.
     pub drill: Option<Arc<crate::DrillChanged>>,
+    pub mirrors: OrdMap<String, Arc<MirrorImage>>,
     pub(crate) indexes: PartitionIndexes,
 }
 
@@ -85,6 +88,7 @@ impl Default for MetadataImage {
             next_producer_id: ProducerId(0),
             activations: Activations::default(),
             drill: None,
+            mirrors: OrdMap::new(),
             indexes: PartitionIndexes::default(),
         }
     }

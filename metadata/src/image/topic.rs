@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, Vector};
 use ottla_model::config::TopicConfig;
+use ottla_model::mirror::MirroredTopic;
 use ottla_model::name::TopicName;
 use ottla_model::{PartitionIndex, TopicId, TopicIdPartition};
 
@@ -20,9 +21,17 @@ pub struct TopicImage {
     pub configs: OrdMap<String, String>,
     /// The effective settings, over the cluster's and the built-in defaults.
     pub config: Arc<TopicConfig>,
+    /// Present if a mirror that still exists has created it.
+    pub mirrored: Option<Arc<MirroredTopic>>,
 }
 
 impl TopicImage {
+    /// Its state while it is a read-only copy.
+    pub fn read_only(&self) -> Option<&MirroredTopic> {
+        let mirrored = self.mirrored.as_deref();
+        mirrored.filter(|it| !it.state.is_writable())
+    }
+
     pub fn partition(&self, index: PartitionIndex) -> Option<&PartitionImage> {
         let index = usize::try_from(index.0).ok()?;
         self.partitions.get(index).map(Arc::as_ref)

@@ -18,6 +18,9 @@ mod drill_changed;
 mod endpoint;
 mod error;
 mod feature_level_changed;
+mod mirror_access_copied;
+mod mirror_changed;
+mod mirror_topic_changed;
 mod partition_changed;
 mod partition_created;
 mod producer_ids_allocated;
@@ -45,6 +48,9 @@ pub use drill_changed::{DrillChanged, DrillEvent};
 pub use endpoint::Endpoint;
 pub use error::RecordError;
 pub use feature_level_changed::FeatureLevelChanged;
+pub use mirror_access_copied::MirrorAccessCopied;
+pub use mirror_changed::{MirrorChanged, MirrorDefinition};
+pub use mirror_topic_changed::MirrorTopicChanged;
 pub use partition_changed::{LeaderChange, PartitionChanged};
 pub use partition_created::PartitionCreated;
 pub use producer_ids_allocated::ProducerIdsAllocated;
@@ -117,4 +123,7 @@ records! {
     ChangeAuthored,
     QuorumChanged,
     DrillChanged,
+    MirrorChanged,
+    MirrorTopicChanged,
+    MirrorAccessCopied,
 }

@@ -1,5 +1,6 @@
 use ottla_access::*;
 use ottla_model::drill::{Fault, FaultKind};
+use ottla_model::mirror::{MirrorState, MirroredTopic};
 use ottla_model::name::TopicName;
 use ottla_model::{
     BrokerEpoch, ClusterId, DirectoryId, IncarnationId, NodeId, PartitionIndex, ProducerId, TopicId,
@@ -16,7 +17,50 @@ fn samples() -> Vec<MetadataRecord> {
     samples.extend(topic_samples());
     samples.extend(access_samples());
     samples.extend(drill_samples());
+    samples.extend(mirror_samples());
     samples
+}
+
+fn mirror_samples() -> Vec<MetadataRecord> {
+    use MirrorState::*;
+    let definition = MirrorDefinition {
+        source_cluster: "c".to_owned(),
+        configs: [("n".to_owned(), "v".to_owned())].into(),
+        is_paused: true,
+    };
+    let name = || "m".to_owned();
+    let changed = |definition| {
+        MirrorChanged {
+            name: name(),
+            definition,
+        }
+        .into()
+    };
+    let topics = [Mirroring, Paused, Stopped, Promoting, Promoted, FailedOver].map(|state| {
+        let mirrored = MirroredTopic {
+            mirror: name(),
+            source_id: (state == Stopped).then_some(TopicId::from_bytes([8; 16])),
+            state,
+            reason: if state == Stopped { "r" } else { "" }.to_owned(),
+            synced_at: ottla_model::TimestampMs(9),
+            accepts_loss: state == Paused,
+        };
+        MirrorTopicChanged {
+            topic: TOPIC,
+            mirrored,
+        }
+        .into()
+    });
+    let copied = MirrorAccessCopied {
+        mirror: name(),
+        change: AccessChange::SetLimit {
+            entity: Entity::User(EntityName::Default),
+            key: LimitKey::ProducerByteRate,
+            limit: Limit::new(1.5),
+        },
+    };
+    let others = [changed(Some(definition)), changed(None), copied.into()];
+    others.into_iter().chain(topics).collect()
 }
 
 fn drill_samples() -> Vec<MetadataRecord> {
@@ -252,6 +296,15 @@ const GOLDEN: &[&str] = &[
     "110009010000000000000010041902000000000000002201032804",
     "110009010000000000000010051902000000000000002201032804",
     "110009010000000000000010061902000000000000002201032804",
+    "12000a016d1201631a060a016e1201762001",
+    "12000a016d",
+    "14000a016d120f220d0a00200129000000000000f83f",
+    "13000a100707070707070707070707070707070712016d20013009",
+    "13000a100707070707070707070707070707070712016d200230093801",
+    "13000a100707070707070707070707070707070712016d1a100808080808080808080808080808080820032a01723009",
+    "13000a100707070707070707070707070707070712016d20043009",
+    "13000a100707070707070707070707070707070712016d20053009",
+    "13000a100707070707070707070707070707070712016d20063009",
 ];
 
 #[test]
@@ -305,7 +358,7 @@ fn a_field_that_no_writer_wrote_is_refused() {
 proptest! {
     #[test]
     fn any_bytes_decode_without_a_panic(
-        id in 0u8..18,
+        id in 0u8..21,
         body in proptest::collection::vec(any::<u8>(), 0..80),
     ) {
         let _ = MetadataRecord::decode(&body);
@@ -319,7 +372,7 @@ proptest! {
 
     #[test]
     fn damaged_records_decode_without_a_panic(
-        which in 0usize..25,
+        which in 0..GOLDEN.len(),
         at in 0usize..200,
         flip in 1u8..,
     ) {

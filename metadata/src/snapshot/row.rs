@@ -12,6 +12,7 @@ use ottla_model::{
 };
 use prost::{Message, Oneof};
 
+use super::mirror_row::MirrorRow;
 use crate::batch::OFFSETS;
 use crate::image::{
     Activation, BrokerRegistration, ControllerRegistration, MetadataImage, PartitionImage,
@@ -19,12 +20,13 @@ use crate::image::{
 };
 use crate::record::wire::{WireRecord, nodes, numbers};
 use crate::record::{
-    AccessChanged, BrokerRegistered, ControllerRegistered, DrillChanged, QuorumChanged, RecordError,
+    AccessChanged, BrokerRegistered, ControllerRegistered, DrillChanged, MirrorTopicChanged,
+    QuorumChanged, RecordError,
 };
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Row {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
     kind: Option<Kind>,
 }
 
@@ -56,6 +58,11 @@ enum Kind {
     StaticConfig(PairRow),
     #[prost(message, tag = "12")]
     Drill(<DrillChanged as WireRecord>::Wire),
+    #[prost(message, tag = "13")]
+    Mirror(MirrorRow),
+    /// Follows the rows of its mirror and its topic.
+    #[prost(message, tag = "14")]
+    MirrorTopic(<MirrorTopicChanged as WireRecord>::Wire),
 }
 
 /// The settings of a group.
@@ -209,6 +216,8 @@ pub(super) fn rows_of(image: &MetadataImage) -> Vec<Row> {
     }));
     let access = image.access.changes().map(AccessChanged);
     kinds.extend(access.map(|it| Kind::Access(it.to_wire())));
+    let mirrors = image.mirrors.iter();
+    kinds.extend(mirrors.map(|(name, it)| Kind::Mirror(MirrorRow::of(name, it))));
     for topic in image.topics.iter() {
         kinds.push(Kind::Topic(TopicRow {
             id: topic.id.as_bytes().to_vec(),
@@ -216,6 +225,10 @@ pub(super) fn rows_of(image: &MetadataImage) -> Vec<Row> {
             configs: pairs(&topic.configs).collect(),
         }));
         kinds.extend(topic.partitions.iter().map(|p| partition_row(p)));
+        kinds.extend(topic.mirrored.as_deref().cloned().map(|mirrored| {
+            let topic = topic.id;
+            Kind::MirrorTopic(MirrorTopicChanged { topic, mirrored }.to_wire())
+        }));
     }
     let header = Kind::Header(HeaderRow {
         offset: image.offset.0,
@@ -345,6 +358,12 @@ impl Restore {
                 self.image.drill = Some(Arc::new(drill));
                 Ok(())
             }
+            Kind::Mirror(row) => row.restore(&mut self.image),
+            Kind::MirrorTopic(wire) => {
+                let it = MirrorTopicChanged::from_wire(MirrorTopicChanged::VERSION, wire)?;
+                let put = self.image.put_mirrored(it.topic, &it.mirrored);
+                put.ok_or_else(|| damaged("a mirrored topic has no topic or no mirror"))
+            }
             Kind::Quorum(wire) => {
                 let changed = QuorumChanged::from_wire(QuorumChanged::VERSION, wire)?;
                 let changes = &mut self.image.quorum_changes;
@@ -446,6 +465,7 @@ impl Restore {
             partitions: Vector::new(),
             configs,
             config,
+            mirrored: None,
         });
         self.topic = Some(id);
         Ok(())

@@ -9,7 +9,7 @@ use crate::ids::{ProducerEpoch, ProducerId};
 use crate::time::TimestampMs;
 
 /// The base sequence of the marker of an aborted transaction. Others have none, which is −1.
-const ABORTED: i32 = -2;
+pub(super) const ABORTED: i32 = -2;
 const TRANSACTIONAL_AND_CONTROL: i16 = 0b11_0000;
 /// Version 0 of a marker's key and value.
 const VERSION: [u8; 2] = [0, 0];

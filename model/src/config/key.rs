@@ -53,6 +53,7 @@ pub(super) enum Kind {
     /// Any of these, separated by commas.
     ListOf(&'static [&'static str]),
     List,
+    Text,
     /// Milliseconds: -1 for none, or at least a second.
     Timeout,
     /// `address:count`, separated by commas.
@@ -182,7 +183,7 @@ impl ConfigKey {
             Kind::Integer { max, .. } if max <= i64::from(i32::MAX) => ConfigType::Int,
             Kind::Integer { .. } | Kind::Timeout => ConfigType::Long,
             Kind::Boolean | Kind::Off => ConfigType::Boolean,
-            Kind::OneOf(_) | Kind::AddressLimits => ConfigType::Text,
+            Kind::OneOf(_) | Kind::AddressLimits | Kind::Text => ConfigType::Text,
             Kind::Ratio => ConfigType::Double,
             Kind::ListOf(_) | Kind::List => ConfigType::List,
         }
@@ -199,6 +200,7 @@ impl ConfigKey {
             Kind::Ratio => "a number from 0 to 1".to_owned(),
             Kind::ListOf(allowed) => format!("{} or {}", allowed.join(", "), allowed.join(",")),
             Kind::List => "a list".to_owned(),
+            Kind::Text => "text".to_owned(),
             Kind::Timeout => "-1, or a whole number from 1000".to_owned(),
             Kind::AddressLimits => "a list of IP:count".to_owned(),
         }
@@ -218,7 +220,7 @@ impl ConfigKey {
                 .parse::<f64>()
                 .is_ok_and(|it| (0.0..=1.0).contains(&it)),
             Kind::ListOf(allowed) => entries(value).all(|entry| allowed.contains(&entry)),
-            Kind::List => true,
+            Kind::List | Kind::Text => true,
             Kind::Timeout => value.parse().is_ok_and(|it: i64| it == -1 || it >= 1_000),
             Kind::AddressLimits => entries(value).all(|it| address_limit(it).is_some()),
         };
@@ -234,7 +236,7 @@ impl ConfigKey {
                 value.parse().ok().map(|it: i64| it.to_string())
             }
             Kind::Ratio => value.parse().ok().map(|it: f64| format!("{it:?}")),
-            Kind::Boolean | Kind::Off | Kind::OneOf(_) | Kind::AddressLimits => None,
+            Kind::Boolean | Kind::Off | Kind::OneOf(_) | Kind::AddressLimits | Kind::Text => None,
         };
         Some(printed.map_or(value.into(), Cow::Owned))
     }

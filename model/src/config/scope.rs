@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::LazyLock;
 
 use super::key::ConfigKey;
-use super::{cluster, group, topic};
+use super::{cluster, group, mirror, topic};
 
 /// The values that were set for a topic, a group or the cluster, by name.
 pub type Overrides<'a> = BTreeMap<&'a str, &'a str>;
@@ -16,6 +16,7 @@ pub type Overrides<'a> = BTreeMap<&'a str, &'a str>;
 pub enum Scope {
     Topic,
     Group,
+    Mirror,
     Cluster,
 }
 
@@ -64,6 +65,7 @@ impl Scope {
         type Keys = LazyLock<Vec<ConfigKey>>;
         static TOPIC: Keys = LazyLock::new(|| sorted(topic::KEYS.iter().copied()));
         static GROUP: Keys = LazyLock::new(|| sorted(group::KEYS.iter().copied()));
+        static MIRROR: Keys = LazyLock::new(|| sorted(mirror::KEYS.iter().copied()));
         static CLUSTER: Keys = LazyLock::new(|| {
             let heirs = topic::KEYS.iter().chain(group::KEYS);
             let defaults = heirs.flat_map(ConfigKey::cluster_keys);
@@ -72,6 +74,7 @@ impl Scope {
         match self {
             Scope::Topic => &TOPIC,
             Scope::Group => &GROUP,
+            Scope::Mirror => &MIRROR,
             Scope::Cluster => &CLUSTER,
         }
     }
@@ -197,6 +200,7 @@ impl fmt::Display for Scope {
         f.write_str(match self {
             Scope::Topic => "topic",
             Scope::Group => "group",
+            Scope::Mirror => "mirror",
             Scope::Cluster => "cluster",
         })
     }
@@ -206,7 +210,7 @@ impl fmt::Display for Scope {
 mod tests {
     use super::*;
 
-    const ALL: [Scope; 3] = [Scope::Topic, Scope::Group, Scope::Cluster];
+    const ALL: [Scope; 4] = [Scope::Topic, Scope::Group, Scope::Mirror, Scope::Cluster];
 
     fn retention(own: &[(&str, &str)], cluster: &[(&str, &str)]) -> Setting {
         let (own, cluster) = (own.iter().copied(), cluster.iter().copied());

@@ -17,8 +17,8 @@ use crate::door::Site;
 use crate::pages::layout::{self, segment};
 use crate::pages::login::Login;
 use crate::pages::{
-    access, brokers, charts, clients, drills, groups, history, leaders, messages, overview, quorum,
-    reassignments, topic, topics, transactions,
+    access, brokers, charts, clients, drills, groups, history, leaders, messages, mirrors,
+    overview, quorum, reassignments, topic, topics, transactions,
 };
 use crate::request::{Fields, Request};
 use crate::visitor::{Denied, Visitor, keep};
@@ -327,6 +327,8 @@ async fn show(
         ["access", ref part @ ..] => access::show(client, visitor, part, request).await?,
         ["history"] => Answer::page(&history::load(client, query).await?, json),
         ["leaders"] => Answer::page(&leaders::load(client, query)?, json),
+        ["mirrors"] => Answer::page(&mirrors::list(client, None).await?, json),
+        ["mirrors", name] => Answer::page(&mirrors::list(client, Some(name)).await?, json),
         ["quorum"] => Answer::page(&quorum::load(client).await?, json),
         ["reassignments"] => Answer::page(&reassignments::list(client).await?, json),
         ["transactions"] => Answer::page(&transactions::list(client, query).await?, json),
@@ -436,6 +438,8 @@ async fn change(client: &Client, path: &[&str], request: &Request) -> Result<Ans
             transactions::abort(client, id, form).await?;
             transactions::path(id)
         }
+        ["mirrors", name, "pause"] => mirrors::set_paused(client, name, true).await?,
+        ["mirrors", name, "resume"] => mirrors::set_paused(client, name, false).await?,
         ["reassignments", "cancel"] => {
             reassignments::cancel(client, form).await?;
             "/reassignments".to_owned()

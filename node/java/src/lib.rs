@@ -1,6 +1,7 @@
 //! Java's formats in the configuration of Kafka's brokers and clients: properties, JAAS login
 //! modules, keystores and truststores. Nodes and Kafka's tools read them alike.
 
+pub mod client;
 pub mod jaas;
 pub mod properties;
 mod stores;

@@ -100,6 +100,11 @@ impl Stores {
         }
     }
 
+    /// Whether host names are to be verified. For a caller that honours the setting.
+    pub fn take_checks_names(&mut self) -> bool {
+        std::mem::replace(&mut self.checks_names, true)
+    }
+
     /// Reads the stores, and returns them in PEM form. `warn` gets each warning as a line.
     pub fn files(self, warn: fn(&str)) -> anyhow::Result<Files> {
         if !self.checks_names {

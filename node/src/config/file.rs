@@ -38,6 +38,8 @@ pub struct ConfigFile {
     /// Left out by default, so that earlier versions read the files of `ottla dev`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drills: Option<DrillsSection>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirrors: Option<MirrorsSection>,
     #[serde(default)]
     pub traces: TracesSection,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -294,6 +296,15 @@ pub struct DrillsSection {
     pub enabled: bool,
 }
 
+/// `[mirrors]`: how this broker reaches the sources of mirrors.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MirrorsSection {
+    /// The only directory whose `client.properties` a mirror may name. A relative path is relative
+    /// to the directory of this file.
+    pub config_dir: PathBuf,
+}
+
 /// `[traces]`: the traces of requests, which a broker sends to an OpenTelemetry collector.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -457,6 +468,7 @@ impl ConfigFile {
             log: LogSection::default(),
             limits: LimitsSection::default(),
             console: ConsoleSection::default(),
+            mirrors: None,
             drills: None,
             traces: TracesSection::default(),
             security: None,

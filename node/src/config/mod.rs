@@ -22,12 +22,15 @@ pub use data_dir::renamed as with_data_dir;
 pub use endpoint::Endpoint;
 pub use error::ConfigError;
 pub use file::{
-    ClientTlsMode, ConfigFile, ControllerEntry, NodeSection, RoleName, SecurityMode,
-    SecuritySection, TokensSection,
+    ClientTlsMode, ConfigFile, ControllerEntry, MirrorsSection, NodeSection, RoleName,
+    SecurityMode, SecuritySection, TokensSection,
 };
 pub use kafka::{FromKafka, Outcome, Sources};
 pub use listener::{ClientAuth, Listener, ListenerSecurity, Protocol};
 pub use node_config::{LogSettings, NodeConfig, SecuritySettings, TraceSettings};
+
+/// The environment variable for `mirrors.config_dir`, which counts where no file sets it.
+pub const MIRROR_CONFIG_DIR: &str = "OTTLA_MIRROR_CONFIG_DIR";
 
 /// Values from the command line or the environment, which override the file's.
 #[derive(Debug, Clone, Default)]
@@ -55,6 +58,9 @@ impl NodeConfig {
         if let (Some(cluster), Some(home)) = (&mut config.console.drills, path.parent()) {
             *cluster = home.join(&*cluster);
         }
+        if let (Some(dir), Some(home)) = (&mut config.mirror_config_dir, path.parent()) {
+            *dir = home.join(&*dir);
+        }
         if let (Some(tls), Some(home)) = (&mut config.traces.tls, path.parent()) {
             let files = [&mut tls.certificate, &mut tls.key, &mut tls.authorities];
             for file in files.into_iter().flatten() {
@@ -76,6 +82,13 @@ impl NodeConfig {
                 .for_each(|file| *file = home.join(&*file));
         }
         Ok(config)
+    }
+
+    /// The directory whose files mirrors may name.
+    pub(crate) fn mirror_config_dir(&self) -> PathBuf {
+        let of_environment = || std::env::var_os(MIRROR_CONFIG_DIR).map(PathBuf::from);
+        let dir = self.mirror_config_dir.clone().or_else(of_environment);
+        dir.unwrap_or_else(|| "/etc/ottla/mirrors".into())
     }
 
     /// Checks the text of a file. `path` is used in errors only.

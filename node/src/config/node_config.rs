@@ -39,6 +39,7 @@ pub struct NodeConfig {
     pub limits: Limits,
     pub console: ConsoleSection,
     pub allows_drills: bool,
+    pub mirror_config_dir: Option<PathBuf>,
     pub traces: TraceSettings,
     /// `None` if everybody may do everything.
     pub security: Option<SecuritySettings>,

@@ -1,3 +1,5 @@
+use ottla_model::TimestampMs;
+use ottla_model::mirror::{FollowedTopic, MirrorChange, MirrorRequest, Transition};
 use prost::Message as _;
 
 use super::*;
@@ -84,7 +86,55 @@ fn calls() -> Vec<(AdminRequest, AdminReply, u8)> {
         (AdminRequest::Upgrade { validate_only }, upgraded, 20),
     ];
     calls.extend(calls_without_result().map(|(request, field)| (request, AdminReply::Done, field)));
+    calls.extend(mirror_changes().into_iter().map(|change| {
+        let name = "m".to_owned();
+        let request = AdminRequest::Mirror(MirrorRequest { name, change });
+        (request, AdminReply::Done, 10)
+    }));
     calls
+}
+
+fn mirror_changes() -> Vec<MirrorChange> {
+    let steps = [
+        Transition::Pause,
+        Transition::Resume {
+            accepts_loss: false,
+        },
+        Transition::Resume { accepts_loss: true },
+        Transition::Stop("why".to_owned()),
+        Transition::Synced(TimestampMs(5)),
+        Transition::BeginPromotion,
+        Transition::CancelPromotion,
+        Transition::Promote,
+        Transition::FailOver,
+    ];
+    let follow = |source_id| {
+        MirrorChange::Follow(FollowedTopic {
+            name: name(),
+            source_id,
+            partitions: 3,
+            set: set(),
+            unset: unset(),
+            now: TimestampMs(4),
+        })
+    };
+    vec![
+        MirrorChange::Create {
+            source_cluster: "c".to_owned(),
+            configs: set(),
+        },
+        MirrorChange::Alter {
+            set: set(),
+            unset: unset(),
+        },
+        MirrorChange::Delete,
+        MirrorChange::SetPaused(false),
+        MirrorChange::SetPaused(true),
+        follow(None),
+        follow(Some(TOPIC)),
+        MirrorChange::CopyAccess(Vec::new()),
+        MirrorChange::Transition(steps.map(|it| (TOPIC, it)).to_vec()),
+    ]
 }
 
 fn calls_without_result() -> [(AdminRequest, u8); 7] {

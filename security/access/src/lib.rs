@@ -5,6 +5,7 @@ mod credential;
 mod decision;
 mod lock_out;
 mod meter;
+mod mirrored;
 mod numbers;
 mod principal;
 mod quota;

@@ -8,6 +8,7 @@ use rustls::ClientConfig;
 
 use crate::files::{Contents, Files, TlsError, provider};
 use crate::loaded::Loaded;
+use crate::node::WithoutHostName;
 
 /// The TLS of a client. New connections use the latest certificates.
 pub struct ClientTls(Loaded<ClientConfig>);
@@ -33,6 +34,25 @@ impl ClientTls {
     pub fn reload(&self) -> Result<bool, TlsError> {
         self.0.reload()
     }
+}
+
+/// The settings for a connection in Kafka's protocol, from the files as they are now. Without
+/// `checks_names`, any certificate of a trusted CA is accepted, as with an empty
+/// `ssl.endpoint.identification.algorithm`.
+pub fn kafka_client(files: &Files, checks_names: bool) -> Result<ClientConfig, TlsError> {
+    let contents = files.contents(None)?;
+    let mut config = config(files, &contents)?;
+    config.alpn_protocols.clear();
+    if !checks_names {
+        let verifier = WithoutHostName {
+            node: None,
+            other: None,
+            authorities: Arc::new(files.needed_authorities(&contents)?),
+            provider: provider(),
+        };
+        (config.dangerous()).set_certificate_verifier(Arc::new(verifier));
+    }
+    Ok(config)
 }
 
 impl fmt::Debug for ClientTls {

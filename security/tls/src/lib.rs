@@ -18,7 +18,7 @@ mod validity;
 #[cfg(test)]
 mod tests;
 
-pub use client::ClientTls;
+pub use client::{ClientTls, kafka_client};
 pub use files::{Files, TlsError, in_memory, provider as crypto, read_pem};
 pub use hello::{HELLO_BYTES_MAX, Hello, hello};
 pub use identity::{Identity, NodeRef};

@@ -58,8 +58,8 @@ impl NodeTls {
     pub fn config(&self, node: NodeRef) -> Result<ClientConfig, Error> {
         let parts = self.0.latest();
         let (chain, key) = &parts.own;
-        let verifier = OnlyNode {
-            node,
+        let verifier = WithoutHostName {
+            node: Some(node),
             other: parts.other.clone(),
             authorities: Arc::clone(&parts.authorities),
             provider: Arc::clone(&parts.provider),
@@ -97,15 +97,17 @@ fn parts(files: &Files, contents: &Contents) -> Result<Parts, TlsError> {
 }
 
 /// Accepts the certificate of one node, whatever its address.
+/// Verifies a certificate's chain, and the node that it names instead of a host name.
 #[derive(Debug)]
-struct OnlyNode {
-    node: NodeRef,
-    other: Option<CertificateDer<'static>>,
-    authorities: Arc<RootCertStore>,
-    provider: Arc<CryptoProvider>,
+pub(crate) struct WithoutHostName {
+    /// `None` for any server.
+    pub node: Option<NodeRef>,
+    pub other: Option<CertificateDer<'static>>,
+    pub authorities: Arc<RootCertStore>,
+    pub provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for OnlyNode {
+impl ServerCertVerifier for WithoutHostName {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -126,7 +128,7 @@ impl ServerCertVerifier for OnlyNode {
             now,
             algorithms,
         )?;
-        match Identity::of(certificate).node == Some(self.node) {
+        match self.node.is_none() || Identity::of(certificate).node == self.node {
             true => Ok(ServerCertVerified::assertion()),
             false => Err(CertificateError::NotValidForName.into()),
         }

@@ -14,6 +14,7 @@ mod effects;
 mod history;
 mod limits;
 mod migration;
+mod mirrored;
 mod offsets;
 mod partitions;
 mod record;

@@ -16,7 +16,7 @@ pub enum Effect {
     Append {
         ticket: u64,
         batches: Bytes,
-        /// What to write into the one batch a leader accepted; a follower takes bytes as they are.
+        /// What to write into the first batch on a leader; a follower takes bytes as they are.
         stamp: Option<Stamp>,
     },
     /// Remove the records at and above this offset.
@@ -149,6 +149,13 @@ pub enum ProduceFault {
     TooManyWaiting { waiting: usize },
     #[error("the batch has {bytes} bytes, but max.message.bytes is {limit}")]
     TooLarge { bytes: usize, limit: usize },
+    #[error(
+        "the topic is a read-only mirror; produce to its source, or make it writable with \
+         `ottla mirror promote`"
+    )]
+    ReadOnlyMirror,
+    #[error("the topic is a mirror that is being promoted; retry in a moment")]
+    MirrorSwitching,
     #[error("producers cannot write control batches")]
     ControlBatch,
     #[error("producer {producer} has no open transaction that the partition belongs to")]
@@ -188,7 +195,9 @@ impl ProduceFault {
             | ProduceFault::LeadershipInDoubt { .. } => ErrorCode::NotLeaderOrFollower,
             ProduceFault::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             ProduceFault::UnknownLeaderEpoch { .. } => ErrorCode::UnknownLeaderEpoch,
-            ProduceFault::ProducersLoading => ErrorCode::LeaderNotAvailable,
+            ProduceFault::ProducersLoading | ProduceFault::MirrorSwitching => {
+                ErrorCode::LeaderNotAvailable
+            }
             ProduceFault::TooManyWaiting { .. } => ErrorCode::ThrottlingQuotaExceeded,
             ProduceFault::TooLarge { .. } => ErrorCode::MessageTooLarge,
             ProduceFault::ControlBatch | ProduceFault::DeleteHorizonClaimed => {
@@ -198,7 +207,9 @@ impl ProduceFault {
             // again.
             ProduceFault::NotInTransaction { .. } => ErrorCode::ConcurrentTransactions,
             ProduceFault::OutsideTransaction { .. } => ErrorCode::InvalidTxnState,
-            ProduceFault::TooManyTransactions => ErrorCode::PolicyViolation,
+            ProduceFault::TooManyTransactions | ProduceFault::ReadOnlyMirror => {
+                ErrorCode::PolicyViolation
+            }
             ProduceFault::AppendTimeClaimed => ErrorCode::InvalidTimestamp,
             ProduceFault::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
             ProduceFault::NotEnoughReplicasAfterAppend { .. } => {

@@ -45,6 +45,8 @@ pub enum Input {
     /// that it has already pushed.
     Assignment(Assignment),
     Produce(Produce),
+    /// Has no effect unless [`super::Partition::check_mirrored`] accepts it.
+    Mirrored(Mirrored),
     /// Everything appended up to this ticket is on stable storage here.
     Flushed {
         ticket: u64,
@@ -114,9 +116,28 @@ pub struct Assignment {
     pub eligible: BTreeMap<NodeId, BrokerEpoch>,
     pub max_message_bytes: usize,
     pub timestamp_type: TimestampType,
+    pub writes: Writes,
     /// The metadata is from before this broker restarted, and may be older than what the broker
     /// knew then. The partition may have another leader and a larger ISR by now.
     pub is_from_earlier_run: bool,
+}
+
+/// Where a partition's records come from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Writes {
+    Producers,
+    /// From a mirror's source.
+    Mirror,
+    /// The same, while it is about to accept producers.
+    Switching,
+}
+
+/// Batches of a mirror's source, which continue the log without a gap.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Mirrored {
+    /// The headers of `batches`: at least one, and all with the leader's epoch.
+    pub headers: Vec<BatchHeader>,
+    pub batches: Bytes,
 }
 
 /// Identifies a produce request to the shell, which waits for its result.

@@ -98,6 +98,10 @@ impl LocalLog {
         self.producers.forget_aborted(markers);
     }
 
+    pub(super) fn pass_barrier(&mut self) {
+        self.producers.pass_barrier();
+    }
+
     pub(super) fn producer_count(&self) -> usize {
         self.producers.len()
     }

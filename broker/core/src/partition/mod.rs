@@ -16,6 +16,7 @@ mod input;
 mod isr;
 mod leader;
 mod local_log;
+mod mirror;
 mod parked;
 mod produce;
 mod replica_progress;
@@ -33,8 +34,8 @@ use ottla_model::{
 pub use describe::{FollowerDescription, PartitionDescription};
 pub use effect::{Effect, FollowerPosition, ProduceAck, ProduceError, ProduceFault, Stamp};
 pub use input::{
-    Acks, Assignment, Confirmed, FollowerAck, FollowerState, Input, LeaderData, LogState,
-    PartitionSetup, Produce, ReplyId, Trim, Writer,
+    Acks, Assignment, Confirmed, FollowerAck, FollowerState, Input, LeaderData, LogState, Mirrored,
+    PartitionSetup, Produce, ReplyId, Trim, Writer, Writes,
 };
 pub use parked::PARKED_PRODUCES_MAX;
 
@@ -126,7 +127,11 @@ impl Partition {
         let led = self.led_high_watermark();
         self.last_step = self.last_step.max(now);
         match input {
-            Input::Assignment(assignment) => self.on_assignment(now, assignment, effects),
+            Input::Assignment(assignment) => {
+                self.on_assignment(now, assignment, effects);
+                self.maybe_pass_barrier(now, effects);
+            }
+            Input::Mirrored(mirrored) => self.on_mirrored(now, mirrored, effects),
             Input::Produce(produce) => self.on_produce(now, produce, effects),
             Input::Flushed { ticket } => self.on_flushed(now, ticket, effects),
             Input::FollowerState(state) => self.on_follower_state(now, &state, effects),
@@ -439,6 +444,7 @@ impl Partition {
             known.min_insync_replicas = given.min_insync_replicas;
             known.max_message_bytes = given.max_message_bytes;
             known.timestamp_type = given.timestamp_type;
+            known.writes = given.writes;
             known.is_from_earlier_run = given.is_from_earlier_run;
         }
         self.fail_if_under_min_isr(effects);

@@ -5,7 +5,7 @@ use ottla_model::batch::BatchHeader;
 use ottla_model::config::TimestampType;
 
 use super::effect::{Effect, ProduceAck, ProduceFault, Stamp};
-use super::input::{Acks, Assignment, Produce, ReplyId, Writer};
+use super::input::{Acks, Assignment, Produce, ReplyId, Writer, Writes};
 use super::leader::Leading;
 use super::parked::{PARKED_PRODUCES_MAX, WaitFor};
 use super::transactions::Earlier;
@@ -44,6 +44,9 @@ impl Partition {
             return Err(ProduceFault::NotLeader);
         };
         check_batch(assignment, &produce)?;
+        if assignment.writes != Writes::Producers {
+            return unwritten(assignment.writes, produce.writer, self.log.start());
+        }
         check_replicas(assignment, leading, &produce)?;
         let producers = self.log.producers().ok_or(ProduceFault::ProducersLoading)?;
         let append_time = match assignment.timestamp_type {
@@ -174,6 +177,29 @@ impl Partition {
             let result = Err(self.produce_error(fault));
             effects.push(Effect::Reply { reply, result });
         }
+    }
+}
+
+/// A mirror refuses producers. The marker of a transaction that it refused counts as written, or
+/// its coordinator would try forever. In the log, it could end a transaction of the source.
+fn unwritten(
+    writes: Writes,
+    writer: Writer,
+    log_start: ottla_model::Offset,
+) -> Result<Accepted, ProduceFault> {
+    let ack = ProduceAck {
+        base_offset: log_start,
+        log_append_time: None,
+        log_start,
+        duplicate: true,
+    };
+    match (writer, writes) {
+        (Writer::Coordinator { .. }, _) => Ok(Accepted {
+            end: log_start,
+            ack,
+        }),
+        (_, Writes::Switching) => Err(ProduceFault::MirrorSwitching),
+        _ => Err(ProduceFault::ReadOnlyMirror),
     }
 }
 

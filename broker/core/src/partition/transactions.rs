@@ -240,6 +240,9 @@ impl Partition {
         let (State::Leading(leading), Some(producers)) = (&self.state, self.log.producers()) else {
             return Err(ErrorCode::NotLeaderOrFollower);
         };
+        if self.is_read_only() {
+            return Err(ErrorCode::PolicyViolation);
+        }
         check_epoch(producer, epoch, producers).map_err(|_| ErrorCode::InvalidProducerEpoch)?;
         // A transaction without a number began under an earlier leader; all later ones have one.
         let number = leading

@@ -6,6 +6,7 @@
 //! timestamp. Version 2 continues with the transactions: the last marker, or -1; the open ones,
 //! each with producer and first offset; the aborted ones, each with producer, first offset, marker,
 //! and the offset that was stable then. Without transactions, version 1 is written.
+//! Version 3 has the layout of 2, and stands for a mirrored log that is past its barrier.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,6 +17,7 @@ use super::{Aborted, Producer, Producers, RememberedBatch, Transactions};
 
 const VERSION: u8 = 1;
 const WITH_TRANSACTIONS: u8 = 2;
+const PAST_BARRIER: u8 = 3;
 const PRODUCER_BYTES: usize = 12;
 const BATCH_BYTES: usize = 32;
 const OPEN_BYTES: usize = 16;
@@ -26,11 +28,11 @@ impl Producers {
     pub fn encode(&self) -> Vec<u8> {
         let one = PRODUCER_BYTES + PRODUCER_BATCHES * BATCH_BYTES;
         let mut out = Vec::with_capacity(5 + self.by_id.len() * one);
-        let has_transactions = !self.transactions.is_empty();
-        out.push(if has_transactions {
-            WITH_TRANSACTIONS
-        } else {
-            VERSION
+        let has_transactions = self.is_past_barrier || !self.transactions.is_empty();
+        out.push(match (self.is_past_barrier, has_transactions) {
+            (true, _) => PAST_BARRIER,
+            (false, true) => WITH_TRANSACTIONS,
+            (false, false) => VERSION,
         });
         out.extend((self.by_id.len() as u32).to_be_bytes());
         for (id, producer) in &self.by_id {
@@ -58,11 +60,14 @@ impl Producers {
         let mut reader = Reader { rest: bytes };
         let [version] = reader.take()?;
         let count = u32::from_be_bytes(reader.take()?) as usize;
-        let is_known = version == VERSION || version == WITH_TRANSACTIONS;
+        let is_known = (VERSION..=PAST_BARRIER).contains(&version);
         if !is_known || count > PRODUCERS_PER_PARTITION_MAX {
             return None;
         }
-        let mut producers = Producers::default();
+        let mut producers = Producers {
+            is_past_barrier: version == PAST_BARRIER,
+            ..Producers::default()
+        };
         for _ in 0..count {
             let id = ProducerId(i64::from_be_bytes(reader.take()?));
             let producer = reader.producer()?;
@@ -72,7 +77,7 @@ impl Producers {
                 return None;
             }
         }
-        if version == WITH_TRANSACTIONS {
+        if version >= WITH_TRANSACTIONS {
             producers.transactions = reader.transactions()?;
         }
         reader.rest.is_empty().then_some(producers)

@@ -69,6 +69,12 @@ impl Transactions {
         }
     }
 
+    /// Their records are deleted, and their markers may never come.
+    pub(super) fn forget_open(&mut self) {
+        self.open.clear();
+        self.by_first.clear();
+    }
+
     /// The first offset of the oldest open transaction.
     pub(super) fn first_open(&self) -> Option<Offset> {
         self.by_first.first().map(|(first, _)| *first)

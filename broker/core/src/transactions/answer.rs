@@ -102,9 +102,10 @@ impl Transactions {
     /// Commits or aborts the transaction of a producer. The same request again has the same reply
     /// until the producer's next transaction begins.
     pub fn end(&mut self, context: &Context, reply: ReplyId, end: &End, effects: &mut Effects) {
-        let result = match end.version {
-            Version::One => self.end_one(context, end, effects),
-            Version::Two => self.end_two(context, end, effects),
+        let result = match (self.ids.get(&end.id), end.version) {
+            (Some(known), _) if known.confirms(end) => Ok(known.owner()),
+            (_, Version::One) => self.end_one(context, end, effects),
+            (_, Version::Two) => self.end_two(context, end, effects),
         };
         effects.reply(reply, Reply::Ended(result));
     }

@@ -13,6 +13,7 @@
 mod answer;
 mod effects;
 mod markers;
+mod mirrored;
 mod record;
 mod refusal;
 mod request;

@@ -63,6 +63,7 @@ pub enum Reply {
     /// The producer of the next transaction.
     Ended(Result<Producer, Refusal>),
     Aborted(Result<(), Refusal>),
+    Mirrored(Result<(), Refusal>),
 }
 
 impl Reply {

@@ -10,6 +10,7 @@ use ottla_model::{
 use super::*;
 
 mod administrators;
+mod mirrored;
 mod one;
 mod reload;
 mod stories;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use ottla_broker_core::Assignment;
+use ottla_broker_core::partition::Writes;
 use ottla_model::config::TimestampType;
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, PartitionEpoch};
 
@@ -37,6 +38,7 @@ impl Controller {
             eligible: BTreeMap::new(),
             max_message_bytes: 10_000,
             timestamp_type: TimestampType::CreateTime,
+            writes: Writes::Producers,
             is_from_earlier_run: false,
         };
         Controller {

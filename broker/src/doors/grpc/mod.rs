@@ -19,6 +19,7 @@ mod list_offsets;
 mod log;
 #[cfg(test)]
 mod matrix;
+mod mirrors;
 mod named;
 mod operations;
 mod paced;
@@ -42,6 +43,7 @@ pub use health::Health;
 pub use held_body::HoldUntilSent;
 pub use identified::Identified;
 pub use log::LogRpc;
+pub use mirrors::MirrorRpc;
 pub use operations::OperationsRpc;
 pub use paced::Paced;
 pub use replica::{ProbeIdentity, ReplicaRpc};

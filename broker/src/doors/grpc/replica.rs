@@ -176,6 +176,43 @@ impl ReplicaService for ReplicaRpc {
         }))
     }
 
+    async fn report_mirror(
+        &self,
+        request: Request<v1::ReportMirrorRequest>,
+    ) -> Result<Response<v1::ReportMirrorResponse>, Status> {
+        let broker = self.cell.get().map_err(|error| to_status(&error))?;
+        let request = request.into_inner();
+        let metadata = ottla_model::MetadataOffset(request.metadata_offset);
+        let report = service::mirrors::status::report(broker, &request.name, metadata).await;
+        Ok(Response::new(ottla_proto::mirror::report_wire(report)))
+    }
+
+    async fn sync_mirror_commits(
+        &self,
+        request: Request<v1::SyncMirrorCommitsRequest>,
+    ) -> Result<Response<v1::SyncMirrorCommitsResponse>, Status> {
+        let taking = async {
+            let commits = ottla_proto::mirror::commits(request.into_inner())?;
+            service::mirrors::commits::take(self.cell.get()?, &commits).await
+        };
+        taking.await.map_err(|error| to_status(&error))?;
+        Ok(Response::new(v1::SyncMirrorCommitsResponse {}))
+    }
+
+    async fn sync_mirror_offsets(
+        &self,
+        request: Request<v1::SyncMirrorOffsetsRequest>,
+    ) -> Result<Response<v1::SyncMirrorOffsetsResponse>, Status> {
+        let broker = self.cell.get().map_err(|error| to_status(&error))?;
+        let read = ottla_proto::mirror::offsets(request.into_inner());
+        let (mode, metadata, groups) = read.map_err(|error| to_status(&error))?;
+        let outcomes = service::mirrors::groups::take(broker, mode, metadata, &groups).await;
+        let groups = outcomes.into_iter().map(ottla_proto::mirror::outcome_wire);
+        Ok(Response::new(v1::SyncMirrorOffsetsResponse {
+            groups: groups.collect(),
+        }))
+    }
+
     async fn probe(
         &self,
         _request: Request<v1::ProbeRequest>,

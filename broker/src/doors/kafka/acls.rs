@@ -1,8 +1,7 @@
 //! `DescribeAcls`, `CreateAcls` and `DeleteAcls`.
 
 use ottla_access::{
-    AccessChange, Host, Operation, Pattern, PatternKind, Permission, ResourceKind, Rule,
-    RuleFilter, Who,
+    AccessChange, Host, Operation, PatternKind, Permission, ResourceKind, Rule, RuleFilter, Who,
 };
 use ottla_kafka::Text;
 use ottla_kafka::messages::acls::{
@@ -16,6 +15,7 @@ use ottla_model::error::ApiError;
 use super::altered::{Entry, alter, checked};
 use super::call::{Answer, Call};
 use super::errors::{self, message, number};
+use crate::base::kafka_access::{known, rule};
 use crate::service::access::{self, Part};
 
 /// Kafka's number for every value of a field.
@@ -137,45 +137,6 @@ fn code_of(error: Option<&ApiError>) -> i16 {
 /// Kafka's numbers are small.
 fn signed(number: u8) -> i8 {
     i8::try_from(number).unwrap_or_default()
-}
-
-fn invalid(message: String) -> ApiError {
-    ApiError::new(ErrorCode::InvalidRequest, message)
-}
-
-fn known<T>(number: i8, what: &str, from: fn(u8) -> Option<T>) -> Result<T, ApiError> {
-    let known = u8::try_from(number).ok().and_then(from);
-    known.ok_or_else(|| invalid(format!("there is no {what} with the number {number}")))
-}
-
-fn rule(wire: &CreatableAcl) -> Result<Rule, ApiError> {
-    let who = Who::parse(&wire.principal);
-    let host = Host::parse(&wire.host);
-    Ok(Rule {
-        pattern: Pattern {
-            resource: known(
-                wire.resource_type,
-                "resource type",
-                ResourceKind::from_number,
-            )?,
-            kind: known(
-                wire.resource_pattern_type,
-                "pattern type for an ACL",
-                PatternKind::from_number,
-            )?,
-            name: wire.resource_name.to_string(),
-        },
-        who: who.ok_or_else(|| {
-            invalid(format!(
-                "'{}' is no principal: write User:NAME",
-                wire.principal
-            ))
-        })?,
-        host: host
-            .ok_or_else(|| invalid(format!("'{}' is neither an IP address nor *", wire.host)))?,
-        operation: known(wire.operation, "operation", Operation::from_number)?,
-        permission: known(wire.permission_type, "permission", Permission::from_number)?,
-    })
 }
 
 /// Reads a filter. `None` if no rule can have what it asks for.

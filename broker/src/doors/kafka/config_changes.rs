@@ -96,6 +96,7 @@ fn request(
             unset,
             validate_only,
         }),
+        Scope::Mirror => return Err(invalid("Kafka's protocol has no settings of mirrors")),
     })
 }
 

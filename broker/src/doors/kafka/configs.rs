@@ -40,7 +40,7 @@ pub fn source(image: &MetadataImage, name: &str, source: Option<Scope>) -> i8 {
         Some(Scope::Topic) => 1,
         Some(Scope::Cluster) if image.configs.contains_key(name) => 3,
         Some(Scope::Cluster) => FROM_FILE,
-        None => DEFAULT,
+        None | Some(Scope::Mirror) => DEFAULT,
         Some(Scope::Group) => 8,
     }
 }

@@ -1,6 +1,6 @@
 //! `DescribeClientQuotas` and `AlterClientQuotas`.
 
-use ottla_access::{AccessChange, Entity, EntityName, Limit, LimitKey};
+use ottla_access::{AccessChange, Entity, EntityName};
 use ottla_kafka::Text;
 use ottla_kafka::messages::quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlteredQuota, AlteredQuotaResponse,
@@ -13,12 +13,8 @@ use ottla_model::error::ApiError;
 use super::altered::{Entry, alter, checked, validate};
 use super::call::{Answer, Call};
 use super::errors::{self, message, number};
+use crate::base::kafka_access::{ADDRESS, CLIENT_ID, USER, entity, limit, limit_key, unknown_kind};
 use crate::service::access::{self, Part};
-
-/// Kafka's names for the parts of an entity.
-const USER: &str = "user";
-const CLIENT_ID: &str = "client-id";
-const ADDRESS: &str = "ip";
 
 /// Kafka's numbers for how a filter matches the name of a part.
 mod matches {
@@ -127,18 +123,9 @@ pub async fn alter_quotas(call: Call, request: AlterClientQuotasRequest) -> Answ
 fn changes(wire: &AlteredQuota) -> Entry {
     let entity = entity(&wire.entity)?;
     let change = |operation: &QuotaOperation| {
-        let name = &operation.key;
-        let key = LimitKey::ALL.iter().find(|key| *key.name() == **name);
-        let key = *key.ok_or_else(|| invalid(format!("there is no quota '{name}'")))?;
-        let limit = match operation.remove {
-            true => None,
-            false => Some(Limit::new(operation.value).ok_or_else(|| {
-                invalid(format!(
-                    "{name} is a number above 0, not {}",
-                    operation.value
-                ))
-            })?),
-        };
+        let key = limit_key(&operation.key)?;
+        let limit = (!operation.remove).then(|| limit(key, operation.value));
+        let limit = limit.transpose()?;
         let entity = entity.clone();
         let change = AccessChange::SetLimit { entity, key, limit };
         checked(change, ErrorCode::InvalidRequest)
@@ -148,47 +135,6 @@ fn changes(wire: &AlteredQuota) -> Entry {
 
 fn invalid(message: String) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, message)
-}
-
-fn unknown_kind(kind: &str) -> ApiError {
-    let message = format!("a quota is for '{USER}', '{CLIENT_ID}' or '{ADDRESS}', not '{kind}'");
-    invalid(message)
-}
-
-fn entity(parts: &[QuotaEntity]) -> Result<Entity, ApiError> {
-    let (mut user, mut client_id, mut address) = (None, None, None);
-    for QuotaEntity {
-        entity_type,
-        entity_name,
-    } in parts
-    {
-        let place = match &**entity_type {
-            USER => &mut user,
-            CLIENT_ID => &mut client_id,
-            ADDRESS => &mut address,
-            other => return Err(unknown_kind(other)),
-        };
-        let name = match entity_name {
-            None => EntityName::Default,
-            Some(name) => EntityName::Named(name.to_string()),
-        };
-        if place.replace(name).is_some() {
-            return Err(invalid(format!("the entity names '{entity_type}' twice")));
-        }
-    }
-    match (user, client_id, address) {
-        (Some(user), None, None) => Ok(Entity::User(user)),
-        (None, Some(client), None) => Ok(Entity::ClientId(client)),
-        (Some(user), Some(client), None) => Ok(Entity::UserAndClientId(user, client)),
-        (None, None, Some(EntityName::Default)) => Ok(Entity::Address(EntityName::Default)),
-        (None, None, Some(EntityName::Named(text))) => {
-            Entity::address(&text).ok_or_else(|| invalid(format!("'{text}' is not an IP address")))
-        }
-        _ => {
-            let message = "a quota is for a user, a client id, both, or an address";
-            Err(invalid(message.to_owned()))
-        }
-    }
 }
 
 fn parts_of(entity: &Entity) -> Vec<QuotaEntity> {

@@ -5,6 +5,7 @@ mod groups;
 mod kafka;
 mod kafka_exporter;
 mod kafka_quotas;
+mod mirrors;
 mod node;
 mod partitions;
 mod topics;
@@ -36,6 +37,7 @@ pub fn register(metrics: &Metrics, broker: &Arc<Broker>) {
         partitions::gather,
         topics::gather,
         groups::gather,
+        mirrors::gather,
     ] {
         let broker = Arc::downgrade(broker);
         metrics.gather(move |sheet| with(&broker, sheet, gather));

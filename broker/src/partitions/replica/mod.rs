@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_broker_core::partition::{
-    Acks, Assignment, Effect, FetchBounds, FollowerState, Input, Partition, Produce, ReplyId, Trim,
-    Writer,
+    Acks, Assignment, Effect, FetchBounds, FollowerState, Input, Mirrored, Partition, Produce,
+    ProduceFault, ReplyId, Trim, Writer,
 };
 use ottla_log::ReadError;
 use ottla_model::batch::BatchHeader;
@@ -211,6 +211,18 @@ impl Replica {
             let message = "the replica on this broker is corrupt or was removed";
             pending.fail(index, error, message);
         }
+    }
+
+    /// Appends batches of a mirror's source as the leader.
+    pub fn append_mirrored(&self, mirrored: Mirrored) -> Result<(), ProduceFault> {
+        let mut checked = Err(ProduceFault::NotLeader);
+        let input = |inner: &mut Inner, _| {
+            let first = mirrored.headers.first()?;
+            checked = (inner.core).check_mirrored(first.leader_epoch, first.base_offset);
+            checked.is_ok().then_some(Input::Mirrored(mirrored))
+        };
+        self.step_with(input, self.context.clock.now());
+        checked
     }
 
     /// Deletes the records below an offset, or below the high watermark, as the leader. The result

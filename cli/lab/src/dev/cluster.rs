@@ -142,7 +142,8 @@ impl DevCluster {
             .with_context(|| format!("there is no node {id}"))?;
         let pid = match &mut self.running {
             Running::Threads(nodes) => {
-                let config = NodeConfig::load(&node.config, Overrides::default())?;
+                let mut config = NodeConfig::load(&node.config, Overrides::default())?;
+                (config.mirror_config_dir).get_or_insert_with(process::mirror_config_dir);
                 nodes.insert(id, Node::start(config, self.hooks.clone()).await?);
                 Some(std::process::id())
             }

@@ -7,6 +7,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use ottla_node::config::MIRROR_CONFIG_DIR;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
@@ -31,7 +32,13 @@ fn command(node: &ManifestNode) -> anyhow::Result<std::process::Command> {
         .stdout(log.try_clone().context("cannot share the log file")?)
         .stderr(log)
         .process_group(0);
+    command.env(MIRROR_CONFIG_DIR, mirror_config_dir());
     Ok(command)
+}
+
+/// Mirrors may name the files where `ottla dev` was started.
+pub(super) fn mirror_config_dir() -> std::path::PathBuf {
+    std::env::var_os(MIRROR_CONFIG_DIR).map_or_else(|| ".".into(), Into::into)
 }
 
 fn open_log(path: &Path) -> anyhow::Result<File> {

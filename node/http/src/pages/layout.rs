@@ -5,7 +5,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use crate::answer::Failure;
 
 /// The pages of the menu: title, path, and the key that leads there after `g`.
-const MENU: [(&str, &str, &str); 12] = [
+const MENU: [(&str, &str, &str); 13] = [
     ("Overview", "/", "o"),
     ("Topics", "/topics", "t"),
     ("Groups", "/groups", "g"),
@@ -14,6 +14,7 @@ const MENU: [(&str, &str, &str); 12] = [
     ("Brokers", "/brokers", "b"),
     ("Leaders", "/leaders", "l"),
     ("Reassignments", "/reassignments", "r"),
+    ("Mirrors", "/mirrors", "m"),
     ("Quorum", "/quorum", "q"),
     ("History", "/history", "h"),
     ("Access", "/access", "a"),

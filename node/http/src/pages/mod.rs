@@ -11,6 +11,7 @@ pub mod layout;
 pub mod leaders;
 pub mod login;
 pub mod messages;
+pub mod mirrors;
 pub mod overview;
 pub mod quorum;
 pub mod reassignments;

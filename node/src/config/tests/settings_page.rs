@@ -70,6 +70,9 @@ fn defaults() -> BTreeMap<String, serde_json::Value> {
     file.listeners = vec![Default::default()];
     file.drills = Some(Default::default());
     file.console.drills = Some("none".into());
+    file.mirrors = Some(crate::config::MirrorsSection {
+        config_dir: "/etc/ottla/mirrors".into(),
+    });
     file.security = Some(toml::from_str(SECURITY).unwrap());
     let serde_json::Value::Object(sections) = serde_json::to_value(&file).unwrap() else {
         panic!("a file is a table");
@@ -154,9 +157,9 @@ fn the_ranges_on_the_page_are_those_in_force() {
 #[test]
 fn the_tables_of_topic_group_and_cluster_settings_are_the_registrys() {
     let mut missing = String::new();
-    for scope in [Scope::Topic, Scope::Group, Scope::Cluster] {
+    for scope in [Scope::Topic, Scope::Group, Scope::Mirror, Scope::Cluster] {
         let mut table = match scope {
-            Scope::Cluster => "| setting | default | values | what it does |\n|---|---|---|---|\n",
+            Scope::Mirror | Scope::Cluster => "| setting | default | values | what it does |\n|---|---|---|---|\n",
             _ => "| setting | default | values | what it does | the cluster's default |\n|---|---|---|---|---|\n",
         }
         .to_owned();
@@ -178,7 +181,7 @@ fn the_tables_of_topic_group_and_cluster_settings_are_the_registrys() {
                 values,
                 key.documentation(),
             ];
-            if scope != Scope::Cluster {
+            if matches!(scope, Scope::Topic | Scope::Group) {
                 let names: Vec<_> = key.inherited_from().map(|it| format!("`{it}`")).collect();
                 cells.push(names.join(", "));
             }

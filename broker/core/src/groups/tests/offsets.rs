@@ -2,6 +2,7 @@
 
 use ottla_model::ProducerEpoch;
 use ottla_model::batch::{Ending, Marker};
+use ottla_model::mirror::GroupOutcome;
 
 use super::super::consumer::tests::{Client, settle};
 use super::*;
@@ -221,4 +222,40 @@ fn offsets_are_kept_for_as_long_as_the_cluster_says() {
     assert_eq!(coordinator.committed(), Some(5));
     coordinator.tick_after(2 * WEEK);
     assert_eq!(coordinator.committed(), None);
+}
+
+fn take_mirrored(coordinator: &mut Coordinator, offset: i64) -> GroupOutcome {
+    let Commit { at, offsets } = commit_of(Coordinator::at("", -1), offset);
+    let step = coordinator.step(|groups, context, _, effects| {
+        groups.take_mirrored(context, (&at.group, offsets), false, effects)
+    });
+    step.1
+}
+
+#[test]
+fn mirrored_offsets_follow_a_reset_at_the_source() {
+    let mut coordinator = Coordinator::new(&[("t", 1)]);
+    for offset in [9, 3] {
+        assert_eq!(
+            take_mirrored(&mut coordinator, offset),
+            GroupOutcome::Synced
+        );
+        assert_eq!(coordinator.committed(), Some(offset));
+    }
+    let written = coordinator.log.len();
+    take_mirrored(&mut coordinator, 3);
+    assert_eq!(coordinator.log.len(), written);
+}
+
+#[test]
+fn mirrored_offsets_leave_a_group_with_members_alone_and_never_move_it_back() {
+    let (mut coordinator, one, _) = pair();
+    coordinator.commit(Coordinator::at(&one, 1), 42).unwrap();
+    assert_eq!(
+        take_mirrored(&mut coordinator, 50),
+        GroupOutcome::HasMembers
+    );
+    coordinator.tick_after(Duration::from_secs(120));
+    assert_eq!(take_mirrored(&mut coordinator, 7), GroupOutcome::Synced);
+    assert_eq!(coordinator.committed(), Some(42));
 }

@@ -6,6 +6,7 @@ mod compaction;
 mod following;
 mod in_sync;
 mod leading;
+mod mirroring;
 mod producing;
 mod transactions;
 mod trimming;
@@ -214,6 +215,7 @@ pub(super) fn assignment(leader: i32, epoch: i32, version: i32, isr: &[i32]) -> 
             .collect::<BTreeMap<_, _>>(),
         max_message_bytes: 1_000,
         timestamp_type: TimestampType::CreateTime,
+        writes: Writes::Producers,
         is_from_earlier_run: false,
     }
 }

@@ -1,22 +1,12 @@
 //! Connections of Kafka's protocol, with the TLS and the credentials of a gRPC client.
 
-use std::time::Duration;
-
-use anyhow::{Context as _, bail, ensure};
-use bytes::Bytes;
+use anyhow::bail;
 use ottla_access::Mechanism;
 use ottla_auth::{Login, Secret};
-use ottla_client::{Client, Credentials, Socket};
+use ottla_client::{Client, Credentials};
 use ottla_kafka::messages::metadata::{MetadataRequest, MetadataResponse};
-use ottla_kafka::messages::sasl::{
-    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
-};
-use ottla_kafka::{Message, Reader, RequestHeader, Text};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::timeout;
+pub use ottla_kafka_client::{Connection, REQUEST_TIMEOUT};
 
-/// As Kafka's `request.timeout.ms`.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 /// Opens connections and logs in.
@@ -54,13 +44,11 @@ impl Dialer {
     }
 
     pub async fn open(&self, address: &str) -> anyhow::Result<Connection> {
-        let mut connection = Connection {
-            socket: self.client.kafka_socket(address).await?,
-            client_id: Text::from(self.client.config().client_id.as_str()),
-            correlation_id: 0,
-        };
+        let socket = self.client.kafka_socket(address).await?;
+        let client_id = &self.client.config().client_id;
+        let mut connection = Connection::open(socket, client_id, RESPONSE_BYTES_MAX).await?;
         if let Some(login) = &self.login {
-            connection.log_in(login.clone()).await?;
+            connection.log_in(login.clone(), rand::random()).await?;
         }
         Ok(connection)
     }
@@ -88,74 +76,5 @@ fn logins(credentials: &Credentials) -> Vec<Login> {
         Credentials::Token(token) => vec![Login::Bearer(Secret::new(token.as_str()))],
         Credentials::WithoutTls(inner) => logins(inner),
         _ => Vec::new(),
-    }
-}
-
-/// Has one request in flight. Must be dropped after an error or a cancelled call.
-pub struct Connection {
-    socket: Box<dyn Socket>,
-    client_id: Text,
-    correlation_id: i32,
-}
-
-impl Connection {
-    pub async fn call<Q: Message, R: Message>(
-        &mut self,
-        version: i16,
-        request: &Q,
-    ) -> anyhow::Result<R> {
-        self.correlation_id = self.correlation_id.wrapping_add(1);
-        let header = RequestHeader {
-            api_key: Q::KEY,
-            api_version: version,
-            correlation_id: self.correlation_id,
-            client_id: Some(self.client_id.clone()),
-        };
-        let mut writer = header.write(version >= Q::FLEXIBLE_FROM);
-        request.encode(&mut writer, version);
-        let exchanged = timeout(REQUEST_TIMEOUT, self.exchange(writer.frame().concat())).await;
-        let frame = exchanged.context("the request timed out")??;
-        let id = self.correlation_id.to_be_bytes();
-        let header_bytes = id.len() + usize::from(version >= R::FLEXIBLE_FROM);
-        ensure!(
-            frame.starts_with(&id) && frame.len() >= header_bytes,
-            "the response has another correlation id"
-        );
-        Ok(R::decode(
-            Reader::new(frame.slice(header_bytes..)),
-            version,
-        )?)
-    }
-
-    async fn exchange(&mut self, request: Vec<u8>) -> anyhow::Result<Bytes> {
-        self.socket.write_all(&request).await?;
-        self.socket.flush().await?;
-        let length = usize::try_from(self.socket.read_u32().await?)?;
-        ensure!(
-            length <= RESPONSE_BYTES_MAX,
-            "the response has {length} bytes"
-        );
-        let mut frame = vec![0; length];
-        self.socket.read_exact(&mut frame).await?;
-        Ok(frame.into())
-    }
-
-    async fn log_in(&mut self, login: Login) -> anyhow::Result<()> {
-        let mechanism = Text::from_static(login.mechanism().name());
-        let offered: SaslHandshakeResponse =
-            self.call(1, &SaslHandshakeRequest { mechanism }).await?;
-        ensure!(offered.error_code == 0, "the mechanism is not enabled");
-        let (mut sasl, first) = ottla_auth::Client::begin(login, rand::random())?;
-        let mut next = Some(first);
-        while let Some(message) = next {
-            let auth_bytes = message.into();
-            let response: SaslAuthenticateResponse = self
-                .call(1, &SaslAuthenticateRequest { auth_bytes })
-                .await?;
-            let refusal = response.error_message.unwrap_or_default();
-            ensure!(response.error_code == 0, "{refusal}");
-            next = sasl.step(&response.auth_bytes)?;
-        }
-        Ok(())
     }
 }
