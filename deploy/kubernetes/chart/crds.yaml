@@ -1956,3 +1956,141 @@ spec:
     storage: true
     subresources:
       status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: ottlamirrors.ottla.io
+spec:
+  group: ottla.io
+  names:
+    categories:
+    - ottla
+    kind: OttlaMirror
+    plural: ottlamirrors
+    singular: ottlamirror
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.cluster
+      name: Cluster
+      type: string
+    - jsonPath: .status.readOnlyTopics
+      name: Read-only
+      type: integer
+    - jsonPath: .status.writableTopics
+      name: Writable
+      type: integer
+    - jsonPath: .status.conditions[?(@.type=='Ready')].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: Status
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: Copies the topics of a Kafka or Ottla cluster with their offsets
+        properties:
+          spec:
+            description: A mirror. It has the name of the resource.
+            properties:
+              cluster:
+                description: The OttlaCluster that gets the copies, in the same namespace.
+                maxLength: 40
+                minLength: 1
+                type: string
+              config:
+                additionalProperties:
+                  type: string
+                description: |-
+                  Settings of the mirror, such as `bootstrap.servers`, `source.config.file` and
+                  `topics.include`. All others have their defaults.
+                type: object
+              onDeletion:
+                default: retain
+                description: |-
+                  What happens to the mirror when the resource is deleted. A deletion waits until the mirror
+                  has no read-only topics. Topics always stay.
+                enum:
+                - retain
+                - delete
+                type: string
+              paused:
+                description: Whether the whole mirror is paused. If this is not set, `ottla mirror pause` decides.
+                nullable: true
+                type: boolean
+            required:
+            - cluster
+            - config
+            type: object
+            x-kubernetes-validations:
+            - message: the cluster cannot change
+              rule: self.cluster == oldSelf.cluster
+            - message: config needs bootstrap.servers or source.config.file
+              rule: '''bootstrap.servers'' in self.config || ''source.config.file'' in self.config'
+          status:
+            description: What is known of a mirror.
+            nullable: true
+            properties:
+              conditions:
+                default: []
+                description: Whether the mirror has its settings, and all its topics can be copied.
+                items:
+                  description: What is known of a resource.
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      type: string
+                    message:
+                      description: Why, and what is waited for.
+                      type: string
+                    observedGeneration:
+                      description: The generation of the resource that this is about.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: Why, in one word for programs.
+                      type: string
+                    status:
+                      description: Whether it holds.
+                      enum:
+                      - 'True'
+                      - 'False'
+                      type: string
+                    type:
+                      description: '`Ready`, `Progressing`, `UpgradeFinished` or `Passed`.'
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - observedGeneration
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+              readOnlyTopics:
+                default: 0
+                description: The topics that follow the source.
+                format: int32
+                type: integer
+              writableTopics:
+                default: 0
+                description: The topics that were promoted or failed over.
+                format: int32
+                type: integer
+            type: object
+        required:
+        - spec
+        title: OttlaMirror
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}

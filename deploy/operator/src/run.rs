@@ -19,7 +19,7 @@ use kube::{Api, Client, ResourceExt as _};
 use crate::kubernetes::Kind;
 use crate::names::{CLUSTER, DRILL, MANAGED};
 use crate::reconcile::{self, Failed, Shared, on_error};
-use crate::resources::{OttlaCluster, OttlaDrill, OttlaTopic, OttlaUser};
+use crate::resources::{OttlaCluster, OttlaDrill, OttlaMirror, OttlaTopic, OttlaUser};
 
 /// Changes within this time start one pass.
 const DEBOUNCE: Duration = Duration::from_millis(300);
@@ -73,6 +73,11 @@ pub async fn run(args: RunArgs) -> anyhow::Result<()> {
         passes(scope.controller::<OttlaTopic>(), reconcile::topic, &shared),
         passes(users, reconcile::user, &shared),
         passes(drills, reconcile::drill, &shared),
+        passes(
+            scope.controller::<OttlaMirror>(),
+            reconcile::mirror,
+            &shared
+        ),
     );
     Ok(())
 }

@@ -288,6 +288,41 @@ def drills(story):
     say("a drill runs on its schedule, and leaves its reports; without the setting or the ACL it does not")
 
 
+def mirror(story):
+    """The source is a second secured cluster, and its Secret has the client.properties."""
+    def ready():
+        return story.condition("ottlamirror", "old", "Ready")
+
+    pool = {"name": "n", "replicas": 1, "storage": {"size": "1Gi"}}
+    story.apply({**CLUSTER, "metadata": {"name": "old"}, "spec": {
+        "version": "one", "pools": [pool], "config": NODE_SETTINGS, "volumesOnDeletion": "delete"}})
+    story.wait("the source", lambda: story.is_ready("ottlacluster", "old"))
+    story.run("topic", "create", "moved", user="old-admin")
+    story.run("produce", "moved", user="old-admin", text="one\n")
+    story.apply({"apiVersion": "ottla.io/v1alpha1", "kind": "OttlaMirror", "metadata": {"name": "old"}, "spec": {
+        "cluster": "demo", "onDeletion": "delete", "config": {"source.config.file": "old/client.properties"}}})
+    story.wait("a refusal", lambda: "mirrors.config_dir" in ready()["message"])
+    story.change({"spec": {"config": {"mirrors": {"config_dir": "/mnt/mirrors"}},
+                           "volumes": [{"name": "old", "secret": {"secretName": "old-admin"}}],
+                           "volumeMounts": [{"name": "old", "mountPath": "/mnt/mirrors/old"}]}})
+    story.settled()
+    story.wait("the copy", lambda: ready()["status"] == "True" and story.run(
+        "consume", "moved", "--from-beginning", "--until-end", check=False).stdout == "one\n")
+    story.change({"spec": {"config": {"topics.include": "moved"}}}, "ottlamirror", "old")
+    story.wait("a setting", lambda: "topics.include" in story.run("mirror", "status", "-o", "json"))
+    story.kubectl("delete", "ottlamirror/old", "--wait=false")
+    story.wait("a reason to wait", lambda: "read-only topics" in ready()["message"])
+    story.run("mirror", "promote", "old", "--all")
+    story.wait("the end of the mirror", lambda: not story.names("ottlamirror"))
+    story.run("produce", "moved", text="two\n")
+    story.run("topic", "delete", "moved")
+    story.change({"spec": {"config": {"mirrors": None}, "volumes": None, "volumeMounts": None}})
+    story.settled()
+    story.kubectl("delete", "ottlacluster", "old")
+    story.wait("the end of its volume", lambda: "data-old-1" not in story.names("pvc"))
+    say("a mirror copies a secured cluster, and is deleted after its promotion")
+
+
 def ipv6(story):
     """A cluster whose Service has IPv6. The kubelet has none, so the pod is never scheduled."""
     story.apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "six-nodes"}, "spec": {
@@ -571,7 +606,7 @@ def plain(story):
     say("the plain manifests make a cluster")
 
 
-STEPS = [manifests, first_record, topics_and_users, setting, drills, ipv6, scale, controllers,
+STEPS = [manifests, first_record, topics_and_users, setting, drills, mirror, ipv6, scale, controllers,
          rename, rotate, upgrade, grow, drift, broken, listeners, outside, delete, released, plain]
 
 

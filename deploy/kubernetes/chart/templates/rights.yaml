@@ -15,10 +15,11 @@ metadata:
   {{- end }}
 rules:
   - apiGroups: [ottla.io]
-    resources: [ottlaclusters, ottlatopics, ottlausers, ottladrills]
+    resources: [ottlaclusters, ottlatopics, ottlausers, ottladrills, ottlamirrors]
     verbs: [get, list, watch, patch]
   - apiGroups: [ottla.io]
-    resources: [ottlaclusters/status, ottlatopics/status, ottlausers/status, ottladrills/status]
+    resources: [ottlaclusters/status, ottlatopics/status, ottlausers/status, ottladrills/status,
+      ottlamirrors/status]
     verbs: [patch]
   # Some clusters ask for this right before an object may have an owner.
   - apiGroups: [ottla.io]

@@ -4,6 +4,7 @@
 mod authority;
 mod cluster;
 mod drill;
+mod mirror;
 mod nodes;
 mod steps;
 mod topic;
@@ -18,6 +19,7 @@ use kube::runtime::controller::Action;
 
 pub use cluster::reconcile as cluster;
 pub use drill::reconcile as drill;
+pub use mirror::reconcile as mirror;
 pub use topic::reconcile as topic;
 pub use user::reconcile as user;
 

@@ -5,6 +5,7 @@ mod cluster;
 mod condition;
 mod drill;
 mod listener;
+mod mirror;
 mod topic;
 mod user;
 
@@ -18,16 +19,18 @@ pub use cluster::{
 pub use condition::{Condition, Truth, conditions};
 pub use drill::{OttlaDrill, OttlaDrillSpec};
 pub use listener::{ClientAuth, ListenerStatus, NamedListener, Protocol, SaslMechanism};
+pub use mirror::{OttlaMirror, OttlaMirrorStatus};
 pub use topic::{OttlaTopic, OttlaTopicStatus};
 pub use user::{Authentication, OttlaUser, OttlaUserSpec, OttlaUserStatus, Permission, Quotas};
 
 /// The definitions of all resources.
-fn definitions() -> [CustomResourceDefinition; 4] {
+fn definitions() -> [CustomResourceDefinition; 5] {
     [
         OttlaCluster::crd(),
         OttlaTopic::crd(),
         OttlaUser::crd(),
         OttlaDrill::crd(),
+        OttlaMirror::crd(),
     ]
 }
 
