@@ -4,7 +4,7 @@ use crate::faults::Fault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 42] = [
+const RARE_PATHS: [&str; 50] = [
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",
@@ -19,6 +19,14 @@ const RARE_PATHS: [&str; 42] = [
     "drill: Isolate",
     "drill: another was refused",
     "drill: lease abandoned",
+    "mirror: power lost in a switch, then mirroring",
+    "mirror: power lost in a switch, then promoting",
+    "mirror: power lost in a switch, then promoted",
+    "mirror: power lost in a switch, then failed-over",
+    "mirror: a failover aborted a transaction",
+    "mirror: resumed with loss",
+    "mirror: a recreated topic is copied again",
+    "mirror: an offset was copied",
     "aborted batch skipped",
     "acknowledgement checked on the disks",
     "Produce: NOT_ENOUGH_REPLICAS_AFTER_APPEND",

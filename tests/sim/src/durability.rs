@@ -36,7 +36,11 @@ pub fn sample(run: &Run, id: RecordId) {
         may_lose && **host == run.plan.unreliable
             || is_durable(&run.world.machine(**host).disk, name)
     };
-    let copies = run.plan.brokers.iter().filter(has_it).take(MIN_ISR).count();
+    let brokers = match run.copies.borrow().contains_key(&record.partition) {
+        true => &run.plan.mirror_nodes,
+        false => &run.plan.brokers,
+    };
+    let copies = brokers.iter().filter(has_it).take(MIN_ISR).count();
     trace::count("acknowledgement checked on the disks");
     require!(
         "I7",

@@ -178,19 +178,31 @@ fn keep_down(run: &Run, host: Host, ms: u64) {
 
 /// A busy disk fails between two of its calls, in the middle of a step.
 pub async fn lose_power(run: &Run, hosts: &[Host], down_ms: u64) {
+    let waiting = sleep_ms(pick(&[0, 20, 500]));
+    lose_power_during(run, hosts, (12, down_ms), waiting).await;
+}
+
+/// Each host loses power within so many calls of its disk, or else when `work` ends.
+pub async fn lose_power_during<T>(
+    run: &Run,
+    hosts: &[Host],
+    (calls, down_ms): (u64, u64),
+    work: impl Future<Output = T>,
+) -> T {
     let fail = |host: &Host| {
         keep_down(run, *host, dice::range(0..=down_ms));
         let disk = run.world.machine(*host).disk.clone();
-        disk.lose_power_after(dice::range(0..12));
+        disk.lose_power_after(dice::range(0..calls));
         disk
     };
     let disks: Vec<_> = hosts.iter().map(fail).collect();
-    sleep_ms(pick(&[0, 20, 500])).await;
+    let result = work.await;
     for (host, disk) in hosts.iter().zip(disks) {
         if !disk.is_without_power() {
             run.world.machine(*host).cut_power();
         }
     }
+    result
 }
 
 fn corrupt(run: &Run, host: Host) {

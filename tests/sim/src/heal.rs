@@ -14,9 +14,9 @@ use crate::check::{Partition, TopicKind};
 use crate::clients::admin::{self, REPLICAS};
 use crate::clients::commits::Committer;
 use crate::clients::read::{self, Cursor};
-use crate::clients::{Client, metadata, produce};
+use crate::clients::{Client, metadata, mirror, produce};
 use crate::faults;
-use crate::plan::{DATA_DIR, LOG_DIRS};
+use crate::plan::{DATA_DIR, LOG_DIRS, Workload};
 use crate::run::Run;
 use crate::world::trace::{self, require};
 use crate::world::{dice, os, sleep_ms};
@@ -24,7 +24,7 @@ use crate::world::{dice, os, sleep_ms};
 /// How long each step may take.
 const TIMEOUT_MS: u64 = 90_000;
 /// Long enough for a whole log over the slowest connection.
-const REQUEST_TIMEOUT_MS: u64 = 20_000;
+pub const REQUEST_TIMEOUT_MS: u64 = 20_000;
 /// A scan goes on after errors for so long. It may take longer than a step, and the balancer may
 /// move a leader meanwhile.
 const LEADER_MOVE_MS: u64 = 5_000;
@@ -43,7 +43,7 @@ const BUFFERS: [&str; 4] = [
     "fetch_responses",
 ];
 
-type Check = Result<(), String>;
+pub type Check = Result<(), String>;
 
 pub async fn check(run: &Rc<Run>) {
     trace::note("the faults have ended");
@@ -56,6 +56,9 @@ pub async fn check(run: &Rc<Run>) {
         until("I9", async || is_healed(&mut client).await).await;
     }
     until("I10", async || have_transactions_ended(&mut client).await).await;
+    if run.plan.has(Workload::Mirror) {
+        mirror::finish(&mut client).await;
+    }
     let partitions = run.topics.borrow().live().to_vec();
     for partition in &partitions {
         until("I9", async || takes_records(&mut client, *partition).await).await;
@@ -82,7 +85,10 @@ pub async fn check(run: &Rc<Run>) {
     until("I11", async || has_released(run)).await;
 }
 
-fn holds(mut condition: impl AsyncFnMut() -> bool, otherwise: &str) -> impl AsyncFnMut() -> Check {
+pub fn holds(
+    mut condition: impl AsyncFnMut() -> bool,
+    otherwise: &str,
+) -> impl AsyncFnMut() -> Check {
     async move || {
         condition()
             .await
@@ -91,7 +97,7 @@ fn holds(mut condition: impl AsyncFnMut() -> bool, otherwise: &str) -> impl Asyn
     }
 }
 
-async fn until(invariant: &str, mut check: impl AsyncFnMut() -> Check) {
+pub async fn until(invariant: &str, mut check: impl AsyncFnMut() -> Check) {
     let deadline = os::now() + TIMEOUT_MS;
     while let Err(why) = check().await {
         if os::now() > deadline {
@@ -236,7 +242,7 @@ async fn lead_by_turn(client: &mut Client, turn: usize) -> Check {
     result
 }
 
-async fn read_whole(client: &mut Client, partition: Partition) -> Check {
+pub async fn read_whole(client: &mut Client, partition: Partition) -> Check {
     scan(client, partition, false).await?;
     let delivered = scan(client, partition, true).await?;
     if partition.kind == TopicKind::Compacted {
@@ -244,11 +250,15 @@ async fn read_whole(client: &mut Client, partition: Partition) -> Check {
         if scan(client, partition, true).await? != delivered {
             return Err(format!("the compaction of {partition:?} does not end"));
         }
-        client
-            .run
-            .records
-            .borrow()
-            .check_last_values(partition, &delivered);
+        let run = &client.run;
+        let source = match run.copies.borrow().get(&partition) {
+            None => partition,
+            Some(it) if it.has_own_records() || it.may_lack_tombstones => return Ok(()),
+            // The source may have dropped tombstones early.
+            Some(_) if run.clocks_jumped.get() => return Ok(()),
+            Some(it) => it.source,
+        };
+        run.records.borrow().check_last_values(source, &delivered);
     }
     Ok(())
 }
@@ -309,12 +319,15 @@ async fn has_offset(client: &mut Client, group: &'static str, partition: Partiti
 
 /// The clients are gone, and so are their topics.
 fn has_released(run: &Run) -> Check {
-    let nodes = run.world.machines.len();
+    let nodes = run.plan.nodes().len();
     for machine in &run.world.machines {
         let machine = machine.borrow();
         let process = machine.process.as_ref().ok_or("a node does not run")?;
         let metrics = process.metrics().ok_or("a node has not started")?;
-        if run.plan.brokers.contains(&machine.host) {
+        if [&run.plan.brokers, &run.plan.mirror_nodes]
+            .iter()
+            .any(|it| it.contains(&machine.host))
+        {
             let is_empty =
                 |name: &str| metrics.contains(&format!("{BUFFER_USED}{{buffer=\"{name}\"}} 0\n"));
             if let Some(buffer) = BUFFERS.into_iter().find(|it| !is_empty(it)) {
@@ -330,13 +343,16 @@ fn has_released(run: &Run) -> Check {
             .flat_map(|it| crate::world::files(&machine.disk, it.as_ref()))
             .count();
         let stores = run.plan.config(machine.host).log.dirs.len().max(1);
+        // A client that has lost power leaves its connections until they are idle for long.
+        let mut clients = run.plan.mirror_nodes.clone();
+        clients.retain(|_| !run.plan.mirror_nodes.contains(&machine.host));
         for (what, count, most) in [
             (
                 "connections",
                 run.world
                     .net
                     .lock()
-                    .connections_of(process.interface.process),
+                    .connections_of(process.interface.process, &clients),
                 (CONNECTIONS_PER_NODE + 2 * streams) * nodes,
             ),
             (

@@ -43,10 +43,12 @@ pub enum Workload {
     Upgrade,
     /// Nodes crash or go silent by themselves, on top of all other faults.
     Drills,
+    /// A second cluster copies the topics, and takes them over.
+    Mirror,
 }
 
 /// With the share of the seeds that have it, in percent.
-pub const WORKLOADS: [(Workload, u32); 15] = [
+pub const WORKLOADS: [(Workload, u32); 16] = [
     (Workload::IdempotentProducer, 70),
     (Workload::TransactionalProducer, 70),
     (Workload::UncommittedReader, 50),
@@ -62,6 +64,7 @@ pub const WORKLOADS: [(Workload, u32); 15] = [
     (Workload::QuorumChanges, 15),
     (Workload::Upgrade, 10),
     (Workload::Drills, 20),
+    (Workload::Mirror, 15),
 ];
 
 #[derive(Debug)]
@@ -71,6 +74,8 @@ pub struct Plan {
     pub controllers: Vec<Host>,
     /// A controller that runs, and is no voter at first.
     pub spare_controller: Option<Host>,
+    /// The nodes of the mirror's cluster, each with both roles.
+    pub mirror_nodes: Vec<Host>,
     /// The only machine that may lose data. One more could lose acknowledged records.
     pub unreliable: Host,
     pub workloads: Vec<Workload>,
@@ -130,12 +135,6 @@ impl Plan {
             (controllers.collect(), brokers.collect());
         let changes_quorum = workloads.contains(&Workload::QuorumChanges);
         let last = brokers[brokers.len() - 1];
-        let mut topics = TopicKind::ALL.to_vec();
-        let share = pick(&[25, 50]);
-        topics.retain(|_| percent(share));
-        if topics.iter().all(|it| *it == TopicKind::Recreated) {
-            topics.push(pick(&TopicKind::LASTING));
-        }
         // A quorum of one, or one that is changing, may need every directory that it has.
         let unreliable = dice::range(if changes_quorum || controllers.len() == 1 {
             last..=last
@@ -149,13 +148,16 @@ impl Plan {
             .retain(|it| !(it.loses_data() && changes_quorum && controllers.contains(&unreliable)));
         // Before the upgrade the cluster has the defaults, by which offsets expire in a week.
         faults.retain(|it| *it != Fault::AwayForDays || !workloads.contains(&Workload::Upgrade));
+        let first_free = last + 1 + Host::from(changes_quorum);
+        let mirror_nodes = 3 * Host::from(workloads.contains(&Workload::Mirror));
         Plan {
             spare_controller: changes_quorum.then_some(last + 1),
+            mirror_nodes: (first_free..first_free + mirror_nodes).collect(),
             brokers,
             controllers,
             unreliable,
             workloads,
-            topics,
+            topics: draw_topics(),
             faults,
             duration_ms: dice::range(15_000..45_000),
             fault_interval_ms: pick(&[2_000, 5_000, 10_000]),
@@ -201,16 +203,27 @@ impl Plan {
         }
     }
 
+    /// Of both clusters.
     pub fn machines(&self) -> Vec<Host> {
+        [self.nodes(), self.mirror_nodes.clone()].concat()
+    }
+
+    /// Without the mirror's cluster.
+    pub fn nodes(&self) -> Vec<Host> {
         let all = self.brokers.iter().chain(&self.spare_controller);
         (1..=all.copied().max().unwrap_or_default()).collect()
     }
 
     pub fn config(&self, host: Host) -> NodeConfig {
         let is_spare = self.spare_controller == Some(host);
+        let is_of_mirror = self.mirror_nodes.contains(&host);
+        let (controllers, brokers) = match is_of_mirror {
+            true => (&self.mirror_nodes, &self.mirror_nodes),
+            false => (&self.controllers, &self.brokers),
+        };
         let roles = [
-            ("controller", is_spare || self.controllers.contains(&host)),
-            ("broker", self.brokers.contains(&host)),
+            ("controller", is_spare || controllers.contains(&host)),
+            ("broker", brokers.contains(&host)),
         ];
         let roles: Vec<_> = roles.iter().filter(|it| it.1).map(|it| it.0).collect();
         let ip = address(host);
@@ -218,12 +231,7 @@ impl Plan {
             "[node]\nid = {host}\nroles = {roles:?}\ndata_dir = {DATA_DIR:?}\n\
              [listen]\nclient = \"{ip}:{CLIENT_PORT}\"\ninternal = \"{ip}:{INTERNAL_PORT}\"\n"
         );
-        for id in self
-            .controllers
-            .iter()
-            .copied()
-            .chain(is_spare.then_some(host))
-        {
+        for id in controllers.iter().copied().chain(is_spare.then_some(host)) {
             let _ = writeln!(
                 text,
                 "[[controllers]]\nid = {id}\naddress = \"{}:{INTERNAL_PORT}\"",
@@ -238,13 +246,23 @@ impl Plan {
             let dirs = [DATA_DIR].into_iter().chain(LOG_DIRS);
             config.log.dirs = dirs.map(Into::into).collect();
         }
-        if self.has(Workload::Upgrade) {
+        if self.has(Workload::Upgrade) && !is_of_mirror {
             config.controller.initial_level = LEVEL_NEWEST - 1;
             // That level refuses a broker that has settings of the cluster.
             config.cluster.clear();
         }
         config
     }
+}
+
+fn draw_topics() -> Vec<TopicKind> {
+    let mut topics = TopicKind::ALL.to_vec();
+    let share = pick(&[25, 50]);
+    topics.retain(|_| percent(share));
+    if topics.iter().all(|it| *it == TopicKind::Recreated) {
+        topics.push(pick(&TopicKind::LASTING));
+    }
+    topics
 }
 
 impl Settings {

@@ -7,9 +7,10 @@ use futures::future::{FutureExt as _, LocalBoxFuture, join_all};
 use tokio::task::spawn_local;
 use tracing_subscriber::filter::Targets;
 
-use crate::check::{Commits, Leaders, Records, TopicKind, Topics};
+use crate::check::{Commits, Copies, Leaders, Records, TopicKind, Topics};
 use crate::clients::{
-    Burst, Client, admin, commits, drills, grpc, members, metadata, produce, read, transactions,
+    Burst, Client, admin, commits, drills, grpc, members, metadata, mirror, produce, read,
+    transactions,
 };
 use crate::plan::{Plan, Workload};
 use crate::world::machine::Machine;
@@ -34,6 +35,7 @@ pub struct Run {
     pub records: RefCell<Records>,
     pub commits: RefCell<Commits>,
     pub leaders: RefCell<Leaders>,
+    pub copies: RefCell<Copies>,
     pub burst: Burst,
 }
 
@@ -74,6 +76,7 @@ pub fn simulate(seed: u64, log: Option<Targets>) -> Outcome {
             records: RefCell::default(),
             commits: RefCell::default(),
             leaders: RefCell::default(),
+            copies: RefCell::default(),
             burst: Burst::default(),
         })));
         // A panic is noted as a violation.
@@ -139,6 +142,7 @@ fn start(workload: Workload, number: usize, client: Client) -> LocalBoxFuture<'s
         Workload::Elections => admin::elect(client).boxed_local(),
         Workload::QuorumChanges => admin::change_quorum(client).boxed_local(),
         Workload::Drills => drills::run(client).boxed_local(),
+        Workload::Mirror => mirror::run(client).boxed_local(),
         Workload::Upgrade => grpc::upgrade(client).boxed_local(),
     }
 }

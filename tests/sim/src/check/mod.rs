@@ -2,11 +2,13 @@
 //! here, and a broken invariant ends the run.
 
 mod commits;
+mod copies;
 mod leaders;
 mod records;
 mod topics;
 
 pub use commits::{Commits, Grant, Moment};
+pub use copies::{Copies, Copy};
 pub use leaders::Leaders;
 pub use records::{RecordId, Records, Transaction, TransactionId};
 pub use topics::{Partition, TopicKind, Topics};

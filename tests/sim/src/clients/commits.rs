@@ -165,6 +165,25 @@ impl Committer {
         fresh: Option<Moment>,
     ) -> Result<(), Failure> {
         let node = client.coordinator(&self.coordinator()).await?;
+        let (offset, _) = self.committed(client, partition).await?;
+        let run = &client.run;
+        let fresh = fresh.or(self.fresh.filter(|it| it.0 == node).map(|it| it.1));
+        let fresh = fresh
+            .filter(|_| run.topics.borrow().is_live(partition))
+            .unwrap_or_default();
+        let key = (self.group, partition);
+        run.commits
+            .borrow()
+            .fetched(&mut run.records.borrow_mut(), key, offset, fresh);
+        Ok(())
+    }
+
+    /// The committed offset, and its leader epoch.
+    pub async fn committed(
+        &self,
+        client: &mut Client,
+        partition: Partition,
+    ) -> Result<(i64, i32), Failure> {
         let topics = vec![OffsetFetchTopic {
             name: partition.name(),
             topic_id: partition.id(),
@@ -194,19 +213,7 @@ impl Committer {
             found.error_code,
             &[&UNKNOWN_TOPIC, &[E::UnstableOffsetCommit]],
         )?;
-        let run = &client.run;
-        let fresh = fresh.or(self.fresh.filter(|it| it.0 == node).map(|it| it.1));
-        let fresh = fresh
-            .filter(|_| run.topics.borrow().is_live(partition))
-            .unwrap_or_default();
-        let key = (self.group, partition);
-        run.commits.borrow().fetched(
-            &mut run.records.borrow_mut(),
-            key,
-            found.committed_offset,
-            fresh,
-        );
-        Ok(())
+        Ok((found.committed_offset, found.committed_leader_epoch))
     }
 }
 

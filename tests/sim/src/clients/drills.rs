@@ -51,7 +51,7 @@ async fn begin(client: &Client, drill_id: u64) -> bool {
 async fn inject(client: &Client, drill_id: u64) {
     let kind = dice::pick(&[FaultKind::Crash, FaultKind::Pause, FaultKind::Isolate]);
     let plan = &client.run.plan;
-    let mut victims = dice::shuffled(plan.machines());
+    let mut victims = dice::shuffled(plan.nodes());
     victims.truncate(dice::pick(&[1, 1, 1, 2]));
     let request = InjectFaultRequest {
         drill_id,

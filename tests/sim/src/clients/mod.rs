@@ -9,6 +9,7 @@ pub mod drills;
 pub mod grpc;
 pub mod members;
 pub mod metadata;
+pub mod mirror;
 pub mod produce;
 pub mod read;
 pub mod transactions;
@@ -25,7 +26,7 @@ use ottla_model::ErrorCode as E;
 use crate::check::Partition;
 use crate::plan::CLIENT_HOSTS;
 use crate::run::Run;
-use crate::world::net::Interface;
+use crate::world::net::{Host, Interface};
 use crate::world::{dice, sleep_ms, trace};
 pub use burst::Burst;
 use connection::Connection;
@@ -62,6 +63,8 @@ pub struct Client {
     /// How many requests were sent and not answered.
     pub unanswered: usize,
     pub timeout_ms: u64,
+    /// Those of its cluster.
+    brokers: Vec<Host>,
     interface: Interface,
     connections: BTreeMap<i32, Connection>,
     /// The last known epoch stays when the leader is in doubt.
@@ -75,6 +78,7 @@ impl Client {
             run: Rc::clone(run),
             unanswered: 0,
             timeout_ms: run.plan.request_timeout_ms,
+            brokers: run.plan.brokers.clone(),
             interface: run
                 .world
                 .net
@@ -85,13 +89,21 @@ impl Client {
         }
     }
 
+    /// A client of the mirror's cluster.
+    pub fn of_mirror(run: &Rc<Run>) -> Client {
+        Client {
+            brokers: run.plan.mirror_nodes.clone(),
+            ..Client::new(run)
+        }
+    }
+
     /// Unique in the run.
     pub fn number(&self) -> u64 {
         self.interface.process
     }
 
     pub fn any_broker(&self) -> i32 {
-        dice::pick(&self.run.plan.brokers).into()
+        dice::pick(&self.brokers).into()
     }
 
     /// Pauses, and says whether the workload goes on.

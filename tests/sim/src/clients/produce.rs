@@ -104,7 +104,9 @@ impl Session {
             if batches.is_empty() {
                 return Ok(());
             }
-            if os::now() > deadline || !client.run.topics.borrow().is_live(partition) {
+            let is_live = client.run.topics.borrow().is_live(partition)
+                || client.run.copies.borrow().contains_key(&partition);
+            if os::now() > deadline || !is_live {
                 return Err(Failure::NoResponse);
             }
             client.doubt_leader(partition);
@@ -217,11 +219,17 @@ pub async fn run(mut client: Client) {
 }
 
 pub async fn begin(client: &mut Client) -> Result<Session, Failure> {
+    let session = init(client).await?;
+    (client.run.records.borrow_mut()).granted(session.id, session.epoch);
+    Ok(session)
+}
+
+/// Without the check that the id is new, which holds only within one cluster.
+pub async fn init(client: &mut Client) -> Result<Session, Failure> {
     let response: InitProducerIdResponse = client
         .call(client.any_broker(), 4, InitProducerIdRequest::default())
         .await?;
     expect("InitProducerId", response.error_code, &[&COORDINATOR_MOVED])?;
     let (id, epoch) = (response.producer_id, response.producer_epoch);
-    client.run.records.borrow_mut().granted(id, epoch);
     Ok(Session::new(id, epoch, BY_TOPIC_ID, None))
 }

@@ -13,10 +13,11 @@ use ottla_model::ErrorCode as E;
 use ottla_model::batch::{
     Record, UnpackedBatch, decode_records, next_batch, validate_stored_batch,
 };
+use ottla_model::mirror::PROMOTED_EPOCH;
 
 use super::produce::ID_HEADER;
 use super::{Client, Failure, Leader, expect};
-use crate::check::{Partition, RecordId, Records};
+use crate::check::{Copy, Partition, RecordId, Records, TopicKind};
 use crate::world::dice;
 use crate::world::trace::{self, require};
 
@@ -43,6 +44,10 @@ pub struct Cursor {
     pub position: i64,
     /// The offsets of the records that were delivered.
     pub delivered: Vec<i64>,
+    /// What the partition is in the mirror's cluster, as of the last response.
+    copy: Option<Copy>,
+    /// Whose history the last batch belongs to.
+    origin: Partition,
     /// The last log start that a leader has named.
     start: i64,
     /// The last leader epoch and high watermark.
@@ -56,6 +61,8 @@ impl Cursor {
             is_committed,
             position: 0,
             delivered: Vec::new(),
+            copy: None,
+            origin: partition,
             start: 0,
             seen: (-1, 0),
         }
@@ -100,6 +107,8 @@ impl Cursor {
             expect("Fetch", found.error_code, &[&RETRIABLE, is_trimmed]).map(|()| found)
         };
         let fetched = fetched.await;
+        self.copy = client.run.copies.borrow().get(&partition).copied();
+        let source = self.copy.map_or(partition, |it| it.source);
         if fetched
             .as_ref()
             .is_err_and(|it| *it == Failure::Code(E::OffsetOutOfRange))
@@ -109,14 +118,16 @@ impl Cursor {
                 .run
                 .records
                 .borrow_mut()
-                .log_start(partition, self.position);
+                .log_start(source, self.position);
         }
         let found = fetched.inspect_err(|_| client.doubt_leader(partition))?;
         self.check_bounds(leader, &found);
         self.start = found.log_start_offset;
         let mut history = client.run.records.borrow_mut();
-        history.log_start(partition, found.log_start_offset);
+        history.log_start(source, found.log_start_offset);
         self.consume(&mut history, &found);
+        let mut copies = client.run.copies.borrow_mut();
+        (copies.entry(partition)).and_modify(|it| it.read_to = it.read_to.max(self.position));
         Ok(())
     }
 
@@ -169,6 +180,18 @@ impl Cursor {
                 header.last_offset().0 < limit,
                 "{partition:?} served {header:?} beyond {limit}"
             );
+            let copied = self.copy.filter(|_| header.leader_epoch < PROMOTED_EPOCH);
+            self.origin = copied.map_or(partition, |it| it.source);
+            // A copy skips what its source has deleted, and its own start follows a moment later.
+            let first = if header.is_filler() {
+                header.next_offset()
+            } else {
+                header.base_offset
+            };
+            if copied.is_some() && partition.kind.moves_log_start() && self.position < first.0 {
+                history.log_start(self.origin, first.0);
+                self.position = first.0;
+            }
             history.read_batch(
                 partition,
                 header.base_offset.0,
@@ -192,11 +215,7 @@ impl Cursor {
                     .iter()
                     .for_each(|record| self.deliver(history, record));
             }
-            history.gap(
-                partition,
-                self.position..header.next_offset().0,
-                self.is_committed,
-            );
+            self.skip(history, header.next_offset().0);
             self.position = self.position.max(header.next_offset().0);
         }
     }
@@ -216,15 +235,26 @@ impl Cursor {
         });
         let key = record.key.as_deref().unwrap_or_default();
         history.read(
-            (self.partition, offset),
+            (self.origin, offset),
             id,
             key,
             record.value.as_deref(),
             self.is_committed,
         );
-        history.gap(self.partition, self.position..offset, self.is_committed);
+        self.skip(history, offset);
         self.delivered.push(offset);
         self.position = offset + 1;
+    }
+
+    /// Notes that the reader gets no record from its position up to an offset.
+    fn skip(&self, history: &mut Records, to: i64) {
+        let is_compacted = self.partition.kind == TopicKind::Compacted;
+        let may_differ = self.copy.is_some_and(|it| {
+            it.may_have_aborted && self.is_committed || it.has_own_records() && is_compacted
+        });
+        if self.origin == self.partition || !may_differ {
+            history.gap(self.origin, self.position..to, self.is_committed);
+        }
     }
 }
 

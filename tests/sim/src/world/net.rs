@@ -218,8 +218,10 @@ impl State {
         open.map(|(number, _)| *number).collect()
     }
 
-    pub fn connections_of(&self, process: u64) -> usize {
-        self.open_ends(|it| it.process == process).len()
+    /// Without those to the `ignored` hosts.
+    pub fn connections_of(&self, process: u64, ignored: &[Host]) -> usize {
+        let is_counted = |it: &End| it.process == process && !ignored.contains(&it.peer_host);
+        self.open_ends(is_counted).len()
     }
 
     /// The kernel closes the sockets of a process that has ended.
