@@ -338,3 +338,18 @@ def test_failed_disk(cluster, prometheus):
     second.with_name("unmounted").rename(second)
     cluster.set_log_dirs(node, names)
     prometheus.is_quiet()
+
+
+def test_mirror(cluster, prometheus, start_cluster):
+    """A source is away, and then deletes its topic."""
+    source = start_cluster("--nodes", "1", "--base-port", str(free_ports(2)[0]))
+    source.run("topic", "create", "mirrored")
+    cluster.run("mirror", "create", "old", "--source", source.bootstrap)
+    wait_for("the copy", lambda: "mirrored" in cluster.topics())
+    node = source.kill(source.nodes[0]["id"])
+    prometheus.fires("OttlaMirrorBehind")
+    source.restart_broker(node)
+    source.run("topic", "delete", "mirrored")
+    prometheus.fires("OttlaMirrorStopped")
+    cluster.run("topic", "delete", "mirrored")
+    prometheus.is_quiet()
