@@ -1,16 +1,13 @@
 //! Permissions, users and quotas of a cluster.
 
-use std::time::Duration;
-
-use ottla_model::limits::INTERNAL_MESSAGE_BYTES_MAX;
 use ottla_proto::v1;
 use ottla_proto::v1::access_service_client::AccessServiceClient;
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::failure::Failure;
-use crate::retry::Call;
+use crate::retry::{Call, call_service};
 
 /// The permissions, users and quotas of a cluster. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -21,18 +18,8 @@ pub struct Access {
 /// Calls a method of the service at any broker.
 macro_rules! call {
     ($access:expr, $what:literal, $method:ident, $request:expr) => {{
-        let message = $request;
-        Call::new(&$access.client, $what)
-            .run(|connections, endpoint, limit| {
-                let request = within(limit, message.clone());
-                async move {
-                    let mut client = AccessServiceClient::new(connections.calls(&endpoint)?)
-                        .max_decoding_message_size(INTERNAL_MESSAGE_BYTES_MAX);
-                    let answer = client.$method(request).await;
-                    Ok(answer.map_err(|status| failure(&status))?.into_inner())
-                }
-            })
-            .await
+        let call = Call::new(&$access.client, $what);
+        call_service!(call, AccessServiceClient::$method, $request, failure)
     }};
 }
 
@@ -129,12 +116,6 @@ impl Access {
     ) -> Result<v1::ExplainAccessResponse, ClientError> {
         call!(self, "explaining a permission", explain_access, question)
     }
-}
-
-fn within<T>(limit: Duration, message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    request.set_timeout(limit);
-    request
 }
 
 fn failure(status: &Status) -> Failure {

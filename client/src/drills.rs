@@ -1,15 +1,12 @@
 //! Drills: has nodes of the running cluster fail on purpose.
 
-use std::time::Duration;
-
 use ottla_proto::v1;
 use ottla_proto::v1::drill_service_client::DrillServiceClient;
-use tonic::Request;
 
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::failure::Failure;
-use crate::retry::Call;
+use crate::retry::{Call, call_service};
 
 /// The calls of one drill. Each needs Alter on the cluster. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -20,18 +17,8 @@ pub struct Drill {
 
 macro_rules! call {
     ($call:expr, $method:ident, $request:expr) => {{
-        let message = $request;
-        let attempt = $call.run(|connections, endpoint, limit: Duration| {
-            let mut request = Request::new(message.clone());
-            request.set_timeout(limit);
-            async move {
-                let mut client = DrillServiceClient::new(connections.calls(&endpoint)?);
-                let response = client.$method(request).await;
-                let failure = |status| Failure::of_new_call(&status, "it has no drills");
-                Ok(response.map_err(failure)?.into_inner())
-            }
-        });
-        attempt.await
+        let failure = |status: &_| Failure::of_new_call(status, "it has no drills");
+        call_service!($call, DrillServiceClient::$method, $request, failure)
     }};
 }
 

@@ -1,20 +1,17 @@
 //! Mirrors: topics that brokers copy from another cluster with their offsets.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use ottla_model::error::ApiError;
-use ottla_model::limits::INTERNAL_MESSAGE_BYTES_MAX;
 use ottla_model::{ErrorCode, NodeId};
 use ottla_proto::v1;
 use ottla_proto::v1::mirror_service_client::MirrorServiceClient;
-use tonic::Request;
 
 use crate::admin::BrokerTarget;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::failure::Failure;
-use crate::retry::Call;
+use crate::retry::{Call, call_service};
 
 const MISSING: &str = "it has no mirrors";
 
@@ -27,19 +24,8 @@ pub struct Mirrors {
 
 macro_rules! call {
     ($call:expr, $method:ident, $request:expr) => {{
-        let message = $request;
-        let attempt = $call.run(|connections, endpoint, limit: Duration| {
-            let mut request = Request::new(message.clone());
-            request.set_timeout(limit);
-            async move {
-                let mut client = MirrorServiceClient::new(connections.calls(&endpoint)?)
-                    .max_decoding_message_size(INTERNAL_MESSAGE_BYTES_MAX);
-                let response = client.$method(request).await;
-                let failure = |status| Failure::of_new_call(&status, MISSING);
-                Ok(response.map_err(failure)?.into_inner())
-            }
-        });
-        attempt.await
+        let failure = |status: &_| Failure::of_new_call(status, MISSING);
+        call_service!($call, MirrorServiceClient::$method, $request, failure)
     }};
 }
 

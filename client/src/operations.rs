@@ -1,9 +1,6 @@
 //! Growing, shrinking, upgrading and monitoring a running cluster.
 
-use std::time::Duration;
-
 use ottla_model::NodeId;
-use ottla_model::limits::INTERNAL_MESSAGE_BYTES_MAX;
 use ottla_proto::v1;
 use ottla_proto::v1::operations_service_client::OperationsServiceClient;
 use tonic::Request;
@@ -12,7 +9,7 @@ use crate::admin::BrokerTarget;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::failure::Failure;
-use crate::retry::Call;
+use crate::retry::{Call, call_service};
 
 /// Operations on a running cluster. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -23,21 +20,13 @@ pub struct Operations {
 /// Calls a method of the service at any broker.
 macro_rules! call {
     ($operations:expr, $what:literal, $method:ident, $request:expr) => {{
-        let message = $request;
-        Call::new(&$operations.client, $what)
-            .run(|connections, endpoint, limit: Duration| {
-                let mut request = Request::new(message.clone());
-                request.set_timeout(limit);
-                async move {
-                    let mut client = OperationsServiceClient::new(connections.calls(&endpoint)?)
-                        .max_decoding_message_size(INTERNAL_MESSAGE_BYTES_MAX);
-                    let answer = client.$method(request).await;
-                    Ok(answer
-                        .map_err(|status| Failure::classify(&status))?
-                        .into_inner())
-                }
-            })
-            .await
+        let call = Call::new(&$operations.client, $what);
+        call_service!(
+            call,
+            OperationsServiceClient::$method,
+            $request,
+            Failure::classify
+        )
     }};
 }
 

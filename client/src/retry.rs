@@ -188,6 +188,27 @@ pub(crate) fn is_unknown_topic(code: ErrorCode) -> bool {
     )
 }
 
+/// Makes a [`Call`] with a method of a gRPC client. `$failure` classifies the status of an error.
+macro_rules! call_service {
+    ($call:expr, $service:ident :: $method:ident, $request:expr, $failure:expr) => {{
+        let message = $request;
+        $call
+            .run(|connections, endpoint, limit| {
+                let mut request = tonic::Request::new(message.clone());
+                request.set_timeout(limit);
+                async move {
+                    let limit = ottla_model::limits::INTERNAL_MESSAGE_BYTES_MAX;
+                    let client = $service::new(connections.calls(&endpoint)?);
+                    let mut client = client.max_decoding_message_size(limit);
+                    let response = client.$method(request).await;
+                    Ok(response.map_err(|it| $failure(&it))?.into_inner())
+                }
+            })
+            .await
+    }};
+}
+pub(crate) use call_service;
+
 #[cfg(test)]
 mod tests {
     use super::*;
