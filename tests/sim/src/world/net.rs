@@ -218,10 +218,15 @@ impl State {
         open.map(|(number, _)| *number).collect()
     }
 
-    /// Without those to the `ignored` hosts.
-    pub fn connections_of(&self, process: u64, ignored: &[Host]) -> usize {
-        let is_counted = |it: &End| it.process == process && !ignored.contains(&it.peer_host);
-        self.open_ends(is_counted).len()
+    /// Without the half-open ones to `clients`, whose end was closed without a word.
+    pub fn connections_of(&self, process: u64, clients: &[Host]) -> usize {
+        let is_half_open = |number: &u64| {
+            let peer = &self.ends[&(number ^ 1)];
+            let own = &self.ends[number];
+            clients.contains(&peer.host) && peer.is_closed && !own.got_fin && !own.got_reset
+        };
+        let open = self.open_ends(|it| it.process == process);
+        open.iter().filter(|it| !is_half_open(it)).count()
     }
 
     /// The kernel closes the sockets of a process that has ended.
