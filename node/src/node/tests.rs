@@ -83,6 +83,40 @@ async fn used_node(dir: &Path) -> (Node, Client) {
     (node, client)
 }
 
+/// Another cluster, whose topic the client's cluster has copied.
+async fn mirrored_node(dir: &Path, client: &Client) -> Node {
+    let ports = ports();
+    let node = start(dir, 1, ports, ports[1]).await;
+    connect(ports[0], NewTopic::new("mirrored")).await;
+    let source = (
+        "bootstrap.servers".to_owned(),
+        format!("127.0.0.1:{}", ports[0]),
+    );
+    client
+        .mirrors()
+        .create("old", [source].into())
+        .await
+        .unwrap();
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let mirror = client
+            .mirrors()
+            .describe(None, false)
+            .await
+            .unwrap()
+            .remove(0);
+        if mirror
+            .topics
+            .iter()
+            .any(|it| it.lag.is_some_and(|it| it.ms.is_some()))
+        {
+            return node;
+        }
+        assert!(Instant::now() < deadline, "{mirror:?}");
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
 async fn write(producer: &Producer) {
     let record = ProducerRecord::new("orders", "tea");
     let sent = producer.send(record).await.expect("room");
@@ -122,7 +156,8 @@ fn exported(text: &str) -> BTreeMap<String, (String, Option<String>, String)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_of_metrics_names_what_a_node_exports() {
     let dir = tempfile::tempdir().unwrap();
-    let (node, _client) = used_node(dir.path()).await;
+    let (node, client) = used_node(dir.path()).await;
+    let _source = mirrored_node(&dir.path().join("source"), &client).await;
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md");
     let page = std::fs::read_to_string(path).unwrap();
     let on_page = page.lines().filter(|line| line.starts_with("| `ottla_"));
