@@ -187,7 +187,7 @@ impl Producers {
     /// order. A batch that was passed before has no effect.
     pub fn observe(&mut self, header: &BatchHeader) {
         if header.begins_skip() {
-            self.transactions.forget_open();
+            self.observe_transaction(header);
         }
         if !header.is_idempotent() {
             return;
@@ -198,10 +198,7 @@ impl Producers {
         } else if !header.attributes.is_control() {
             self.pass_barrier();
         }
-        match &mut self.meanwhile {
-            Some(meanwhile) => meanwhile.observe(header),
-            None => self.transactions.observe(header),
-        }
+        self.observe_transaction(header);
         if header.attributes.is_control() {
             return self.observe_marker(header);
         }
@@ -213,6 +210,13 @@ impl Producers {
             timestamp: header.max_timestamp,
         };
         self.remember(header.producer_id, header.producer_epoch, batch);
+    }
+
+    fn observe_transaction(&mut self, header: &BatchHeader) {
+        match &mut self.meanwhile {
+            Some(meanwhile) => meanwhile.observe(header),
+            None => self.transactions.observe(header),
+        }
     }
 
     pub(crate) fn is_past_barrier(&self) -> bool {
@@ -379,6 +383,10 @@ impl Producers {
                     self.by_id.remove(&id);
                 }
             }
+        }
+        // The barrier's own markers may have been cut. The log tells.
+        if self.by_id.is_empty() && (must_reload || self.meanwhile.is_some()) {
+            self.is_past_barrier = false;
         }
         must_reload
     }

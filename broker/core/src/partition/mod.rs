@@ -155,7 +155,10 @@ impl Partition {
             } => self.on_alter_partition_result(now, partition_epoch, result, effects),
             Input::Retain { from } => self.on_retain(now, from, effects),
             Input::Trim(trim) => self.on_trim(now, trim, effects),
-            Input::ProducersReloaded(read) => self.log.producers_reloaded(read, effects),
+            Input::ProducersReloaded(read) => {
+                self.log.producers_reloaded(read, effects);
+                self.maybe_pass_barrier(now, effects);
+            }
             Input::Tick { wall_ms } => self.on_tick(now, wall_ms, effects),
         }
         if self.expiry_due.is_none() && self.log.producer_count() > 0 {

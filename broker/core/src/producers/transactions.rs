@@ -39,6 +39,7 @@ impl Transactions {
         let producer = header.producer_id;
         match header.ends() {
             Some(ending) => self.end(producer, header.base_offset, ending),
+            None if header.begins_skip() => self.forget_open(),
             None if header.attributes.is_transactional() => {
                 self.begin(producer, header.base_offset);
             }
@@ -70,7 +71,7 @@ impl Transactions {
     }
 
     /// Their records are deleted, and their markers may never come.
-    pub(super) fn forget_open(&mut self) {
+    fn forget_open(&mut self) {
         self.open.clear();
         self.by_first.clear();
     }
@@ -146,7 +147,7 @@ impl Transactions {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Meanwhile {
     begun: BTreeSet<ProducerId>,
-    /// The first batch of each transaction, and the markers.
+    /// The first batch of each transaction, the markers, and a mirror's skips.
     headers: Vec<BatchHeader>,
 }
 
@@ -155,6 +156,10 @@ impl Meanwhile {
         let is_new = match header.ends() {
             Some(_) => {
                 self.begun.remove(&header.producer_id);
+                true
+            }
+            None if header.begins_skip() => {
+                self.begun.clear();
                 true
             }
             None => header.attributes.is_transactional() && self.begun.insert(header.producer_id),

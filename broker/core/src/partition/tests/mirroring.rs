@@ -1,6 +1,6 @@
 //! A mirror's leader, and the barrier after which it takes producers.
 
-use ottla_model::batch::{Ending, Marker, next_batch};
+use ottla_model::batch::{Ending, Marker, next_batch, skipped_batches};
 use ottla_model::mirror::PROMOTED_EPOCH;
 
 use super::*;
@@ -156,4 +156,53 @@ fn the_barrier_aborts_open_transactions_even_if_its_leader_fails_halfway() {
     assert_eq!(Vec::from_iter(rest.iter().map(ended)), [aborted(8)]);
     assert_eq!(next.core.barrier_offset(), Some(Offset(2)));
     assert!(next.core.producers().unwrap().is_empty());
+}
+
+/// Has the replica follow a leader whose log ends at `end`, so that it reloads its producers.
+fn truncate_as_follower(replica: &mut Replica, epoch: i32, end: i64) {
+    replica.step(Input::Assignment(assignment(2, epoch, epoch, &[1, 2])));
+    replica.step(Input::LeaderConnected { leader: NodeId(2) });
+    let effects = replica.step(Input::LeaderDiverged {
+        leader_epoch: LeaderEpoch(epoch),
+        epoch: LeaderEpoch(1),
+        end_offset: Offset(end),
+    });
+    assert!(effects.contains(&Effect::ReloadProducers), "{effects:?}");
+}
+
+#[test]
+fn a_leader_that_is_reloading_its_producers_passes_the_barrier_afterwards() {
+    let mut leader = mirror();
+    let log = Vec::from_iter((0..7).map(|it| copy(&mut leader, &producer_batch(7, 0, it, 1))[0]));
+    truncate_as_follower(&mut leader, 2, 1);
+    promote(&mut leader);
+    leader.step(Input::ProducersReloaded(replayed(&log[..1])));
+    let effects = leader.produce_batch(Acks::All, producer_batch(7, 0, 0, 1));
+    assert_eq!(appended(&effects).len(), 1, "it is no duplicate");
+}
+
+#[test]
+fn a_replica_whose_abort_markers_were_truncated_writes_them_again() {
+    let mut leader = mirror();
+    let log = copy(&mut leader, &transactional(7));
+    assert_eq!(appended(&promote(&mut leader)).len(), 1);
+    truncate_as_follower(&mut leader, PROMOTED_EPOCH.0 + 1, 1);
+    leader.step(Input::ProducersReloaded(replayed(&log)));
+    let markers = appended(&leader.step(assigned(Writes::Producers, PROMOTED_EPOCH.0 + 2)));
+    let endings = Vec::from_iter(markers.iter().map(BatchHeader::ends));
+    assert_eq!(endings, [Some(Ending::Aborted)]);
+}
+
+#[test]
+fn a_skip_during_a_reload_of_producers_ends_only_earlier_transactions() {
+    let begin = |producer, at| header(&stamped(&transactional(producer), at, 1));
+    let skip = BatchHeader::decode(&skipped_batches(Offset(2), Offset(9), LeaderEpoch(1))).unwrap();
+    let log = [begin(7, 0), begin(8, 1), skip, begin(8, 9)];
+    for read_to in 1..=log.len() {
+        let (mut read, mut meanwhile) = (replayed(&log[..read_to]), replayed(&log[..1]));
+        meanwhile.begin_reading();
+        log[1..].iter().for_each(|it| meanwhile.observe(it));
+        read.absorb(meanwhile);
+        assert_eq!(Vec::from_iter(read.in_transaction()), [ProducerId(8)]);
+    }
 }
