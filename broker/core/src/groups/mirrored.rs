@@ -20,12 +20,15 @@ impl Groups {
     ) -> GroupOutcome {
         let had_members = self.groups.contains_key(group);
         let known = self.offsets.of(group);
+        // Committed again in time, so that none expires between a switch and its consumer's start.
+        let renew_before = context.wall.0 - context.settings.cluster().offsets_retention_ms / 2;
         offsets.retain(|new| {
             let known = known.and_then(|it| it.get(&new.topic)?.get(&new.partition));
             match known {
                 None => true,
                 // Mirrored offsets have no epoch: the source's mean nothing here.
                 Some(known) if had_members || known.leader_epoch >= 0 => new.offset > known.offset,
+                Some(known) if known.committed_at.0 < renew_before && !only_compares => true,
                 Some(known) => (known.offset, &known.metadata) != (new.offset, &new.metadata),
             }
         });

@@ -248,6 +248,17 @@ fn mirrored_offsets_follow_a_reset_at_the_source() {
 }
 
 #[test]
+fn a_mirrored_offset_that_never_changes_does_not_expire_right_after_a_failover() {
+    let mut coordinator = Coordinator::new(&[("t", 1)]);
+    for _ in 0..7 {
+        take_mirrored(&mut coordinator, 3);
+        coordinator.tick_after(WEEK / 7);
+    }
+    coordinator.tick_after(WEEK / 7);
+    assert_eq!(coordinator.committed(), Some(3));
+}
+
+#[test]
 fn mirrored_offsets_leave_a_group_with_members_alone_and_never_move_it_back() {
     let (mut coordinator, one, _) = pair();
     coordinator.commit(Coordinator::at(&one, 1), 42).unwrap();
