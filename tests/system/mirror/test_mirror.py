@@ -9,7 +9,7 @@ import time
 import urllib.request
 
 import pytest
-from confluent_kafka import KafkaError, KafkaException
+from confluent_kafka import KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
     AlterConfigOpType,
@@ -75,7 +75,7 @@ def kafka(home):
         "listener.name.ssl.ssl.client.auth": "required", "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-512",
         "listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config": f"{SCRAM};",
         "listener.name.sasl_ssl.plain.sasl.jaas.config": f'{PLAIN} user_reader="{PASSWORD}";',
-        "connections.max.reauth.ms": 2_000}
+        "connections.max.reauth.ms": 2_000, "quota.window.num": 2}
     with Kafka(home, listeners=["SSL", "SASL_SSL"], settings=settings) as started:
         yield started
 
@@ -103,6 +103,18 @@ def start(target, kafka, name):
     yield start
     for mirror in started:
         target.attempt("mirror", "pause", mirror.name)
+
+
+def call(address, api, version, **fields):
+    protocol = Protocol(jars(NEWEST) / f"kafka-clients-{NEWEST}.jar")
+    with contextlib.closing(Connection(protocol, int(address.rsplit(":", 1)[1]))) as connection:
+        return connection.call(api, version, **fields)
+
+
+def set_quota(kafka, kind, name, key, value):
+    (result,) = call(kafka.bootstrap, "AlterClientQuotas", 1, Entries=[
+        {"Entity": [{"EntityType": kind, "EntityName": name}], "Ops": [{"Key": key, "Value": value}]}])["Entries"]
+    assert result["ErrorCode"] == "NONE"
 
 
 def acl(kind, name, operation, user="reader", permission="allow"):
@@ -221,8 +233,7 @@ def test_topics_partitions_settings_acls_and_quotas_follow(kafka, target, start,
     kafka.trim(name, 4)
     kafka.call("create_acls", [acl("topic", name, "write", "shop"), acl("topic", name, "write", "*", "deny"),
                                acl("topic", name, "read", "guest", "deny")])
-    run(*kafka.java, "org.apache.kafka.tools.ConfigCommand", "--bootstrap-server", kafka.bootstrap, "--alter", "--user", "shop",
-        "--add-config", "producer_byte_rate=123456")
+    set_quota(kafka, "user", "shop", "producer_byte_rate", 123_456)
     mirror.wait("the changes", lambda: len(mirror.here.partitions(name)) == 3 and mirror.here.range(name) == (
         kafka.range(name)) and setting(mirror.here, name, "retention.ms") == "7200000"
         and "123456" in target.run("quota", "list", "-o", "json"))
@@ -283,13 +294,29 @@ def test_a_promotion_waits_for_the_source_and_loses_nothing(kafka, target, start
     assert mirror.here.values(name)[-1] == "own"
 
 
+def test_pending_offsets_hold_up_only_the_promotion_of_their_topic(kafka, start, name):
+    topics = [name, f"{name}-busy"]
+    for topic in topics:
+        kafka.create(topic)
+        kafka.write(topic, range(10))
+        kafka.commit(topic, topic, 3)
+    mirror = start()
+    mirror.catch_up(kafka, *topics)
+    producer = kafka.producer(name)
+    producer.begin_transaction()
+    with kafka.consumer(topics[1]) as consumer:
+        producer.send_offsets_to_transaction([TopicPartition(topics[1], 0, 7)], consumer.consumer_group_metadata())
+    try:
+        assert mirror.run("promote", "--topic", name)["groups"] == 1
+        assert "UNSTABLE_OFFSET_COMMIT" in mirror.refused("promote", "--all")
+    finally:
+        producer.commit_transaction(TIMEOUT)
+    mirror.run("promote", "--all")
+    assert [mirror.here.committed(it, it).offset for it in topics] == [3, 7]
+
+
 def test_a_commit_of_the_source_can_be_repeated_after_the_promotion(kafka, target, start, name):
     """Flink does that when it starts from a savepoint."""
-    def call(address, api, version, **fields):
-        protocol = Protocol(jars(NEWEST) / f"kafka-clients-{NEWEST}.jar")
-        with contextlib.closing(Connection(protocol, int(address.rsplit(":", 1)[1]))) as connection:
-            return connection.call(api, version, **fields)
-
     def commit(side, value):
         producer = side.producer(name)
         producer.begin_transaction()
@@ -451,6 +478,23 @@ def test_a_bandwidth_limit_gives_a_time_left(kafka, start, name):
     mirror.catch_up(kafka, name)
 
 
+def test_a_quota_at_the_source_is_no_error(kafka, home, start, name):
+    """Kafka's response to a throttled fetch has no partitions."""
+    set_quota(kafka, "client-id", name, "consumer_byte_rate", 500_000)
+    kafka.create(name)
+    kafka.write(name, ["x" * 10_000] * 150, kafka.producer(**{"batch.size": 50_000}))
+    (home / "quota.properties").write_text(f"bootstrap.servers={kafka.bootstrap}\nclient.id={name}\n")
+    mirror, errors = start(source=("--source-config", "quota.properties")), set()
+
+    def has_caught_up():
+        partitions = [it for it in mirror.topic(name).get("partitions", []) if it["end_offset"]]
+        errors.update(it["error"] for it in partitions)
+        return [it["end_offset"] for it in partitions] == [150]
+
+    mirror.wait("the copy", has_caught_up)
+    assert errors == {None}
+
+
 @pytest.mark.parametrize("login", ["mtls", "plain", "scram"])
 def test_a_secured_source_needs_only_read_rights(kafka, target, home, start, name, login):
     kafka.create(name)
@@ -481,6 +525,7 @@ def test_a_secured_source_needs_only_read_rights(kafka, target, home, start, nam
     mirror.wait("the offset", lambda: mirror.here.committed(name, name).offset == 0)
     assert_same(kafka, mirror.here, name)
     assert f"{name}-forbidden: not copied: the mirror's user lacks Read" in "".join(mirror.status()["problems"])
+    assert "lacks Describe on __consumer_offsets" in "".join(mirror.run("promote", "--all")["warnings"])
     files = (it for it in target.data_dir.rglob("*") if "broker" not in it.parts and it.is_file())
     assert not [it for it in files if PASSWORD.encode() in it.read_bytes()]
 

@@ -120,6 +120,29 @@ def test_an_unclean_election_stops_the_topic(cluster, directory):
         assert mirror.here.values("t") == ["kept", "lost"]
 
 
+@pytest.mark.parametrize("state", ["__consumer_offsets", "__transaction_state"])
+def test_a_promotion_needs_every_coordinator_of_the_source(cluster, directory, state):
+    """The other brokers list their groups and transactional ids without an error."""
+    prefix = "offsets.topic" if state == "__consumer_offsets" else "transaction.state.log"
+    settings = {f"{prefix}.num.partitions": 1, f"{prefix}.replication.factor": 1, "transaction.state.log.min.isr": 1}
+    with Kafka(directory, nodes=3, settings=settings) as kafka:
+        kafka.create("t", 1, 3)
+        kafka.write("t", range(10))
+        kafka.producer("id")
+        kafka.commit("g", "t", 3)
+        mirror = Mirror(cluster, "old").create("--source", kafka.bootstrap)
+        mirror.wait("the offset", lambda: mirror.here.committed("g", "t").offset == 3)
+        mirror.run("pause")
+        kafka.commit("g", "t", 7)
+        kafka.kill(coordinator := kafka.partitions(state)[0].leader)
+        wait_for("no coordinator", lambda: kafka.partitions(state)[0].leader < 0)
+        mirror.run("resume")
+        assert f"{state}-0" in mirror.refused("promote", "--all")
+        kafka.start(coordinator)
+        mirror.wait("a promotion", lambda: cluster.attempt("mirror", "promote", "old", "--all").returncode == 0)
+        assert mirror.here.committed("g", "t").offset == 7
+
+
 def test_a_thousand_partitions_are_promoted_within_five_seconds(cluster, directory):
     with Kafka(directory) as kafka:
         topics = [f"t{it}" for it in range(20)]

@@ -1,5 +1,7 @@
 //! The source's groups, and their committed offsets.
 
+use std::collections::BTreeSet;
+
 use ottla_kafka::Text;
 use ottla_kafka::messages::group_admin::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 use ottla_kafka::messages::group_offsets::{
@@ -31,14 +33,21 @@ pub struct SourceGroups {
     pub share_groups: usize,
 }
 
+/// Which offsets to read.
+pub struct OffsetQuery<'a> {
+    pub groups: &'a Filter,
+    pub topics: BTreeSet<&'a str>,
+    /// Whether an offset in an open transaction is an error.
+    pub require_stable: bool,
+}
+
 impl Source {
-    /// The groups of the brokers that the source last listed. With `require_stable`, a group with
-    /// offsets in an open transaction is an error.
-    pub async fn groups(&self, filter: &Filter, require_stable: bool) -> SourceGroups {
+    /// The groups of the brokers that the source last listed, if they have offsets in the topics.
+    pub async fn groups(&self, query: &OffsetQuery<'_>) -> SourceGroups {
         let brokers = self.brokers().into_iter();
         let each = brokers.map(async |broker| {
             let mut found = SourceGroups::default();
-            let read = self.groups_of(broker, filter, require_stable, &mut found);
+            let read = self.groups_of(broker, query, &mut found);
             let error = read.await.err();
             found.errors.extend(error.map(|it| it.to_string()));
             found
@@ -55,15 +64,14 @@ impl Source {
     async fn groups_of(
         &self,
         broker: i32,
-        filter: &Filter,
-        require_stable: bool,
+        query: &OffsetQuery<'_>,
         found: &mut SourceGroups,
     ) -> Result<(), SourceError> {
         let request = ListGroupsRequest::default();
         let (response, _): (ListGroupsResponse, _) = self.call(broker, 0..=5, &request).await?;
         check_code("ListGroups", response.error_code)?;
         let mut listed = response.groups;
-        listed.retain(|it| filter.matches(&it.group_id));
+        listed.retain(|it| query.groups.matches(&it.group_id));
         found.share_groups += listed
             .extract_if(.., |it| it.protocol_type == "share")
             .count();
@@ -80,12 +88,12 @@ impl Source {
                 group_id: first.group_id.clone(),
                 topics: None,
                 groups: groups.collect(),
-                require_stable,
+                require_stable: query.require_stable,
             };
             let (response, version): (OffsetFetchResponse, _) =
                 self.call(broker, 2..=9, &request).await?;
             if version < BATCHED_FROM {
-                found.add(first, response.error_code, &response.topics);
+                found.add(query, first, response.error_code, &response.topics);
                 rest = &rest[1..];
                 continue;
             }
@@ -95,8 +103,8 @@ impl Source {
                     .iter()
                     .find(|it| it.group_id == group.group_id)
                 {
-                    Some(it) => found.add(group, it.error_code, &it.topics),
-                    None => found.add(group, -1, &[]),
+                    Some(it) => found.add(query, group, it.error_code, &it.topics),
+                    None => found.add(query, group, -1, &[]),
                 }
             }
             rest = &rest[some.len()..];
@@ -106,9 +114,16 @@ impl Source {
 }
 
 impl SourceGroups {
-    fn add(&mut self, group: &ListedGroup, code: i16, topics: &[FetchedTopic]) {
+    fn add(
+        &mut self,
+        query: &OffsetQuery<'_>,
+        group: &ListedGroup,
+        code: i16,
+        topics: &[FetchedTopic],
+    ) {
         let name = group.group_id.to_string();
-        let each = || (topics.iter()).flat_map(|it| it.partitions.iter().map(move |at| (it, at)));
+        let topics = topics.iter().filter(|it| query.topics.contains(&*it.name));
+        let each = || (topics.clone()).flat_map(|it| it.partitions.iter().map(move |at| (it, at)));
         let mut codes = each().map(|(_, it)| it.error_code).chain([code]);
         let code = codes.find(|it| *it != 0).unwrap_or(0);
         if let Err(error) = check_code(&format!("OffsetFetch of group '{name}'"), code) {
@@ -125,10 +140,14 @@ impl SourceGroups {
                     metadata,
                 )
             });
+        let offsets: Vec<_> = offsets.collect();
+        if offsets.is_empty() {
+            return;
+        }
         self.groups.push(SourceGroup {
             name,
             has_members: !matches!(&*group.group_state, "" | "Empty" | "Dead"),
-            offsets: offsets.collect(),
+            offsets,
         });
     }
 }

@@ -3,6 +3,7 @@
 
 mod access;
 mod commits;
+mod coordinators;
 mod dial;
 mod groups;
 mod topics;
@@ -23,7 +24,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use dial::{Address, Dialer, Open};
-pub use groups::SourceGroups;
+pub use groups::{OffsetQuery, SourceGroups};
 pub use topics::{At, SourcePartition, SourceTopic, position};
 
 /// The most idle connections to one broker.
@@ -246,9 +247,10 @@ impl Source {
     /// Asks for `Metadata`, and notes the brokers.
     async fn ask_metadata(
         &self,
+        oldest_version: i16,
         request: &MetadataRequest,
     ) -> Result<MetadataResponse, SourceError> {
-        let response: MetadataResponse = self.call_any(4..=12, request).await?;
+        let response: MetadataResponse = self.call_any(oldest_version..=12, request).await?;
         let brokers = response.brokers.iter().filter_map(|it| {
             let (host, port) = (it.host.to_string(), u16::try_from(it.port).ok()?);
             Some((it.node_id, Address { host, port }))

@@ -91,6 +91,15 @@ impl Source {
         &self,
         names: Option<Vec<String>>,
     ) -> Result<BTreeMap<String, SourceTopic>, SourceError> {
+        self.metadata_from(4, names).await
+    }
+
+    /// The same, with at least this version of `Metadata`.
+    pub(super) async fn metadata_from(
+        &self,
+        oldest_version: i16,
+        names: Option<Vec<String>>,
+    ) -> Result<BTreeMap<String, SourceTopic>, SourceError> {
         let topic = |name: String| MetadataRequestTopic {
             name: Some(name.into()),
             ..MetadataRequestTopic::default()
@@ -101,8 +110,8 @@ impl Source {
             allow_auto_topic_creation: false,
             ..MetadataRequest::default()
         };
-        let topics = self.ask_metadata(&request).await?.topics.into_iter();
-        Ok(topics.filter_map(SourceTopic::of).collect())
+        let topics = self.ask_metadata(oldest_version, &request).await?.topics;
+        Ok(topics.into_iter().filter_map(SourceTopic::of).collect())
     }
 
     /// The effective settings of each topic.

@@ -15,7 +15,7 @@ use ottla_kafka::{Id, Text};
 use ottla_model::batch::joined;
 use ottla_model::config::MirrorConfig;
 use ottla_model::{ErrorCode, Instant, Offset};
-use tokio::time::{sleep_until, timeout};
+use tokio::time::{sleep, sleep_until, timeout};
 
 use super::copy::Copy;
 use super::{Link, Moment};
@@ -27,6 +27,8 @@ use crate::partitions::replica::{Waiter, end_of};
 const REPLICATION_WAIT: Duration = Duration::from_millis(500);
 /// How often a fetcher without copies looks for some by itself.
 const IDLE_WAIT: Duration = Duration::from_secs(1);
+/// The longest wait for the source's quota.
+const THROTTLE_MAX: Duration = Duration::from_secs(60);
 /// The first version of `Fetch` in which the source checks the epoch of the last batch.
 const CHECKS_EPOCH_FROM: i16 = 12;
 /// The first one with topic ids instead of names.
@@ -245,6 +247,12 @@ async fn fetch(
         let refused = (response.error_code != 0).then(refused);
         refused.map_or(Ok((response, version)), Err)
     });
+    let throttle_ms = response.as_ref().map_or(0, |(it, _)| it.throttle_time_ms);
+    let throttle = Duration::from_millis(u64::try_from(throttle_ms).unwrap_or(0));
+    // Kafka responds without partitions to a client that has exceeded its quota.
+    if !throttle.is_zero() && response.as_ref().is_ok_and(|(it, _)| it.topics.is_empty()) {
+        return sleep(throttle.min(THROTTLE_MAX)).await;
+    }
     let mut results = BTreeMap::new();
     let version = response.map(|(response, version)| {
         for topic in response.topics {

@@ -14,7 +14,7 @@ use super::sync::CHANGES_AT_ONCE;
 use super::{Filters, Mirror, borrowed, checked};
 use crate::base::Isolation;
 use crate::cluster::decisions::decide;
-use crate::cluster::source::{Source, position};
+use crate::cluster::source::{OffsetQuery, Source, position};
 
 const NEVER_COPIED: &str = "users and their passwords, and the settings of brokers and groups, \
                             are not copied; create the users again";
@@ -83,14 +83,12 @@ impl Mirror<'_> {
             BTreeMap::new()
         });
         let topics = measured(source, &mut survey, &sizes).await;
-        let groups = source.groups(&filters.groups, false).await;
-        let is_copied = |name: &str| {
-            topics
-                .binary_search_by(|it| it.name.as_str().cmp(name))
-                .is_ok()
+        let query = OffsetQuery {
+            groups: &filters.groups,
+            topics: topics.iter().map(|it| it.name.as_str()).collect(),
+            require_stable: false,
         };
-        let copied = groups.groups.iter();
-        let copied = copied.filter(|it| it.offsets.iter().any(|(topic, ..)| is_copied(topic)));
+        let groups = source.groups(&query).await;
         let (access, of_access) = survey::access(source, config, &Access::default()).await;
         let acls = access
             .rules
@@ -120,7 +118,7 @@ impl Mirror<'_> {
         Ok(Checked {
             source_cluster: source.cluster_id().await?,
             brokers: source.brokers().len(),
-            groups: copied.count(),
+            groups: groups.groups.len(),
             acls,
             quotas: access.quotas.iter().count(),
             problems: [problems, groups.errors].concat(),

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::status::Progress;
 use super::{Filters, some_of, state_of};
 use crate::base::Caller;
-use crate::cluster::source::{Source, SourceGroups};
+use crate::cluster::source::{OffsetQuery, Source, SourceGroups};
 use crate::coordinators::Machine as _;
 use crate::service::{Broker, coordinator, groups};
 
@@ -61,14 +61,14 @@ pub(super) async fn sync(
 ) -> Synced {
     let mut synced = Synced::default();
     let read = async {
-        let filter = Filters::of(request.config)?.groups;
+        let query = OffsetQuery {
+            groups: &Filters::of(request.config)?.groups,
+            topics: request.topics.iter().map(|it| it.name.as_str()).collect(),
+            require_stable: request.mode == OffsetSync::Final,
+        };
         // Lists the source's brokers anew.
         source.cluster_id().await?;
-        Ok::<_, ApiError>(
-            source
-                .groups(&filter, request.mode == OffsetSync::Final)
-                .await,
-        )
+        Ok::<_, ApiError>(source.groups(&query).await)
     };
     let commits = match read.await {
         Ok(read) => limited(read, &request, &mut synced),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_access::{Permission, Resource, Rule};
+use ottla_broker_core::groups::Groups;
 use ottla_broker_core::mirror::{SourceEnd, check_still, is_complete};
 use ottla_metadata::{MetadataImage, MirrorImage, TopicImage};
 use ottla_model::error::ApiError;
@@ -16,6 +17,7 @@ use super::status::{Progress, TopicStatus, gather};
 use super::{Mirror, commits, find, groups, refusal, some_of, state_of, sync};
 use crate::base::Isolation;
 use crate::cluster::source::{Source, position};
+use crate::coordinators::{Coordinator, Machine as _};
 use crate::service::lookup::shown;
 
 const POLL: Duration = Duration::from_millis(50);
@@ -74,11 +76,8 @@ impl Mirror<'_> {
                 return Err(not_promoted(refusal("the mirror is paused".to_owned())));
             }
             self.step(&topics, Transition::BeginPromotion).await?;
-            let prepared = self
-                .prepare(mirror, &names_of(&topics), &mut switched)
-                .await;
-            let promoted = match prepared {
-                Ok(()) => self.step(&topics, Transition::Promote).await,
+            let promoted = match self.prepare(mirror, &names_of(&topics)).await {
+                Ok(it) => self.step(&topics, Transition::Promote).await.map(|()| it),
                 Err(error) => Err(not_promoted(error)),
             };
             if promoted.is_err() {
@@ -87,7 +86,7 @@ impl Mirror<'_> {
                 // Otherwise the broker that syncs the mirror does it.
                 let _ = later.step(&topics, Transition::CancelPromotion).await;
             }
-            promoted?;
+            switched = promoted?;
             self.audit(format_args!("promoted {}", names_of(&topics).join(", ")));
         }
         switched.topics = self.after_barrier(&all).await?;
@@ -98,12 +97,7 @@ impl Mirror<'_> {
     }
 
     /// Waits until this cluster has all records and offsets of a source that stands still.
-    async fn prepare(
-        &self,
-        mirror: &MirrorImage,
-        names: &[String],
-        switched: &mut Switched,
-    ) -> Result<(), ApiError> {
+    async fn prepare(&self, mirror: &MirrorImage, names: &[String]) -> Result<Switched, ApiError> {
         let left = self.deadline.saturating_duration_since(Instant::now());
         let deadline = self.deadline - BARRIER_TIME.min(left / 4);
         let this = Mirror { deadline, ..*self };
@@ -132,21 +126,8 @@ impl Mirror<'_> {
             progress: &progress,
             mode: OffsetSync::Final,
         };
-        let synced = this.timely(retried(|| async {
-            let synced = groups::sync(self.broker, &source, &image, request()).await;
-            match (synced.errors.first(), synced.active_here()) {
-                (Some(error), _) => Err(refusal(format!("cannot copy offsets: {error}"))),
-                (_, Some(active)) => {
-                    Err(refusal(format!("{active}; stop them until the promotion")))
-                }
-                (None, None) => Ok(synced),
-            }
-        }));
-        let synced = synced.await?;
-        let commits = retried(|| commits::sync(self.broker, &source, mirror.config.commits_max));
-        let failed =
-            |it: ApiError| refusal(format!("cannot copy transactional ids: {}", it.message));
-        this.timely(commits).await.map_err(failed)?;
+        let syncing = retried(|| self.sync_coordinators(&source, &image, request()));
+        let mut switched = this.timely(syncing).await?;
         let after = this.timely(source_ends(&source, &topics)).await?;
         check_all_still(&image, &before, &after)?;
         if Instant::now() < quiet {
@@ -154,18 +135,46 @@ impl Mirror<'_> {
                 "the timeout is shorter than promotion.quiet.ms".to_owned(),
             ));
         }
-        (switched.groups, switched.warnings) = (synced.groups.len(), findings.problems);
-        switched
-            .warnings
-            .extend(denials(&image, self.name, &topics));
+        let denials = Vec::from_iter(denials(&image, self.name, &topics));
+        switched.warnings = [findings.problems, denials, switched.warnings].concat();
+        Ok(switched)
+    }
+
+    /// Copies group offsets and the commits of transactional ids for the last time.
+    async fn sync_coordinators(
+        &self,
+        source: &Source,
+        image: &MetadataImage,
+        request: groups::Request<'_>,
+    ) -> Result<Switched, ApiError> {
+        let commits_max = request.config.commits_max;
+        let coordinators = source.coordinators(&[Groups::TOPIC, Coordinator::TOPIC]);
+        let coordinators = coordinators.await?;
+        let synced = groups::sync(self.broker, source, image, request).await;
+        if let Some(error) = synced.errors.first() {
+            return Err(refusal(format!("cannot copy offsets: {error}")));
+        }
+        if let Some(active) = synced.active_here() {
+            return Err(refusal(format!("{active}; stop them until the promotion")));
+        }
+        let copied = commits::sync(self.broker, source, commits_max).await;
+        copied.map_err(|it| refusal(format!("cannot copy transactional ids: {}", it.message)))?;
+        source.confirm_coordinators(&coordinators).await?;
+        let mut warnings = Vec::from_iter(coordinators.unchecked.map(|why| {
+            format!("cannot tell whether all coordinators of the source were available: {why}")
+        }));
         if !synced.active_at_source.is_empty() {
-            switched.warnings.push(format!(
+            warnings.push(format!(
                 "these groups still have members at the source, whose later commits are not \
                  copied: {}",
                 some_of(synced.active_at_source.into_iter().collect())
             ));
         }
-        Ok(())
+        Ok(Switched {
+            topics: Vec::new(),
+            groups: synced.groups.len(),
+            warnings,
+        })
     }
 
     async fn wait_for_copies(
