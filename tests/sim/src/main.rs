@@ -20,6 +20,7 @@ use clap::{Args, Parser, value_parser};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 
 use batch::Batch;
+use plan::{Plan, Workload};
 
 /// Simulates a whole cluster. The same seed gives the same run.
 #[derive(Debug, Parser)]
@@ -49,6 +50,9 @@ struct RunArgs {
     /// How many seeds to run.
     #[arg(long, default_value_t = 100, conflicts_with = "seeds", value_parser = value_parser!(u64).range(1..1 << 63))]
     count: u64,
+    /// Skips the seeds that lack this workload; they do not count.
+    #[arg(long, conflicts_with = "seeds")]
+    workload: Option<Workload>,
     /// Begins no seed after so many seconds.
     #[arg(long, value_parser = value_parser!(u64).range(1..))]
     seconds: Option<u64>,
@@ -104,6 +108,11 @@ fn with_default(changes: Option<Targets>) -> Targets {
         .with_targets(changes)
 }
 
+fn has(seed: u64, workload: Workload) -> bool {
+    world::dice::seed(seed);
+    Plan::draw().has(workload)
+}
+
 fn run_batch(args: RunArgs) -> bool {
     let jobs = args.jobs.or(std::thread::available_parallelism().ok());
     let batch = Batch {
@@ -115,7 +124,8 @@ fn run_batch(args: RunArgs) -> bool {
     let summary = if args.seeds.is_empty() {
         let from = args.from.unwrap_or_else(|| rand::random_range(0..1 << 48));
         println!("seeds from {from}");
-        batch.run(from..from + args.count)
+        let seeds = (from..).filter(|seed| args.workload.is_none_or(|it| has(*seed, it)));
+        batch.run(seeds.take(usize::try_from(args.count).unwrap_or(usize::MAX)))
     } else {
         batch.run(args.seeds.into_iter())
     };

@@ -22,7 +22,7 @@ pub const DATA_DIR: &str = "/data";
 /// The further log directories of a broker that has several.
 pub const LOG_DIRS: [&str; 2] = ["/data/disk-1", "/data/disk-2"];
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Workload {
     IdempotentProducer,
     TransactionalProducer,
