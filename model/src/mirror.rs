@@ -210,9 +210,11 @@ impl Findings {
             (&mut self.problems, other.problems),
             (&mut self.notes, other.notes),
         ] {
-            own.extend(more);
-            own.dedup();
-            own.truncate(100);
+            for sentence in more {
+                if own.len() < 100 && !own.contains(&sentence) {
+                    own.push(sentence);
+                }
+            }
         }
         self.lacks_offsets |= other.lacks_offsets;
     }
@@ -258,8 +260,10 @@ pub enum OffsetSync {
 /// What became of a group's offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupOutcome {
-    /// This cluster has them, or later ones of its own consumers.
+    /// This cluster has them.
     Synced,
+    /// The same, except where its own consumers have committed later ones.
+    Ahead,
     /// Only for [`OffsetSync::Compare`].
     Differs,
     /// The group has members in this cluster, and is left alone.

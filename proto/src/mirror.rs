@@ -246,6 +246,7 @@ pub fn outcome_wire(outcome: GroupOutcome) -> Outcome {
     Outcome {
         differs: outcome == GroupOutcome::Differs,
         has_members: outcome == GroupOutcome::HasMembers,
+        is_ahead: outcome == GroupOutcome::Ahead,
         error_code: match outcome {
             GroupOutcome::Failed(code) => code.number().into(),
             _ => 0,
@@ -258,6 +259,7 @@ pub fn outcome(wire: Outcome) -> GroupOutcome {
     match wire.error_code {
         0 if wire.differs => GroupOutcome::Differs,
         0 if wire.has_members => GroupOutcome::HasMembers,
+        0 if wire.is_ahead => GroupOutcome::Ahead,
         0 => GroupOutcome::Synced,
         _ => GroupOutcome::Failed(
             code.and_then(ErrorCode::from_number)

@@ -438,8 +438,8 @@ async fn change(client: &Client, path: &[&str], request: &Request) -> Result<Ans
             transactions::abort(client, id, form).await?;
             transactions::path(id)
         }
-        ["mirrors", name, "pause"] => mirrors::set_paused(client, name, true).await?,
-        ["mirrors", name, "resume"] => mirrors::set_paused(client, name, false).await?,
+        ["mirrors", name, "pause"] => mirrors::set_paused(client, name, form, true).await?,
+        ["mirrors", name, "resume"] => mirrors::set_paused(client, name, form, false).await?,
         ["reassignments", "cancel"] => {
             reassignments::cancel(client, form).await?;
             "/reassignments".to_owned()

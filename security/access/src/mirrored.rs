@@ -1,4 +1,5 @@
-//! Which ACLs and quotas a mirror takes from its source. It changes only those that it has added.
+//! Which ACLs and quotas a mirror takes from its source. It changes only those that it has added or
+//! adopted.
 
 use std::collections::BTreeSet;
 
@@ -18,21 +19,23 @@ impl Rule {
 impl Access {
     /// The changes of this state for a mirror that has `copied` so far. Additions come first. ACLs
     /// whose pattern `is_released` belong to this cluster now, and their principals keep their ACLs
-    /// for groups and transactional ids.
+    /// for groups and transactional ids. One that both clusters have is adopted if its pattern
+    /// `is_mirrored`: an earlier mirror may have left it.
     pub fn changes_from_source(
         &self,
         copied: &Access,
         source: &Access,
         is_released: impl Fn(&Pattern) -> bool,
+        is_mirrored: impl Fn(&Pattern) -> bool,
     ) -> Vec<AccessChange> {
         let added = source.changes().filter(|change| match change {
             _ if copied.has(change) => false,
-            AccessChange::AddRule(rule) => {
-                !self.has(change) && !rule.is_write_fence() && !is_released(&rule.pattern)
-            }
+            AccessChange::AddRule(rule) if rule.is_write_fence() => false,
+            AccessChange::AddRule(rule) if self.has(change) => is_mirrored(&rule.pattern),
+            AccessChange::AddRule(rule) => !is_released(&rule.pattern),
             AccessChange::SetLimit { entity, key, .. } => {
                 let own = self.quotas.get(entity, *key);
-                own.is_none() || own == copied.quotas.get(entity, *key)
+                own.is_none() || self.has(change) || own == copied.quotas.get(entity, *key)
             }
             _ => false,
         });
@@ -51,6 +54,26 @@ impl Access {
         });
         let removed = removed.chain(unset).filter(|it| source.has(it));
         added.chain(removed).collect()
+    }
+
+    /// What differs from the source and stays so, in words: this cluster's own ACLs whose pattern
+    /// `is_mirrored`, and its own values of the source's quotas.
+    pub fn differences_from_source(
+        &self,
+        copied: &Access,
+        source: &Access,
+        is_mirrored: impl Fn(&Pattern) -> bool,
+    ) -> Vec<String> {
+        let own = self.changes();
+        let own = own.filter(|it| !copied.has(it) && !source.has(it));
+        let each = own.filter_map(|change| match change {
+            AccessChange::AddRule(rule) => is_mirrored(&rule.pattern).then(|| format!("'{rule}'")),
+            AccessChange::SetLimit { entity, key, .. } => {
+                (source.quotas.get(&entity, key)).map(|_| format!("{} of {entity}", key.name()))
+            }
+            _ => None,
+        });
+        each.collect()
     }
 }
 
@@ -90,12 +113,35 @@ mod tests {
         copied: &[AccessChange],
         source: &[AccessChange],
     ) -> Vec<AccessChange> {
-        let [local, copied, source] = [local, copied, source].map(|changes| {
-            let mut access = Access::default();
-            changes.iter().for_each(|it| access.apply(it));
-            access
-        });
-        local.changes_from_source(&copied, &source, |it| it.name == "promoted")
+        let [local, copied, source] = [local, copied, source].map(state);
+        local.changes_from_source(&copied, &source, |it| it.name == "promoted", is_mirrored)
+    }
+
+    fn state(changes: &[AccessChange]) -> Access {
+        let mut access = Access::default();
+        changes.iter().for_each(|it| access.apply(it));
+        access
+    }
+
+    fn is_mirrored(pattern: &Pattern) -> bool {
+        pattern.name.starts_with("mirrored")
+    }
+
+    #[test]
+    fn what_an_earlier_mirror_has_left_is_adopted_or_reported() {
+        let source = [allow("mirrored"), quota(1.0)];
+        assert_eq!(changes(&source, &[], &source), source);
+
+        let local = [
+            allow("mirrored"),
+            allow("mirrored-2"),
+            allow("own"),
+            quota(5.0),
+        ];
+        let found =
+            state(&local).differences_from_source(&state(&[]), &state(&source), is_mirrored);
+        assert_eq!(found.len(), 2, "{found:?}");
+        assert!(found[0].contains("mirrored-2") && found[1].contains("producer_byte_rate"));
     }
 
     #[test]

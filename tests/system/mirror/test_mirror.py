@@ -1,6 +1,7 @@
 """Mirrors of one node of Apache Kafka, into one cluster. Each test has its own mirror and topics."""
 
 import contextlib
+import copy
 import json
 import os
 import re
@@ -12,6 +13,7 @@ import pytest
 from confluent_kafka import KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
+    AclBindingFilter,
     AlterConfigOpType,
     ConfigEntry,
     ConfigResource,
@@ -243,6 +245,40 @@ def test_topics_partitions_settings_acls_and_quotas_follow(kafka, target, start,
     assert "User:guest" in mirror.run("promote", "--all")["warnings"][0]
 
 
+def test_acls_of_an_earlier_mirror_follow_or_are_reported(kafka, target, start, name):
+    kafka.create(name)
+    kafka.call("create_acls", [acl("topic", name, "read", "leaving")])
+    for user in ("leaving", "left"):
+        target.run("acl", "add", "--allow", f"User:{user}", "--operation", "read", "--topic", name)
+    mirror = start()
+    mirror.wait("a note", lambda: "User:left " in "".join(mirror.status()["notes"]))
+    kafka.call("delete_acls", [AclBindingFilter("topic", name, "literal", None, None, "any", "any")])
+    mirror.wait("the revocation", lambda: "User:leaving" not in target.run("acl", "list"))
+    assert "User:left " in "".join(mirror.run("promote", "--all")["warnings"])
+
+
+def test_promoting_all_takes_the_newest_topics_and_needs_one(kafka, target, start, name):
+    kafka.create(name)
+    target.run("topic", "create", name)
+    mirror = start("--config", "mirror.metadata.refresh.interval.ms=600000")
+    assert "another topic of that name" in mirror.refused("promote", "--all")
+    kafka.create(f"{name}-new")
+    kafka.write(f"{name}-new", ["late"])
+    assert [it["name"] for it in mirror.run("promote", "--all")["topics"]] == [f"{name}-new"]
+    assert mirror.here.values(f"{name}-new") == ["late"]
+
+
+def test_a_promotion_names_groups_that_are_ahead_here(kafka, start, name):
+    kafka.create(name)
+    kafka.write(name, range(10))
+    kafka.commit(name, name, 2)
+    mirror = start()
+    mirror.catch_up(kafka, name)
+    mirror.here.commit(name, name, 9, epoch=0)
+    assert f"only as a trial: {name}" in "".join(mirror.run("promote", "--all")["warnings"])
+    assert mirror.here.committed(name, name).offset == 9
+
+
 def test_group_offsets_lose_their_epoch_and_stay_within_the_copy(kafka, start, name):
     kafka.create(name)
     kafka.write(name, range(10))
@@ -394,7 +430,10 @@ def test_a_resumed_mirror_keeps_its_records_and_stops_if_it_was_overtaken(kafka,
         kafka.write(name, range(5))
     mirror.catch_up(kafka, name)
     assert_same(kafka, mirror.here, name)
-    mirror.run("pause", "--topic", name)
+    urllib.request.urlopen(urllib.request.Request(
+        f"http://{target.nodes[0]['client']}/api/v1/mirrors/{name}/pause", json.dumps({"topic": name}).encode(),
+        {"Content-Type": "application/json"})).close()
+    assert not mirror.status()["paused"]
     mirror.wait("the pause", lambda: all("paused" in run(
         target.ottla, "mirror", "status", name, "--bootstrap", it["client"]) for it in target.nodes))
     kafka.write(name, range(20))
@@ -435,7 +474,7 @@ def test_a_start_may_be_within_a_batch(kafka, start, name):
     mirror.catch_up(kafka, name, f"{name}-trimmed")
     mirror.wait("the starts", lambda: [mirror.here.range(it)[0] for it in (name, f"{name}-trimmed")] == [6, 8])
     assert mirror.here.values(name) == ["6", "7", "8", "9"]
-    assert mirror.run("verify")["equal"]
+    assert [it["records"] for it in mirror.run("verify")["topics"]] == [4, 2]
 
 
 def test_a_topic_that_was_created_again_is_another(kafka, target, start, name):
@@ -528,6 +567,32 @@ def test_a_secured_source_needs_only_read_rights(kafka, target, home, start, nam
     assert "lacks Describe on __consumer_offsets" in "".join(mirror.run("promote", "--all")["warnings"])
     files = (it for it in target.data_dir.rglob("*") if "broker" not in it.parts and it.is_file())
     assert not [it for it in files if PASSWORD.encode() in it.read_bytes()]
+
+
+def test_a_revoked_topic_is_a_problem_also_for_who_may_not_see_it(start_cluster, directory, monkeypatch, name):
+    """Both clusters are secured, each with its own CA."""
+    monkeypatch.setenv("OTTLA_MIRROR_CONFIG_DIR", str(directory))
+    source, target = (start_cluster("--nodes", "1", "--secure", "--base-port", str(free_ports(2)[0])) for _ in range(2))
+    source.run("topic", "create", "payroll")
+    source.run("user", "add", "reader", input=PASSWORD)
+    source.run("acl", "add", "--allow", "User:reader", "--operation", "all", "--topic", "payroll")
+    (directory / "source.properties").write_text("\n".join([
+        f"bootstrap.servers={source.bootstrap}", "security.protocol=SASL_SSL", "sasl.mechanism=SCRAM-SHA-512",
+        f'sasl.jaas.config={SCRAM} username="reader" password="{PASSWORD}";', "ssl.truststore.type=PEM",
+        f"ssl.truststore.location={source.data_dir}/certs/admin/ca.crt"]))
+    mirror = Mirror(target, name).create("--source-config", "source.properties")
+    mirror.wait("the topic", lambda: "caught up" in target.attempt("mirror", "status").stdout)
+
+    target.run("acl", "add", "--allow", "User:monitor", "--operation", "describe", "--cluster")
+    target.local("certs", "user", target.data_dir / "certs", "monitor")
+    monitor = copy.copy(target)
+    monitor.client_config = str(target.data_dir / "certs/monitor/client.toml")
+    assert "some topics are not shown" in monitor.run("mirror", "status")
+
+    source.run("acl", "add", "--deny", "User:reader", "--operation", "all", "--topic", "payroll")
+    mirror.wait("a problem", lambda: "lacks Describe" in "".join(mirror.status()["problems"]))
+    seen = monitor.attempt("mirror", "status")
+    assert seen.returncode == 3 and "payroll" not in seen.stdout
 
 
 def test_a_source_that_lost_records_or_is_another_cluster_stops_the_mirror(target, directory, name):

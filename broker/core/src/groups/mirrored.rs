@@ -22,18 +22,24 @@ impl Groups {
         let known = self.offsets.of(group);
         // Committed again in time, so that none expires between a switch and its consumer's start.
         let renew_before = context.wall.0 - context.settings.cluster().offsets_retention_ms / 2;
+        let mut outcome = GroupOutcome::Synced;
         offsets.retain(|new| {
             let known = known.and_then(|it| it.get(&new.topic)?.get(&new.partition));
             match known {
                 None => true,
                 // Mirrored offsets have no epoch: the source's mean nothing here.
-                Some(known) if had_members || known.leader_epoch >= 0 => new.offset > known.offset,
+                Some(known) if had_members || known.leader_epoch >= 0 => {
+                    if new.offset < known.offset {
+                        outcome = GroupOutcome::Ahead;
+                    }
+                    new.offset > known.offset
+                }
                 Some(known) if known.committed_at.0 < renew_before && !only_compares => true,
                 Some(known) => (known.offset, &known.metadata) != (new.offset, &new.metadata),
             }
         });
         if offsets.is_empty() {
-            return GroupOutcome::Synced;
+            return outcome;
         }
         let at = MemberRef {
             group: group.clone(),
@@ -50,6 +56,6 @@ impl Groups {
         }
         let mut results = self.commit(context, &commit, effects).into_iter();
         let failed = results.find_map(Result::err);
-        failed.map_or(GroupOutcome::Synced, GroupOutcome::Failed)
+        failed.map_or(outcome, GroupOutcome::Failed)
     }
 }

@@ -4,6 +4,7 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_model::batch::{BatchHeader, Ending, Record, decode_records, next_batch};
@@ -102,6 +103,8 @@ pub struct Verdict {
 #[derive(Debug)]
 pub struct Comparison {
     is_compacted: bool,
+    /// A batch may begin before it, with records that are deleted.
+    start: Offset,
     /// Later batches can only replace values.
     end: Offset,
     /// By the hash of a key: the offset of each side's value, if the other side lacks it and no
@@ -111,9 +114,10 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    pub fn new(is_compacted: bool, end: Offset) -> Comparison {
+    pub fn new(is_compacted: bool, Range { start, end }: Range<Offset>) -> Comparison {
         Comparison {
             is_compacted,
+            start,
             end,
             unmatched: BTreeMap::new(),
             verdict: Verdict::default(),
@@ -193,7 +197,9 @@ impl Comparison {
                 return self.differ(at, format_args!("only {side} has aborted the transaction"));
             }
             [Some(_), Some(_)] if header.attributes.is_control() => return,
-            [Some(source), Some(local)] if is_identical(&source.bytes, &local.bytes) => {
+            [Some(source), Some(local)]
+                if at >= self.start && is_identical(&source.bytes, &local.bytes) =>
+            {
                 self.verdict.records += u64::from(header.record_count.unsigned_abs());
                 return self.replace(source);
             }
@@ -214,7 +220,7 @@ impl Comparison {
                 by_offset.entry(offset).or_default()[side] = Some(record);
             }
         }
-        for (offset, records) in by_offset {
+        for (offset, records) in by_offset.split_off(&self.start) {
             self.compare_records(offset, &records, is_aborted);
         }
     }

@@ -240,7 +240,7 @@ fn differences(is_compacted: bool, sides: [&[Bytes]; 2]) -> Vec<String> {
         is_aborted: false,
     };
     let mut queues: [VecDeque<_>; 2] = sides.map(|it| it.iter().map(side).collect());
-    let mut comparison = Comparison::new(is_compacted, Offset(100));
+    let mut comparison = Comparison::new(is_compacted, Offset(0)..Offset(100));
     comparison.advance(&mut queues, [false; 2]).unwrap();
     comparison.finish().examples
 }

@@ -201,9 +201,8 @@ async fn open(to: &Address, properties: Properties) -> Result<(Open, MetadataRes
     let client_id = properties.client_id.as_deref().unwrap_or(CLIENT_ID);
     let hinted = |hint: &'static str| {
         move |error| match error {
-            CallError::Io(_) | CallError::NotKafka | CallError::Unsupported(_) => {
-                format!("{error}; {hint}")
-            }
+            CallError::Io(_) | CallError::NotKafka => format!("{error}; {hint}"),
+            CallError::Unsupported(_) => format!("{hint} ({error})"),
             other => other.to_string(),
         }
     };

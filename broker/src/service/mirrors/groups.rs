@@ -41,6 +41,8 @@ pub struct Synced {
     pub differing: BTreeSet<String>,
     /// They have members here, and were left alone.
     pub active_here: BTreeSet<String>,
+    /// They have consumed further here.
+    pub ahead_here: BTreeSet<String>,
     pub active_at_source: BTreeSet<String>,
     pub errors: Vec<String>,
 }
@@ -97,6 +99,7 @@ pub(super) async fn sync(
         let group = commit.group.clone();
         match outcome {
             GroupOutcome::Synced => {}
+            GroupOutcome::Ahead => _ = synced.ahead_here.insert(group),
             GroupOutcome::Differs => _ = synced.differing.insert(group),
             GroupOutcome::HasMembers => _ = synced.active_here.insert(group),
             GroupOutcome::Failed(code) => synced.errors.push(format!("group '{group}': {code}")),

@@ -182,34 +182,37 @@ pub async fn describe(
         .filter(|(it, _)| name.is_empty() || *it == name)
         .collect();
     let gathered = Vec::from_iter(mirrors.iter().map(|(name, _)| gather(broker, &image, name)));
-    let is_visible = |topic: &TopicImage| {
-        broker.permits(
-            caller,
-            Operation::Describe,
-            Resource::topic(topic.name.as_str()),
-        )
-    };
-    let gathered = join_all(gathered).await;
-    let each = mirrors
-        .into_iter()
-        .zip(gathered)
-        .map(|((name, mirror), progress)| {
-            let topics = image.topics_of(mirror).filter(|(it, _)| is_visible(it));
-            let topics = topics.filter_map(|(it, _)| TopicStatus::of(mirror, it, &progress));
-            let mut topics: Vec<_> = topics.collect();
-            topics.sort_by(|a, b| a.name.cmp(&b.name));
-            MirrorStatus {
-                name: name.clone(),
-                mirror: Arc::clone(mirror),
-                topics,
-                findings: match broker.sees_all_topics(caller) {
-                    true => progress.findings,
-                    false => Findings {
-                        lacks_offsets: progress.findings.lacks_offsets,
-                        ..Findings::default()
-                    },
-                },
-            }
-        });
+    let each = mirrors.into_iter().zip(join_all(gathered).await);
+    let each = each.map(|((name, mirror), progress)| {
+        let topics = image.topics_of(mirror);
+        let topics = topics.filter_map(|(it, _)| TopicStatus::of(mirror, it, &progress));
+        let (mut topics, hidden): (Vec<_>, Vec<_>) = topics
+            .partition(|it| broker.permits(caller, Operation::Describe, Resource::topic(&it.name)));
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        MirrorStatus {
+            name: name.clone(),
+            mirror: Arc::clone(mirror),
+            topics,
+            findings: match broker.sees_all_topics(caller) {
+                true => progress.findings,
+                false => without_names(&progress.findings, &hidden),
+            },
+        }
+    });
     Ok(each.collect())
+}
+
+/// For a caller who may not know of every topic. A broken mirror must not look healthy to it.
+fn without_names(findings: &Findings, hidden: &[TopicStatus]) -> Findings {
+    let is_broken = |topic: &TopicStatus| match topic.state {
+        MirrorState::Promoted => topic.partitions.iter().any(|it| it.lag() > Some(0)),
+        state => state == MirrorState::Stopped,
+    };
+    let has_problems = !findings.problems.is_empty() || hidden.iter().any(is_broken);
+    let omitted = |what| format!("some {what} are not shown; that needs Describe on all topics");
+    Findings {
+        problems: Vec::from_iter(has_problems.then(|| omitted("problems"))),
+        notes: Vec::from_iter((!hidden.is_empty()).then(|| omitted("topics"))),
+        lacks_offsets: findings.lacks_offsets,
+    }
 }

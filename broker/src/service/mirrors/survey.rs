@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_access::{Access, AccessChange, Pattern, Resource};
+use ottla_access::{Access, AccessChange, Pattern, PatternKind, Resource, ResourceKind};
 use ottla_broker_core::mirror::follow_settings;
 use ottla_metadata::{MetadataImage, MirrorImage, TopicImage, overrides};
 use ottla_model::config::MirrorConfig;
@@ -67,6 +67,12 @@ pub async fn topics(
             _ if !is_selected => {}
             Ok(name) => wanted.push((name, topic, own)),
             Err(why) => survey.problems.add(name, format!("not copied: {why}")),
+        }
+    }
+    for (topic, it) in mirror.into_iter().flat_map(|it| image.topics_of(it)) {
+        if it.state.is_fetching() && !all.contains_key(topic.name.as_str()) {
+            let why = "not copied: the source has deleted it, or the mirror's user lacks Describe";
+            survey.problems.add(topic.name.as_str(), why);
         }
     }
     let names: Vec<&str> = wanted.iter().map(|(name, ..)| name.as_str()).collect();
@@ -166,4 +172,18 @@ pub fn is_released(image: &MetadataImage, mirror: &MirrorImage, pattern: &Patter
     let mut topics = image.topics_of(mirror);
     mirror.released.iter().any(|it| matches(it))
         && !topics.any(|(topic, it)| !it.state.is_writable() && matches(topic.name.as_str()))
+}
+
+/// Whether an ACL is about read-only topics of the mirror, and about no other topic.
+pub fn is_mirrored(image: &MetadataImage, mirror: &MirrorImage, pattern: &Pattern) -> bool {
+    let is_copy = |it: &TopicImage| it.read_only().is_some() && mirror.topics.contains(&it.id);
+    match pattern.kind {
+        _ if pattern.resource != ResourceKind::Topic => false,
+        PatternKind::Literal => image.topic_by_name(&pattern.name).is_some_and(is_copy),
+        PatternKind::Prefixed => {
+            let matches = |it: &&TopicImage| pattern.matches(Resource::topic(it.name.as_str()));
+            let mut topics = image.topics.iter().filter(matches).peekable();
+            topics.peek().is_some() && topics.all(is_copy)
+        }
+    }
 }

@@ -9,7 +9,7 @@ use ottla_broker_core::groups::Groups;
 use ottla_broker_core::mirror::{SourceEnd, check_still, is_complete};
 use ottla_metadata::{MetadataImage, MirrorImage, TopicImage};
 use ottla_model::error::ApiError;
-use ottla_model::mirror::{MirrorState, OffsetSync, PartitionProgress, Transition};
+use ottla_model::mirror::{Findings, MirrorState, OffsetSync, PartitionProgress, Transition};
 use ottla_model::{ErrorCode, TopicIdPartition};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -67,28 +67,40 @@ impl Mirror<'_> {
     async fn promote_now(&self, names: &[String]) -> Result<Switched, ApiError> {
         let image = self.broker.image.current();
         let mirror = find(&image, self.name)?;
-        let mut topics = self.topics(&image, names)?;
-        let all = names_of(&topics);
-        topics.retain(|it| state_of(it) != Some(MirrorState::Promoted));
-        let mut switched = Switched::default();
-        if !topics.is_empty() {
-            if mirror.definition.is_paused {
+        let cluster_id = mirror.definition.source_cluster.clone();
+        let source = self.source(&mirror.config, Some(cluster_id));
+        let is_due = |it: &&TopicImage| state_of(it) != Some(MirrorState::Promoted);
+        let has_due = self.topics(&image, names)?.iter().any(is_due);
+        let mut findings = Findings::default();
+        if mirror.definition.is_paused {
+            if has_due {
                 return Err(not_promoted(refusal("the mirror is paused".to_owned())));
             }
-            self.step(&topics, Transition::BeginPromotion).await?;
-            let promoted = match self.prepare(mirror, &names_of(&topics)).await {
-                Ok(it) => self.step(&topics, Transition::Promote).await.map(|()| it),
-                Err(error) => Err(not_promoted(error)),
-            };
-            if promoted.is_err() {
-                let deadline = Instant::now() + CANCEL_TIMEOUT;
-                let later = Mirror { deadline, ..*self };
-                // Otherwise the broker that syncs the mirror does it.
-                let _ = later.step(&topics, Transition::CancelPromotion).await;
-            }
-            switched = promoted?;
-            self.audit(format_args!("promoted {}", names_of(&topics).join(", ")));
+        } else if has_due || names.is_empty() {
+            // First, so that all topics are also those that the source has just created.
+            let syncing = sync::sync_metadata(self.broker, &source, &image, self.name);
+            let synced = self
+                .timely(async { Ok::<_, ApiError>(syncing.await) })
+                .await;
+            (findings, _) = synced.map_err(not_promoted)?;
         }
+        let image = self.broker.image.current();
+        let mirror = find(&image, self.name)?;
+        if let Some(problem) = findings
+            .problems
+            .first()
+            .filter(|_| mirror.topics.is_empty())
+        {
+            return Err(not_promoted(refusal(problem.clone())));
+        }
+        let mut topics = self.topics(&image, names)?;
+        let all = names_of(&topics);
+        topics.retain(is_due);
+        let mut switched = Switched::default();
+        if !topics.is_empty() {
+            switched = self.promote_topics(&source, mirror, &topics).await?;
+        }
+        switched.warnings = [findings.problems, switched.warnings, findings.notes].concat();
         switched.topics = self.after_barrier(&all).await?;
         for partition in switched.topics.iter_mut().flat_map(|it| &mut it.partitions) {
             partition.source_end = partition.source_end.or(partition.end);
@@ -96,28 +108,46 @@ impl Mirror<'_> {
         Ok(switched)
     }
 
+    /// Promotes all of them or none.
+    async fn promote_topics(
+        &self,
+        source: &Source,
+        mirror: &MirrorImage,
+        topics: &[&TopicImage],
+    ) -> Result<Switched, ApiError> {
+        let names = names_of(topics);
+        self.step(topics, Transition::BeginPromotion).await?;
+        let promoted = match self.prepare(source, mirror, &names).await {
+            Ok(it) => self.step(topics, Transition::Promote).await.map(|()| it),
+            Err(error) => Err(not_promoted(error)),
+        };
+        if promoted.is_err() {
+            let deadline = Instant::now() + CANCEL_TIMEOUT;
+            let later = Mirror { deadline, ..*self };
+            // Otherwise the broker that syncs the mirror does it.
+            let _ = later.step(topics, Transition::CancelPromotion).await;
+        }
+        promoted.inspect(|_| self.audit(format_args!("promoted {}", names.join(", "))))
+    }
+
     /// Waits until this cluster has all records and offsets of a source that stands still.
-    async fn prepare(&self, mirror: &MirrorImage, names: &[String]) -> Result<Switched, ApiError> {
+    async fn prepare(
+        &self,
+        source: &Source,
+        mirror: &MirrorImage,
+        names: &[String],
+    ) -> Result<Switched, ApiError> {
         let left = self.deadline.saturating_duration_since(Instant::now());
         let deadline = self.deadline - BARRIER_TIME.min(left / 4);
         let this = Mirror { deadline, ..*self };
-        let source = self.source(
-            &mirror.config,
-            Some(mirror.definition.source_cluster.clone()),
-        );
-        let image = self.broker.image.current();
-        let syncing = async {
-            Ok::<_, ApiError>(sync::sync_metadata(self.broker, &source, &image, self.name).await)
-        };
-        let (findings, _) = this.timely(syncing).await?;
         let image = self.broker.image.current();
         let topics = self.topics(&image, names)?;
-        let before = this.timely(source_ends(&source, &topics)).await?;
+        let before = this.timely(source_ends(source, &topics)).await?;
         let listed_at = Instant::now();
         check_all_still(&image, &before, &before)?;
         let quiet = listed_at + mirror.config.promotion_quiet;
         let progress = this
-            .wait_for_copies(&source, &topics, (&before, listed_at))
+            .wait_for_copies(source, &topics, (&before, listed_at))
             .await?;
         sleep_until(quiet.min(deadline)).await;
         let request = || groups::Request {
@@ -126,17 +156,16 @@ impl Mirror<'_> {
             progress: &progress,
             mode: OffsetSync::Final,
         };
-        let syncing = retried(|| self.sync_coordinators(&source, &image, request()));
+        let syncing = retried(|| self.sync_coordinators(source, &image, request()));
         let mut switched = this.timely(syncing).await?;
-        let after = this.timely(source_ends(&source, &topics)).await?;
+        let after = this.timely(source_ends(source, &topics)).await?;
         check_all_still(&image, &before, &after)?;
         if Instant::now() < quiet {
             return Err(refusal(
                 "the timeout is shorter than promotion.quiet.ms".to_owned(),
             ));
         }
-        let denials = Vec::from_iter(denials(&image, self.name, &topics));
-        switched.warnings = [findings.problems, denials, switched.warnings].concat();
+        (switched.warnings).extend(denials(&image, self.name, &topics));
         Ok(switched)
     }
 
@@ -163,6 +192,13 @@ impl Mirror<'_> {
         let mut warnings = Vec::from_iter(coordinators.unchecked.map(|why| {
             format!("cannot tell whether all coordinators of the source were available: {why}")
         }));
+        if !synced.ahead_here.is_empty() {
+            warnings.push(format!(
+                "these groups have consumed here, and keep offsets beyond the source's; reset \
+                 those that did so only as a trial: {}",
+                some_of(synced.ahead_here.into_iter().collect())
+            ));
+        }
         if !synced.active_at_source.is_empty() {
             warnings.push(format!(
                 "these groups still have members at the source, whose later commits are not \

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::links::Running;
 use super::status::{Progress, gather};
-use super::{Filters, groups, survey};
+use super::{Filters, groups, some_of, survey};
 use crate::base::Isolation;
 use crate::cluster::decisions::decide;
 use crate::cluster::source::{Source, SourceTopic, position};
@@ -254,7 +254,16 @@ async fn sync_access(
     }
     let (access, mut notes) = survey::access(source, &mirror.config, &mirror.copied).await;
     let is_released = |pattern: &_| survey::is_released(image, mirror, pattern);
-    let changes = (image.access).changes_from_source(&mirror.copied, &access, is_released);
+    let is_mirrored = |pattern: &_| survey::is_mirrored(image, mirror, pattern);
+    let (local, copied) = (&image.access, &mirror.copied);
+    let changes = local.changes_from_source(copied, &access, is_released, is_mirrored);
+    let own = local.differences_from_source(copied, &access, is_mirrored);
+    if !own.is_empty() {
+        let own = some_of(own);
+        notes.push(format!(
+            "these ACLs and quotas do not follow the source: {own}"
+        ));
+    }
     for changes in changes.chunks(RECORDS_MAX / 10) {
         if let Err(error) = change(broker, name, MirrorChange::CopyAccess(changes.to_vec())).await {
             notes.push(format!("cannot copy ACLs and quotas: {}", error.message));

@@ -244,7 +244,7 @@ async fn compare(
     let (local, source) = (logs[1].range().await?, logs[0].range().await?);
     let to = source.1.min(local.1).min(barrier.unwrap_or(local.1));
     let from = source.0.max(local.0).min(to);
-    let mut comparison = Comparison::new(is_compacted, to);
+    let mut comparison = Comparison::new(is_compacted, from..to);
     let mut positions = [from; 2];
     walk(logs, &mut comparison, &mut positions, [to; 2]).await?;
     if comparison.needs_later_batches() {

@@ -161,7 +161,8 @@ fn topics_of(switched: &SwitchMirrorResponse) -> String {
 
 pub fn promoted(switched: &SwitchMirrorResponse) -> String {
     if switched.topics.is_empty() {
-        return "the mirror has no read-only topics\n".to_owned();
+        let warnings = list("warnings", &switched.warnings);
+        return format!("the mirror has no read-only topics\n{warnings}");
     }
     format!(
         "promoted {}, and the offsets of {}; start the clients here\n{}",

@@ -76,8 +76,9 @@ pub fn outlook(mirror: &Mirror) -> String {
         _ if mirror.paused => "paused".to_owned(),
         _ if count("stopped") > 0 => format!("{} stopped", counted(count("stopped"), "topic")),
         _ if !mirror.problems.is_empty() => "not everything is copied".to_owned(),
-        _ if mirror.topics.is_empty() => "no topics yet".to_owned(),
+        _ if mirror.topics.is_empty() => "no topics to show".to_owned(),
         _ if mirror.topics.iter().all(is_writable) => "all topics are writable".to_owned(),
+        _ if count("promoting") > 0 => "a promotion has not finished".to_owned(),
         _ if count("paused") > 0 => format!("{} paused", counted(count("paused"), "topic")),
         _ if is_failing => "some partitions are not copied at the moment".to_owned(),
         (None, _) => "starting".to_owned(),
@@ -126,6 +127,12 @@ mod tests {
         );
         assert_eq!(outlook(None, None, None), "starting");
         assert!(outlook(Some(900), None, Some(9_000)).starts_with("900 records behind, about 9"));
+    }
+
+    #[test]
+    fn an_unfinished_promotion_is_not_called_caught_up() {
+        let mirror = of("promoting", Some(0), Some(0), None);
+        assert_eq!(outlook(&mirror), "a promotion has not finished");
     }
 
     #[test]

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::layout::{number, or_dash, segment};
 use crate::answer::{Failure, Page};
+use crate::request::Fields;
 
 /// How many topics of a mirror a page lists, those with problems first.
 const PAGE: usize = 500;
@@ -32,10 +33,16 @@ fn path(name: &str) -> String {
 }
 
 /// Returns the path of the mirror's page.
-pub async fn set_paused(client: &Client, name: &str, is_paused: bool) -> Result<String, Failure> {
+pub async fn set_paused(
+    client: &Client,
+    name: &str,
+    form: &Fields,
+    is_paused: bool,
+) -> Result<String, Failure> {
+    let topics = Vec::from_iter(form.get("topic").map(str::to_owned));
     match is_paused {
-        true => client.mirrors().pause(name, &[]).await?,
-        false => client.mirrors().resume(name, &[], false).await?,
+        true => client.mirrors().pause(name, &topics).await?,
+        false => client.mirrors().resume(name, &topics, false).await?,
     }
     Ok(path(name))
 }

@@ -267,6 +267,6 @@ fn mirrored_offsets_leave_a_group_with_members_alone_and_never_move_it_back() {
         GroupOutcome::HasMembers
     );
     coordinator.tick_after(Duration::from_secs(120));
-    assert_eq!(take_mirrored(&mut coordinator, 7), GroupOutcome::Synced);
+    assert_eq!(take_mirrored(&mut coordinator, 7), GroupOutcome::Ahead);
     assert_eq!(coordinator.committed(), Some(42));
 }
