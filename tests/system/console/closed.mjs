@@ -102,11 +102,12 @@ async function useUsers(browser, page) {
   await otherPage.getByText("User:bob may not describe the cluster").waitFor();
   await tabs(otherPage, "Quotas");
   await otherPage.getByText("User:bob may not").waitFor();
-  // Charts need the ACLs of what they show.
-  for (const [of, status] of [["groups/billing", 200], ["groups/audit", 403], ["topics/pay", 403]]) {
+  // Charts need the ACLs of what they show. Only who has them learns that a group does not exist.
+  for (const [of, status] of [["groups/billing", 404], ["groups/audit", 403], ["topics/pay", 403]]) {
     assert.equal((await otherPage.goto(`/${of}/charts`)).status(), status, of);
   }
   other.forgive("status of 403");
+  other.forgive("status of 404");
   await other.leave();
 
   await page.getByRole("link", { name: "Remove bob" }).click();

@@ -175,6 +175,8 @@ class Kafka(Side, contextlib.ExitStack):
         process = self.processes.pop(node)
         process.kill()
         process.wait()
+        # librdkafka repeats a request for metadata at the broker that it chose, also at a dead one.
+        self.admin = AdminClient(self.settings)
 
 
 class Mirror:
