@@ -55,7 +55,8 @@ impl Replica {
     ) -> Result<FollowerRead, ReadError> {
         let inner = self.inner.lock();
         let core = &inner.core;
-        if core.role() != Role::Leader || core.leader_epoch() != epoch {
+        // After a failed append the core is ahead of the log, which would look like a gap.
+        if inner.broken || core.role() != Role::Leader || core.leader_epoch() != epoch {
             return Ok(FollowerRead::Stale);
         }
         let (limit, high_watermark, log_start) =
@@ -134,6 +135,19 @@ mod tests {
     use ottla_model::batch::empty_batches;
 
     use super::*;
+    use crate::fixture::LoneBroker;
+
+    #[tokio::test]
+    async fn a_replica_that_is_out_of_use_sends_nothing() {
+        let lone = LoneBroker::start().await;
+        lone.write(1).await;
+        let replica = lone.replica();
+        let epoch = replica.with_core(|core| core.leader_epoch());
+        let read = || replica.read_for_follower(epoch, Offset::ZERO, 1, true);
+        assert!(matches!(read(), Ok(FollowerRead::Data { .. })));
+        replica.retire();
+        assert!(matches!(read(), Ok(FollowerRead::Stale)));
+    }
 
     #[test]
     fn a_follower_is_not_sent_the_filler_that_it_stands_in() {
