@@ -62,6 +62,9 @@ struct Entry {
     record: Bytes,
     #[prost(message, optional, tag = "2")]
     event: Option<v1::HistoryEvent>,
+    /// The time of a record without an event, which is kept only to be replayed.
+    #[prost(int64, tag = "3")]
+    time_ms: i64,
 }
 
 /// Which events to read.
@@ -141,15 +144,25 @@ impl Store {
             Some(_) => self.cover(first.0..end.0, applied, &mut changes)?,
             None => changes.add_gap(applied.min(first).0..end.0),
         }
-        let events = events.unwrap_or_default();
-        for (event, record) in events.into_iter().zip(&batch.records) {
+        let records = events.as_ref().map_or(&[][..], |_| &batch.records[..]);
+        let mut events = events.into_iter().flatten().peekable();
+        for (offset, record) in (first.0..).zip(records.iter().cloned()) {
             // A restarted node applies what follows its last snapshot again.
-            if event.offset < applied.0
-                && let Some(old) = self.event_at(event.offset)?
+            if offset < applied.0
+                && let Some(old) = self.entry(offset)?
             {
-                changes.remove(&old);
+                changes.remove(offset, &old);
             }
-            changes.add(event, record.clone());
+            let event = events.next_if(|it| it.offset == offset);
+            let time_ms = event.as_ref().map_or(batch.wall_ms.0, |_| 0);
+            changes.add(
+                offset,
+                &Entry {
+                    record,
+                    event,
+                    time_ms,
+                },
+            );
         }
         changes
             .times
@@ -222,9 +235,9 @@ impl Store {
             }
             for offset in first..end {
                 // A diverged log may have other records there.
-                let event = self.event_at(offset)?;
-                if let Some(event) = event.filter(|event| event.timestamp_ms.max(0) <= time) {
-                    changes.remove(&event);
+                let entry = self.entry(offset)?;
+                if let Some(entry) = entry.filter(|entry| time_of(entry).0.max(0) <= time) {
+                    changes.remove(offset, &entry);
                 }
                 rows += 1;
             }
@@ -385,24 +398,19 @@ impl Store {
 }
 
 impl Changes {
-    fn add(&mut self, event: v1::HistoryEvent, record: Bytes) {
-        let offset = event.offset;
-        for key in keys_of(&event) {
+    fn add(&mut self, offset: i64, entry: &Entry) {
+        for key in entry.event.iter().flat_map(keys_of) {
             self.objects.insert(key.at(offset), &[]);
         }
-        let entry = Entry {
-            record,
-            event: Some(event),
-        };
         self.entries
             .insert(&offset.to_be_bytes(), entry.encode_to_vec());
     }
 
-    fn remove(&mut self, event: &v1::HistoryEvent) {
-        for key in keys_of(event) {
-            self.objects.remove(key.at(event.offset));
+    fn remove(&mut self, offset: i64, entry: &Entry) {
+        for key in entry.event.iter().flat_map(keys_of) {
+            self.objects.remove(key.at(offset));
         }
-        self.entries.remove(&event.offset.to_be_bytes());
+        self.entries.remove(&offset.to_be_bytes());
     }
 
     fn add_gap(&mut self, gap: Range<i64>) {
@@ -418,7 +426,8 @@ impl Changes {
 }
 
 fn time_of(entry: &Entry) -> TimestampMs {
-    TimestampMs(entry.event.as_ref().map_or(0, |event| event.timestamp_ms))
+    let event = entry.event.as_ref();
+    TimestampMs(event.map_or(entry.time_ms, |event| event.timestamp_ms))
 }
 
 /// Times before the epoch sort as the epoch.
