@@ -40,6 +40,7 @@ pub(crate) fn config(dir: &Path, identity: BrokerIdentity, controller: SocketAdd
         data_dir: dir.to_owned(),
         log_dirs: Vec::new(),
         mirror_config_dir: dir.join("mirrors"),
+        object_store: None,
         identity,
         incarnation: IncarnationId::from_bytes([1; 16]),
         client_endpoint: here.clone(),

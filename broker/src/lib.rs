@@ -14,6 +14,7 @@ mod fixture;
 mod node;
 mod partitions;
 mod service;
+mod tier;
 mod upkeep;
 
 pub use base::config::{BrokerConfig, ClientListener, LogFilter, Runtimes, ScrubPace};

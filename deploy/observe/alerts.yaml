@@ -142,3 +142,19 @@ groups:
         annotations:
           summary: "Mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind its source"
           runbook: docs/alerts.md#ottlamirrorbehind
+
+      - alert: OttlaTieredUploadsBehind
+        expr: ottla_tiered_disk_left_seconds and (ottla_tiered_upload_lag_seconds) > 300
+        labels:
+          severity: critical
+        annotations:
+          summary: "Uploads of {{ $labels.instance }} are behind; its disk lasts {{ $value | humanizeDuration }}"
+          runbook: docs/alerts.md#ottlatiereduploadsbehind
+
+      - alert: OttlaTieredObjectCorrupt
+        expr: increase(ottla_tiered_corruptions_total[15m]) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has downloaded a corrupt object"
+          runbook: docs/alerts.md#ottlatieredobjectcorrupt

@@ -23,7 +23,7 @@ pub use record::{
     ClusterCreated, ConfigChanged, ConfigResource, ControllerActivated, ControllerRegistered,
     DrillChanged, DrillEvent, Endpoint, FeatureLevelChanged, LeaderChange, MetadataRecord,
     MirrorAccessCopied, MirrorChanged, MirrorDefinition, MirrorTopicChanged, PartitionChanged,
-    PartitionCreated, Predecessor, ProducerIdsAllocated, QuorumChanged, RecordError, TopicCreated,
-    TopicDeleted,
+    PartitionCreated, Predecessor, ProducerIdsAllocated, QuorumChanged, RecordError, TierChanged,
+    TierPurged, TopicCreated, TopicDeleted,
 };
 pub use snapshot::{decode_snapshot, encode_snapshot, snapshot_from_bytes, snapshot_to_bytes};

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ottla_access::{AccessChange, Entity, EntityName, Limit, LimitKey};
 use ottla_model::mirror::{MirrorState, MirroredTopic};
 use ottla_model::name::TopicName;
+use ottla_model::tier::Tier;
 use ottla_model::{
     BrokerEpoch, ClusterId, DirectoryId, IncarnationId, NodeId, PartitionIndex, ProducerId,
     TimestampMs, TopicId, TopicIdPartition,
@@ -32,7 +33,8 @@ fn activated(controller: NodeId, activation_id: u64) -> MetadataRecord {
 fn record_for(image: &MetadataImage, step: Step, number: usize) -> MetadataRecord {
     let (kind, a, b, c) = step;
     let broker = NodeId(i32::from(a % 5));
-    match kind % 20 {
+    match kind % 22 {
+        20..=21 => tier_record(image, step),
         17..=19 => mirror_record(image, step),
         16 => crate::DrillChanged {
             drill: u64::from(a),
@@ -133,10 +135,26 @@ fn record_for(image: &MetadataImage, step: Step, number: usize) -> MetadataRecor
     }
 }
 
+fn tier_record(image: &MetadataImage, (_, a, b, c): Step) -> MetadataRecord {
+    if let Some(&(topic, before)) = image.dropped_tiers.get_min().filter(|_| b < 64) {
+        return TierPurged { topic, before }.into();
+    }
+    let id = ottla_model::TopicIdPartition::new(some_topic(image, a), PartitionIndex(0));
+    let (version, start) = (image.offset, ottla_model::Offset(c.into()));
+    let tier = Tier {
+        generation: version,
+        version,
+        start,
+        end: start,
+        manifest: None,
+    };
+    TierChanged { id, tier }.into()
+}
+
 fn mirror_record(image: &MetadataImage, (kind, a, b, c): Step) -> MetadataRecord {
     use MirrorState::{FailedOver, Mirroring, Promoted, Stopped};
     let (topic, mirror) = (some_topic(image, a), "m".to_owned());
-    match (kind % 20, b % 4) {
+    match (kind % 22, b % 4) {
         (17, 0) => {
             let change = AccessChange::SetLimit {
                 entity: Entity::User(EntityName::Default),

@@ -7,6 +7,7 @@ use crate::drill::DrillRequest;
 use crate::error::ApiError;
 use crate::mirror::MirrorRequest;
 use crate::name::TopicName;
+use crate::tier::TierRequest;
 use crate::{NodeId, TopicId, TopicIdPartition};
 
 /// A change of the cluster.
@@ -33,6 +34,7 @@ pub enum AdminRequest {
     },
     Drill(DrillRequest),
     Mirror(MirrorRequest),
+    Tier(TierRequest),
 }
 
 /// The result of a change. It holds once the change is committed. With `validate_only`, it says

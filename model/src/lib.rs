@@ -16,6 +16,7 @@ pub mod name;
 pub mod offset;
 pub mod partitioner;
 pub mod replicas;
+pub mod tier;
 pub mod time;
 pub mod units;
 

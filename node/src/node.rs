@@ -5,6 +5,7 @@ pub mod directory;
 mod faults;
 mod files;
 mod listeners;
+mod object_store;
 mod refusal;
 mod security;
 mod site;
@@ -111,6 +112,9 @@ impl Node {
         config: NodeConfig,
         hooks: Hooks,
     ) -> Result<Node, NodeError> {
+        if env.object_store.is_none() {
+            env.object_store = object_store::open(&config)?;
+        }
         let faults = Faults::install(&mut env, &config, &hooks);
         let env = Arc::new(env);
         env.scope(Node::assemble(Arc::clone(&env), config, hooks, faults))
@@ -137,7 +141,7 @@ impl Node {
         let internal = security.of_nodes(internal);
         let failed = watch::channel(None).0;
         let stop = watch::channel(false).0;
-        let threads = Threads::start(&config)?;
+        let threads = Threads::start(&config, env.object_store.is_some())?;
         threads.http.spawn(Arc::clone(&security).follow_files());
         threads.http.spawn(Arc::clone(&security).follow_issuer());
         let mut node = Node {
@@ -216,6 +220,7 @@ impl Node {
             data_dir: dir,
             log_dirs: directory::log_dirs(config),
             mirror_config_dir: config.mirror_config_dir(),
+            object_store: self.env.object_store.clone(),
             identity,
             incarnation: IncarnationId::from_random(env::random()),
             client_endpoint: endpoint(&config.advertise.client),
@@ -475,6 +480,7 @@ pub fn check_files(config: &NodeConfig, warn: impl FnOnce(String)) -> Result<(),
     if let Some(error) = security.console_error() {
         warn(error);
     }
+    object_store::open(config)?;
     collector_tls(config).map(drop).map_err(NodeError)
 }
 

@@ -15,7 +15,7 @@ use crate::convert::topic_id;
 use crate::v1;
 use crate::v1::decide_request::Request as Ask;
 use crate::v1::decide_response::Response as Answer;
-use crate::{access, drill, mirror};
+use crate::{access, drill, mirror, tier};
 
 type Converted<T> = Result<T, ApiError>;
 
@@ -343,6 +343,7 @@ pub fn decode_request(
         Ask::AlterAccess(wire) => AdminRequest::AlterAccess(access::changes(wire.changes)?),
         Ask::ReassignPartitions(wire) => AdminRequest::Reassign(reassign(wire)?),
         Ask::DrillStep(wire) => AdminRequest::Drill(drill::decode(wire)?),
+        Ask::TierChange(wire) => AdminRequest::Tier(tier::decode(&wire)?),
         Ask::MirrorChange(wire) => AdminRequest::Mirror(mirror::decode(wire)?),
         Ask::ElectLeaders(wire) => AdminRequest::ElectLeaders(elect_leaders(wire, find)?),
     })
@@ -412,6 +413,7 @@ pub fn encode_request(request: &AdminRequest) -> Ask {
             })
         }
         AdminRequest::Drill(request) => Ask::DrillStep(drill::encode(request)),
+        AdminRequest::Tier(request) => Ask::TierChange(tier::encode(request)),
         AdminRequest::Mirror(request) => Ask::MirrorChange(mirror::encode(request)),
         AdminRequest::ElectLeaders(elect) => Ask::ElectLeaders(elect_wire(elect)),
     }
@@ -426,9 +428,13 @@ pub fn encode_reply(request: &AdminRequest, reply: &AdminReply) -> Option<Answer
             Reply::TopicCreated(created),
         ) => Answer::CreateTopic(topic_created(created, name.to_string())),
         (Request::AlterTopic(_), Reply::Done) => Answer::AlterTopic(v1::AlterTopicResponse {}),
-        (Request::AlterCluster(_) | Request::AlterGroup(_) | Request::Mirror(_), Reply::Done) => {
-            Answer::AlterCluster(v1::AlterClusterResponse {})
-        }
+        (
+            Request::AlterCluster(_)
+            | Request::AlterGroup(_)
+            | Request::Mirror(_)
+            | Request::Tier(_),
+            Reply::Done,
+        ) => Answer::AlterCluster(v1::AlterClusterResponse {}),
         (Request::CreatePartitions(_), Reply::Done) => {
             Answer::CreatePartitions(v1::CreatePartitionsResponse {})
         }

@@ -10,6 +10,7 @@ pub mod messages;
 pub mod mirror;
 mod rope;
 pub mod status;
+mod tier;
 
 /// Package `ottla.v1`.
 pub mod v1 {

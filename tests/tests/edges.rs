@@ -80,6 +80,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("ottla-java", &["ottla-tls"]),
+    ("ottla-stores", &["ottla-shell"]),
     (
         "ottla-node",
         &[
@@ -96,6 +97,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "ottla-platform",
             "ottla-proto",
             "ottla-shell",
+            "ottla-stores",
             "ottla-tls",
             "ottla-views",
         ],

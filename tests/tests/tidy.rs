@@ -198,10 +198,11 @@ fn nodes_reach_the_world_through_their_environment() {
 }
 
 /// The rooms of the broker, the lowest first.
-const ROOMS: [&str; 8] = [
+const ROOMS: [&str; 9] = [
     "base",
     "cluster",
     "partitions",
+    "tier",
     "upkeep",
     "coordinators",
     "service",

@@ -444,6 +444,7 @@ impl Producers {
 mod saved;
 #[cfg(test)]
 mod tests;
+mod tiered;
 mod transactions;
 
 pub use transactions::{ABORTED_MAX, Aborted};

@@ -9,6 +9,7 @@ use ottla_access::Policy;
 use ottla_log::Disk;
 use ottla_metadata::Endpoint;
 use ottla_model::{IncarnationId, NodeId};
+use ottla_shell::env::ObjectStore;
 use ottla_shell::{Connection, Dialer};
 use tokio::runtime::Handle;
 
@@ -28,6 +29,8 @@ pub struct BrokerConfig {
     pub log_dirs: Vec<PathBuf>,
     /// The only directory whose files mirrors may name.
     pub mirror_config_dir: PathBuf,
+    /// `None` without tiered storage.
+    pub object_store: Option<Arc<dyn ObjectStore>>,
     /// The identity of the directory.
     pub identity: BrokerIdentity,
     /// Random for each run of the process.
@@ -91,6 +94,8 @@ pub struct Runtimes {
     pub background: Handle,
     /// The streams to leaders; at least one.
     pub replication: Vec<Handle>,
+    /// The calls of the object store, if there is one.
+    pub tiering: Option<Handle>,
 }
 
 impl Runtimes {
@@ -101,6 +106,7 @@ impl Runtimes {
             control: Handle::current(),
             background: Handle::current(),
             replication: vec![Handle::current()],
+            tiering: None,
         }
     }
 }

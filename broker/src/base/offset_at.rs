@@ -17,6 +17,12 @@ pub enum OffsetAt {
     From(Offset),
     /// The first of the records with the largest timestamp.
     MaxTimestamp,
+    /// The first offset on the leader's disk.
+    EarliestLocal,
+    /// The last offset in the object store.
+    LatestTiered,
+    /// The first offset that waits for its upload.
+    EarliestPendingUpload,
 }
 
 /// Which records a consumer reads.

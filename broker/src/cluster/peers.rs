@@ -259,7 +259,7 @@ impl Peer {
         let partitions = all.map(|(at, position)| v1::ListOffsetsPartition {
             partition: Some(at.wire()),
             position: Some(position),
-            leader_epoch: None,
+            ..Default::default()
         });
         let partitions = partitions.collect();
         let request = self.request(v1::ListOffsetsRequest {
@@ -284,8 +284,8 @@ impl Peer {
             OffsetAt::Latest => Position::Latest(true),
             OffsetAt::Time(TimestampMs(time)) => Position::TimestampMs(time),
             OffsetAt::From(offset) => Position::FromOffset(offset.0),
-            OffsetAt::MaxTimestamp | OffsetAt::TimeWithMarkers(_) => {
-                let message = "only Kafka clients ask for this position";
+            _ => {
+                let message = "brokers do not ask each other for this position";
                 return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
             }
         };

@@ -48,6 +48,7 @@ use crate::service::produce::BYTES_IN_FLIGHT;
 use crate::service::timeseries::{self, Recorder};
 use crate::service::validation::Validators;
 use crate::service::{Broker, BrokerCell};
+use crate::tier::Tiering;
 use crate::upkeep::compaction::{Compaction, Schedule, Unreadable};
 use crate::upkeep::damage::DamageReports;
 use crate::upkeep::mover::Mover;
@@ -91,11 +92,8 @@ impl Starter {
         let (logs, logs_after) = (dirs.ids().len(), began.elapsed());
         // Set once, by this thread.
         let _ = self.dirs.set(Arc::clone(&dirs));
-        let image = Arc::new(ImageStore::open(
-            Arc::clone(&config.disk),
-            dir,
-            config.identity.clone(),
-        ));
+        let image = ImageStore::open(Arc::clone(&config.disk), dir, config.identity.clone());
+        let image = Arc::new(image);
         let controllers = self.controllers(&image);
         let clean_epoch = take_clean_epoch(&*config.disk, dir);
         let registration = Arc::new(Registration::new(config.clone(), clean_epoch));
@@ -118,7 +116,10 @@ impl Starter {
             delta: None,
         });
         tracing::info!(logs, ?logs_after, replicas_after = ?began.elapsed(), "recovered");
+        let disk_reads = Arc::new(DiskReads::new(config.machine.disk_reads()));
+        let store = Option::zip(config.object_store.clone(), self.runtimes.tiering.clone());
         let broker = Arc::new(Broker {
+            tiering: store.map(|it| Tiering::new(it, clock, &image, &controllers, &disk_reads)),
             config: config.clone(),
             clock: context.clock,
             coordinators: Coordinators::new(context.clock, &image, &manager),
@@ -132,7 +133,7 @@ impl Starter {
             unread: Arc::default(),
             incoming: Arc::new(UnreadRoom::of_requests()),
             answers: Arc::new(UnreadRoom::of_answers()),
-            disk_reads: Arc::new(DiskReads::new(config.machine.disk_reads())),
+            disk_reads,
             mirrors: Links::default(),
             peers: Peers::new(config.dialer.clone()),
             measures,
@@ -224,6 +225,11 @@ impl Starter {
             self.runtimes.background.spawn(retention),
             self.runtimes.background.spawn(strays),
         ]);
+        if let Some(tiering) = &broker.tiering {
+            self.tasks
+                .lock()
+                .push(tiering.start(&broker.manager, &self.config));
+        }
         self.start_compaction(broker, &caught_up)
     }
 

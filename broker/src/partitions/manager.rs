@@ -136,7 +136,7 @@ impl ReplicaManager {
                     self.remove_topic(*topic);
                 }
                 self.remove_logs_of(delta.short_lived_topics());
-                let mut ids: BTreeSet<_> = delta.changed_partitions().clone();
+                let mut ids: BTreeSet<_> = delta.changed_partitions() | delta.changed_tiers();
                 for topic in delta.changed_topics() {
                     ids.extend(self.local_partitions_of(*topic));
                 }
@@ -336,7 +336,7 @@ impl ReplicaManager {
             (settings.retention_ms, settings.retention_bytes) = (None, None);
         }
         replica.log().set_settings(settings);
-        replica.assign(assignment(image, topic, partition, !this_run));
+        replica.assign(assignment(image, id, topic, partition, !this_run));
         let leader = partition.leader.filter(|leader| *leader != self.node_id);
         self.context.leader_links.follow(&replica, leader);
     }
@@ -429,11 +429,13 @@ impl ReplicaManager {
 
 /// The settings of a topic that concern the storage.
 pub fn log_settings(config: &TopicConfig) -> LogSettings {
+    // A tiered log loses only what is uploaded, or below the start that the controllers know.
+    let retention = (!config.is_tiered).then(|| config.retention());
     LogSettings {
         segment_bytes: config.segment_bytes,
         segment_ms: config.segment_ms,
-        retention_bytes: config.retention_bytes.filter(|_| config.cleanup.delete),
-        retention_ms: config.retention_ms.filter(|_| config.cleanup.delete),
+        retention_bytes: retention.and_then(|it| it.bytes),
+        retention_ms: retention.and_then(|it| it.ms),
         compaction: config.cleanup.compact.then_some(CompactionSettings {
             min_dirty_permille: config.min_cleanable_dirty_permille,
             min_lag_ms: config.min_compaction_lag_ms,
@@ -445,6 +447,7 @@ pub fn log_settings(config: &TopicConfig) -> LogSettings {
 
 fn assignment(
     image: &MetadataImage,
+    id: TopicIdPartition,
     topic: &TopicImage,
     partition: &PartitionImage,
     is_from_earlier_run: bool,
@@ -469,6 +472,7 @@ fn assignment(
             Some(MirrorState::Promoting) => Writes::Switching,
             Some(_) => Writes::Mirror,
         },
+        tier: image.tiers.get(&id).cloned(),
         is_from_earlier_run,
     }
 }

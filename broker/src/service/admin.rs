@@ -44,6 +44,7 @@ pub async fn change_permitted(
             .in_field("name")
             .into());
     }
+    super::tiered::check_request(broker, &request)?;
     let admitted = broker.admit_change(caller, &request)?;
     let change = change_in_words(&request);
     let author = caller.principal.as_ref();
@@ -102,6 +103,7 @@ pub fn permit_change(
         | AdminRequest::Upgrade { .. }
         | AdminRequest::Drill(_)
         | AdminRequest::Mirror(_)
+        | AdminRequest::Tier(_)
         | AdminRequest::ElectLeaders(_)
         | AdminRequest::Reassign(_) => (Operation::Alter, cluster),
         AdminRequest::AlterAccess(changes) => return permit_changes(broker, caller, changes),

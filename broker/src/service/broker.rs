@@ -30,6 +30,7 @@ use crate::coordinators::{Coordinator, Coordinators};
 use crate::partitions::disk_reads::DiskReads;
 use crate::partitions::manager::ReplicaManager;
 use crate::partitions::replication::LeaderLinks;
+use crate::tier::Tiering;
 
 /// A broker that has recovered its logs.
 pub struct Broker {
@@ -52,6 +53,8 @@ pub struct Broker {
     pub answers: Arc<UnreadRoom>,
     pub disk_reads: Arc<DiskReads>,
     pub mirrors: Links,
+    /// `None` without an object store.
+    pub tiering: Option<Arc<Tiering>>,
     pub measures: Arc<Measures>,
     /// What clients use of their quotas.
     pub meters: Meters,

@@ -88,7 +88,7 @@ pub fn replicas(broker: &Broker) -> Vec<ReplicaStatus> {
             id: replica.id,
             is_leader: core.role() == Role::Leader,
             leader_epoch: core.leader_epoch(),
-            log_start: core.log_start(),
+            log_start: core.earliest_offset(),
             high_watermark: core.high_watermark(),
             log_end: core.log_end(),
             size_bytes,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ottla_broker_core::partition::FetchBounds;
 use ottla_broker_core::producers::Aborted;
 use ottla_model::Offset;
-use ottla_model::batch::{BatchHeader, empty_batches, next_batch};
+use ottla_model::batch::{BatchHeader, each_batch, empty_batches, next_batch};
 
 use super::fetch::FetchedPart;
 use crate::base::Isolation;
@@ -23,30 +23,28 @@ pub fn aborted_in(
         Isolation::Committed => end_of(batches),
         Isolation::Uncommitted => None,
     };
-    let mut aborted = replica.with_core(|core| match end {
+    let aborted = replica.with_core(|core| match end {
         _ if !core.is_read_valid(bounds, from) => None,
         Some(end) => Some(core.producers()?.aborted_in(from, end)),
         None => Some(Vec::new()),
     })?;
+    Some(with_records_in(aborted, batches))
+}
+
+/// Those of the aborted transactions that a consumer of these batches must know.
+pub fn with_records_in(mut aborted: Vec<Aborted>, batches: &[Bytes]) -> Vec<Aborted> {
     if !aborted.is_empty() {
         // Compaction may have removed a transaction with its marker. A client that were told of it
         // would wait for the marker, and drop the producer's next records.
         let here = headers(batches);
         aborted.retain(|it| here.iter().any(|header| is_part(header, it)));
     }
-    Some(aborted)
+    aborted
 }
 
 fn headers(batches: &[Bytes]) -> Vec<BatchHeader> {
-    let mut headers = Vec::new();
-    for batches in batches {
-        let mut rest: &[u8] = batches;
-        while let Ok((header, _, behind)) = next_batch(rest) {
-            headers.push(header);
-            rest = behind;
-        }
-    }
-    headers
+    let batches = batches.iter().flat_map(|it| each_batch(it));
+    batches.map(|(header, _)| header).collect()
 }
 
 /// Whether a batch has records of an aborted transaction.

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use ottla_access::LimitKey;
 use ottla_broker_core::producers::Aborted;
 use ottla_model::error::ApiError;
 use ottla_model::limits::{FETCH_BYTES_MAX, FETCH_BYTES_PER_STREAM};
@@ -16,7 +15,6 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Broker;
 use super::lookup::{PartitionError, PartitionRef};
-use super::traced::fetched;
 use crate::base::memory::{CallBudget, Unread};
 use crate::base::{Caller, Isolation, TraceContext};
 use reading::{Pass, Reading};
@@ -97,6 +95,7 @@ pub async fn fetch(
 ) -> Result<Fetched, ApiError> {
     let mut began = Instant::now();
     let deadline = began + request.max_wait.min(WAIT_MAX);
+    let mut remote_deadline = None;
     let allowed = broker.fetch_bytes_max(caller);
     let allowed = allowed.min(broker.image.current().cluster_config().fetch_bytes_max);
     let max_bytes = request.max_bytes.min(allowed).max(1);
@@ -115,7 +114,16 @@ pub async fn fetch(
             true => min_bytes,
             false => min_bytes.min(room / 2),
         };
-        let Pass { bytes, must_tell } = reading.pass(room).await;
+        let Pass {
+            bytes,
+            must_tell,
+            awaits_store,
+        } = reading.pass(room).await;
+        // Records at hand never wait longer for the object store than the request allows.
+        let deadline = match awaits_store && bytes == 0 {
+            true => *remote_deadline.get_or_insert_with(|| reading.remote_deadline()),
+            false => deadline,
+        };
         if bytes > unread.bytes().max(FETCH_BYTES_PER_STREAM) {
             // What has no room is not kept while the fetch waits for some: it is read again.
             let reserved = budget.reserve_oversized(bytes).now_or_never();
@@ -129,18 +137,7 @@ pub async fn fetch(
         if must_tell || bytes >= enough || Instant::now() >= deadline {
             unread.answer(bytes);
             broker.measures.fetch.observe(began.elapsed());
-            reading.count();
-            let (image, times, parts) = (reading.image, reading.times, reading.parts);
-            let traces = broker.config.traces.as_ref();
-            unread.trace = traces
-                .and_then(|traces| fetched(traces, &image, caller, request, &times, &parts))
-                .map(Box::new);
-            let pause = broker.count_use(caller, LimitKey::ConsumerByteRate, bytes as f64);
-            return Ok(Fetched {
-                parts,
-                unread,
-                pause,
-            });
+            return Ok(reading.respond(unread, bytes));
         }
         reading.forget_batches();
         drop(unread);

@@ -36,6 +36,7 @@ pub mod router;
 pub mod settings;
 pub mod shown;
 pub mod subscribe;
+pub mod tiered;
 pub mod timeseries;
 pub mod topics;
 pub mod traced;

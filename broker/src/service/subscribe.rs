@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use super::Broker;
 use super::fetch::{Fetch, FetchPart, fetch};
 use super::lookup::{PartitionRef, TopicRef, no_partition, topic};
-use super::offsets::find_offset;
+use super::offsets::{find_offset, search_deadline};
 use super::router::Place;
 use crate::base::memory::{CallBudget, Unread};
 use crate::base::{Caller, Isolation, OffsetAt};
@@ -286,8 +286,16 @@ impl Reader {
             }
             Place::Here => {
                 let (broker, isolation) = (&self.broker, self.isolation);
-                let found =
-                    find_offset(broker, &self.caller, self.here(), None, position, isolation);
+                let (at, deadline) = (self.here(), search_deadline(broker));
+                let found = find_offset(
+                    broker,
+                    &self.caller,
+                    at,
+                    None,
+                    position,
+                    isolation,
+                    deadline,
+                );
                 found.await.map(|found| found.offset).map_err(|it| it.error)
             }
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use ottla_access::Operation;
 use ottla_broker_core::partition::Partition;
 use ottla_model::error::ApiError;
@@ -31,9 +32,8 @@ pub async fn trim(
     parts: &[TrimPart<'_>],
     patience: Duration,
 ) -> Vec<Result<Offset, PartitionError>> {
-    // All begin at once; then each is waited for.
     let image = broker.image.current();
-    let begun = parts.iter().map(|part| {
+    let check = |part: &TrimPart<'_>| {
         broker.permit_topic(caller, Operation::Delete, part.at.topic)?;
         check_not_internal(&topic(&image, part.at.topic)?.name)?;
         let replica = broker.replica(&image, part.at)?;
@@ -49,33 +49,34 @@ pub async fn trim(
         let partition = shown(&image, replica.id);
         let before = part.before.map(|offset| offset.0);
         audit!(caller, partition, before, "records deleted");
-        let done = replica.trim(part.before, part.leader_epoch, patience);
-        Ok((replica.id, done))
-    });
-    let begun: Vec<Result<_, PartitionError>> = begun.collect();
-    let mut results = Vec::with_capacity(parts.len());
-    for (part, begun) in parts.iter().zip(begun) {
-        let (id, done) = match begun {
-            Ok(begun) => begun,
-            Err(error) => {
-                results.push(Err(error));
-                continue;
-            }
-        };
-        let outcome = done.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower));
-        results.push(outcome.map_err(|code| {
-            let error = ApiError::new(code, explain(broker, code, id, part));
-            let (partition, error_code) = (shown(&image, id), code.name());
-            audit!(
-                caller,
-                partition,
-                error_code,
-                "the deletion of records failed"
-            );
-            broker.explained(id, error)
-        }));
+        Ok::<_, PartitionError>((replica, topic(&image, part.at.topic)?.config.is_tiered))
+    };
+    let (check, image, mut trims) = (&check, &image, Vec::with_capacity(parts.len()));
+    for part in parts {
+        trims.push(async move {
+            let (replica, is_tiered) = check(part)?;
+            let (id, to, epoch) = (replica.id, part.before, part.leader_epoch);
+            let outcome = match is_tiered {
+                true => Box::pin(super::tiered::trim(broker, &replica, to, epoch, patience)).await,
+                false => {
+                    let done = replica.trim(to, epoch, patience).await;
+                    done.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
+                }
+            };
+            outcome.map_err(|code| {
+                let error = ApiError::new(code, explain(broker, code, id, part));
+                let (partition, error_code) = (shown(image, id), code.name());
+                audit!(
+                    caller,
+                    partition,
+                    error_code,
+                    "the deletion of records failed"
+                );
+                broker.explained(id, error)
+            })
+        });
     }
-    results
+    join_all(trims).await
 }
 
 /// Coordinators need the whole log of an internal topic to load their state.
@@ -109,6 +110,9 @@ fn explain(broker: &Broker, code: ErrorCode, id: TopicIdPartition, part: &TrimPa
         ),
         ErrorCode::OffsetNotAvailable => {
             format!("the new leader of {partition} does not know yet which records are committed")
+        }
+        ErrorCode::RequestTimedOut if broker.image.current().tiers.contains_key(&id) => {
+            format!("the controllers or the replicas of {partition} did not confirm in time")
         }
         ErrorCode::RequestTimedOut => format!(
             "the leader of {partition} deleted the records, but not all in-sync replicas did in time"

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use ottla_client::Client;
 use ottla_client::v1::{ClusterView, ControllerView, DescribeQuorumResponse, DescribedConfig};
+use ottla_model::config::typed_value;
 use ottla_model::config::{Scope, shown_value};
 use ottla_proto::convert::endpoint_text;
 use ottla_views::health::{Unanswered, Verdict};
@@ -199,7 +200,11 @@ struct Altered {
 
 async fn alter(args: AlterArgs) -> CommandResult {
     let client = session::open(&args.request).await?;
-    let set = args.configs.into_iter().map(|pair| (pair.key, pair.value));
+    // The cluster says what is wrong with a value.
+    let set = args.configs.into_iter().map(|KeyValue { key, value }| {
+        let value = typed_value(&key, &value).unwrap_or(value);
+        (key, value)
+    });
     let set: Vec<_> = set.collect();
     let altered = Altered {
         set: set.iter().map(|(name, _)| name.clone()).collect(),

@@ -209,17 +209,16 @@ fn settings(config: &NodeConfig) -> Vec<(&'static str, Value)> {
 }
 
 fn all_settings(config: &NodeConfig) -> Vec<(&'static str, Value)> {
+    let store = config.tiered_storage.as_ref().map(|it| &*it.url);
     let election = &config.controller.election_timeout;
     let voters = config.controllers.iter();
     let voters = voters.map(|voter| format!("{}@{}", voter.id, voter.address));
     let mut settings = vec![
         ("node.id", config.id.0.into()),
         ("node.roles", config.roles.to_string().into()),
-        (
-            "node.data_dir",
-            config.data_dir.display().to_string().into(),
-        ),
+        ("node.data_dir", config.data_dir.to_string_lossy().into()),
         ("node.rack", config.rack.clone().into()),
+        ("tiered_storage.url", store.into()),
         ("node.cores", config.machine.cores.into()),
         ("node.memory_bytes", config.machine.memory_bytes.into()),
         ("listen.client", config.listen.client.to_string().into()),
@@ -285,7 +284,7 @@ fn all_settings(config: &NodeConfig) -> Vec<(&'static str, Value)> {
 fn is_for_brokers_only(key: &str) -> bool {
     let of_machine = ["node.cores", "node.memory_bytes"].contains(&key);
     let one = of_machine || ["listen.client", "advertise.client"].contains(&key);
-    let section = ["broker.", "log.", "limits.", "traces."];
+    let section = ["broker.", "log.", "limits.", "tiered_storage.", "traces."];
     one || (key != "broker.beat_interval_ms" && section.iter().any(|it| key.starts_with(it)))
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use ottla_client::{Client, OffsetSpec};
 use ottla_model::{PartitionIndex, TimestampMs};
+use ottla_proto::v1::TierPosition;
 
 use self::selection::Selection;
 use super::connection::{self, BOOTSTRAP, CONFIG_FILE};
@@ -36,7 +37,7 @@ static SYNTAX: Syntax = Syntax {
         Flag::value(
             "time",
             "WHEN",
-            "latest (the default), earliest, or milliseconds since 1970",
+            "latest (the default), earliest, earliest-local, latest-tiered, or ms since 1970",
         ),
         Flag::switch("exclude-internal-topics", "Leave out internal topics"),
     ],
@@ -66,10 +67,6 @@ pub async fn run(arguments: &[String]) -> CommandResult {
         let reason = "Could not match any topic-partitions with the specified filters";
         return Err(occurred(reason));
     }
-    // Nothing is in tiered storage.
-    let Some(position) = position else {
-        return Ok(());
-    };
     let asking = asked
         .into_iter()
         .map(|(topic, partitions)| find(&client, topic, partitions, position));
@@ -90,12 +87,13 @@ async fn find<'t>(
     client: &Client,
     topic: &'t str,
     partitions: Vec<PartitionIndex>,
-    position: OffsetSpec,
+    (position, tier): (OffsetSpec, TierPosition),
 ) -> CommandResult<Vec<(&'t str, PartitionIndex, i64)>> {
     let admin = client.admin();
     let asked = partitions.into_iter().map(|it| (it, position)).collect();
     let mut found = Vec::new();
-    for (partition, answer) in admin.list_offsets_once(topic, asked, LEADER_LIMIT).await? {
+    let answers = admin.list_tier_offsets_once(topic, asked, tier, LEADER_LIMIT);
+    for (partition, answer) in answers.await? {
         match answer {
             Ok(listed) => found.extend(listed.offset.map(|it| (topic, partition, it.0))),
             Err(error) => output::note(format_args!(
@@ -110,12 +108,15 @@ fn occurred(reason: impl std::fmt::Display) -> CommandError {
     CommandError::usage(format_args!("Error occurred: {reason}"))
 }
 
-/// What `--time` means. `None` if no partition has such an offset.
-fn position(text: &str) -> CommandResult<Option<OffsetSpec>> {
-    Ok(Some(match text {
+/// What `--time` means, to brokers without tiered storage and to those with it.
+fn position(text: &str) -> CommandResult<(OffsetSpec, TierPosition)> {
+    let none = OffsetSpec::Timestamp(TimestampMs(i64::MAX));
+    let plain = match text {
         "latest" | "-1" => OffsetSpec::Latest,
-        "earliest" | "-2" | "earliest-local" | "-4" => OffsetSpec::Earliest,
-        "latest-tiered" | "-5" => return Ok(None),
+        "earliest" | "-2" => OffsetSpec::Earliest,
+        "earliest-local" | "-4" => return Ok((OffsetSpec::Earliest, TierPosition::EarliestLocal)),
+        "latest-tiered" | "-5" => return Ok((none, TierPosition::LatestTiered)),
+        "earliest-pending-upload" | "-6" => return Ok((none, TierPosition::EarliestPendingUpload)),
         "max-timestamp" | "-3" => {
             return Err(occurred("--time max-timestamp is not supported yet"));
         }
@@ -128,7 +129,8 @@ fn position(text: &str) -> CommandResult<Option<OffsetSpec>> {
                 )));
             }
         },
-    }))
+    };
+    Ok((plain, TierPosition::Unspecified))
 }
 
 #[cfg(test)]
@@ -138,13 +140,12 @@ mod tests {
     #[test]
     fn positions_have_names_and_numbers() {
         for (text, expected) in [
-            ("latest", Some(OffsetSpec::Latest)),
-            ("-1", Some(OffsetSpec::Latest)),
-            ("-2", Some(OffsetSpec::Earliest)),
-            ("latest-tiered", None),
-            ("1700", Some(OffsetSpec::Timestamp(TimestampMs(1700)))),
+            ("latest", OffsetSpec::Latest),
+            ("-1", OffsetSpec::Latest),
+            ("-2", OffsetSpec::Earliest),
+            ("1700", OffsetSpec::Timestamp(TimestampMs(1700))),
         ] {
-            assert_eq!(position(text).unwrap(), expected, "{text}");
+            assert_eq!(position(text).unwrap().0, expected, "{text}");
         }
         for (text, said) in [
             ("soon", "Malformed time argument soon"),

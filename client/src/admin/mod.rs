@@ -471,7 +471,24 @@ impl Admin {
         partitions: Vec<(PartitionIndex, OffsetSpec)>,
         limit: Duration,
     ) -> Result<BTreeMap<PartitionIndex, Result<ListedOffset, ClientError>>, ClientError> {
-        offsets::list_offsets_once(&self.client, topic, partitions, limit).await
+        let position = v1::TierPosition::Unspecified;
+        self.list_tier_offsets_once(topic, partitions, position, limit)
+            .await
+    }
+
+    /// Like [`Admin::list_offsets_once`], for a position in tiered storage. Brokers of a version
+    /// without it answer for the given [`OffsetSpec`].
+    ///
+    /// # Errors
+    /// If the topic or a partition does not exist.
+    pub async fn list_tier_offsets_once(
+        &self,
+        topic: &str,
+        partitions: Vec<(PartitionIndex, OffsetSpec)>,
+        position: v1::TierPosition,
+        limit: Duration,
+    ) -> Result<BTreeMap<PartitionIndex, Result<ListedOffset, ClientError>>, ClientError> {
+        offsets::list_offsets_once(&self.client, topic, partitions, position, limit).await
     }
 
     /// Deletes the records before an offset, or all records that are acknowledged now if no offset

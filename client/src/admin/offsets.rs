@@ -88,10 +88,12 @@ pub(super) async fn list_offsets_once(
     client: &Client,
     topic: &str,
     partitions: Vec<(PartitionIndex, OffsetSpec)>,
+    tier_position: v1::TierPosition,
     limit: Duration,
 ) -> Result<BTreeMap<PartitionIndex, Result<ListedOffset, ClientError>>, ClientError> {
     let topic_id = find_topic(client, topic).await?;
     let mut asked = Asked::new(client, topic, topic_id, partitions);
+    asked.tier_position = tier_position;
     asked.ask_once(limit).await?;
     let unanswered = |index: &PartitionIndex| ClientError::TimedOut {
         what: format!("finding an offset of {topic}-{index}"),
@@ -116,6 +118,7 @@ struct Asked<'a> {
     topic: &'a str,
     topic_id: TopicId,
     open: BTreeMap<PartitionIndex, OffsetSpec>,
+    tier_position: v1::TierPosition,
     found: BTreeMap<PartitionIndex, ListedOffset>,
     /// Why an open partition's offset was not found when it was asked for last.
     failed: BTreeMap<PartitionIndex, ClientError>,
@@ -133,6 +136,7 @@ impl<'a> Asked<'a> {
             topic,
             topic_id,
             open: partitions.into_iter().collect(),
+            tier_position: v1::TierPosition::Unspecified,
             found: BTreeMap::new(),
             failed: BTreeMap::new(),
         }
@@ -180,6 +184,7 @@ impl<'a> Asked<'a> {
                     partition: index.0,
                 }),
                 leader_epoch: Some(epoch.0),
+                tier_position: self.tier_position.into(),
                 position: Some(match spec {
                     OffsetSpec::Earliest => Position::Earliest(true),
                     OffsetSpec::Latest | OffsetSpec::LatestCommitted => Position::Latest(true),

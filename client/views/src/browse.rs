@@ -66,6 +66,8 @@ pub struct Found {
     pub examined: u64,
     /// Whether the ends of the partitions were reached.
     pub is_complete: bool,
+    /// Whether the time was over while there were records to read.
+    pub has_timed_out: bool,
 }
 
 /// Reads records.
@@ -137,6 +139,7 @@ struct Reading {
     has_older: bool,
     /// Whether records were left out.
     is_cut: bool,
+    has_timed_out: bool,
 }
 
 impl Reading {
@@ -155,7 +158,9 @@ impl Reading {
             }
             self.close_finished(consumer, wanted);
         }
-        self.is_cut |= !self.open.is_empty() && !wanted.waits;
+        let is_unfinished = !self.open.is_empty() && !wanted.waits;
+        self.is_cut |= is_unfinished;
+        self.has_timed_out = is_unfinished && Instant::now() >= deadline;
         Ok(())
     }
 
@@ -243,6 +248,7 @@ impl Reading {
             next,
             previous: self.has_older.then_some(previous),
             examined: self.examined,
+            has_timed_out: self.has_timed_out,
             is_complete: !self.is_cut && (excess == 0 || is_newest),
         }
     }

@@ -32,6 +32,8 @@ pub struct Observed {
     pub full_brokers: BTreeSet<i32>,
     /// Brokers with a log directory that is offline.
     pub offline_log_dirs: BTreeSet<i32>,
+    /// What is wrong with each broker's tiered storage.
+    pub tiered_storage: BTreeMap<i32, Vec<String>>,
     /// Controllers that do not answer the active one.
     pub silent_controllers: BTreeSet<i32>,
     /// Controllers without a vote: they are catching up, or the active one has not admitted them.
@@ -79,6 +81,8 @@ pub enum FindingKind {
     UnderReplicated,
     /// An internal topic has fewer replicas than its target. Only a warning.
     LowReplicationFactor,
+    /// The object store fails or is too slow. Only a warning: it must not hold up a restart.
+    TieredStorage,
 }
 
 impl FindingKind {
@@ -203,7 +207,7 @@ pub fn verdict(view: &ClusterView, observed: &Observed) -> Verdict {
     Verdict {
         healthy: findings.is_empty(),
         findings,
-        warnings: internal_topics::warnings(view, &observed.config),
+        warnings: warnings(view, observed),
         cluster_id: view.cluster_id.clone(),
         active_controller: active_controller(view, observed),
         controllers: view.controllers.iter().map(|c| c.node_id).collect(),
@@ -217,6 +221,18 @@ pub fn verdict(view: &ClusterView, observed: &Observed) -> Verdict {
         under_min_isr: under_min.len(),
         open: view.is_open,
     }
+}
+
+fn warnings(view: &ClusterView, observed: &Observed) -> Vec<Finding> {
+    let mut warnings = internal_topics::warnings(view, &observed.config);
+    for (broker, problems) in &observed.tiered_storage {
+        warnings.extend(problems.iter().map(|problem| Finding {
+            kind: FindingKind::TieredStorage,
+            count: 1,
+            text: format!("tiered storage on broker {broker}: {problem}"),
+        }));
+    }
+    warnings
 }
 
 /// The active controller as the brokers name it, if the controllers confirm it.

@@ -76,6 +76,10 @@ pub async fn look(client: &Client, expected: Expected) -> Result<Look, ClientErr
     let observed = Observed {
         unreachable_brokers: that_are(BrokerState::Unreachable),
         full_brokers: that_are(BrokerState::Full),
+        tiered_storage: brokers
+            .iter()
+            .map(|(id, it)| (*id, it.tiered_storage_problems.clone()))
+            .collect(),
         offline_log_dirs: brokers::with_offline_log_dirs(&brokers),
         answered_by_others: brokers::answered_by_others(&brokers),
         not_led_yet: not_led_yet.still(&view),

@@ -10,7 +10,7 @@ use crate::draft::Draft;
 use crate::session::Sessions;
 use crate::{
     access, cluster_config, draining, drill, election, group_config, internal_topic, mirror,
-    reassignment, release, topic, topic_config, unregistration,
+    reassignment, release, tier, topic, topic_config, unregistration,
 };
 
 /// Answers [`crate::Request::Admin`]. `gone` are brokers that are about to be fenced.
@@ -40,6 +40,7 @@ pub(crate) fn decide(
         AdminRequest::AlterAccess(changes) => access::alter(draft, random, changes),
         AdminRequest::Drill(it) => drill::decide(draft, gone, it),
         AdminRequest::Mirror(it) => mirror::decide(draft, gone, random, it),
+        AdminRequest::Tier(it) => tier::decide(draft, it),
         AdminRequest::Upgrade { validate_only } => release::upgrade(draft, validate_only),
     }
 }

@@ -34,6 +34,7 @@ mod request;
 mod session;
 mod settings;
 pub mod stopping;
+mod tier;
 mod topic;
 mod topic_config;
 mod unregistration;

@@ -9,7 +9,7 @@ use ottla_metadata::{
     TopicDeleted, TopicImage,
 };
 use ottla_model::admin::{self, AdminReply, CreatePartitions, CreateTopic, DeleteTopic};
-use ottla_model::config::Scope;
+use ottla_model::config::{Scope, TopicConfig};
 use ottla_model::error::ApiError;
 use ottla_model::limits::{
     METADATA_RECORDS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, REPLICATION_FACTOR_MAX,
@@ -21,6 +21,7 @@ use crate::draft::Draft;
 use crate::placement::{place, usable_brokers};
 use crate::release::check_level;
 use crate::settings::Changes;
+use crate::tier;
 
 #[cfg(test)]
 mod tests;
@@ -36,6 +37,11 @@ pub(crate) fn create_topic(
     }
     check_name(draft.image(), &request.name)?;
     let configs = Changes::check(draft.image(), Scope::Topic, &request.configs, &[])?;
+    let (own, cluster) = (
+        configs.values().collect(),
+        draft.image().cluster_overrides(),
+    );
+    tier::check_new(&TopicConfig::inherit(&own, &cluster))?;
     let assignments = assignments_of(draft.image(), random, &request)?;
     check_record_count(1 + request.configs.len() + assignments.len())?;
     let topic = match request.request_id {

@@ -15,6 +15,7 @@ use crate::draft::Draft;
 use crate::election::elect_leaderless;
 use crate::internal_topic;
 use crate::settings::Changes;
+use crate::tier;
 use crate::topic::find_topic;
 
 /// Changes a topic's settings.
@@ -55,6 +56,7 @@ impl Reconfiguration {
     ) -> Result<Reconfiguration, ApiError> {
         let (mut emptied, mut changed) = (Vec::new(), BTreeSet::new());
         for (topic, config) in topics.into_iter().filter(|(it, new)| *it.config != *new) {
+            tier::check_change(topic, &config)?;
             emptied.extend(emptied_elrs(topic, &config));
             changed.insert(topic.id);
         }

@@ -48,7 +48,11 @@ pub fn events_of(
     for (at, record) in records.iter().enumerate() {
         let before = delta.apply();
         delta.replay(record).ok()?;
-        if matches!(record, MetadataRecord::ChangeAuthored(_)) {
+        // Uploads are too frequent for the history.
+        if let MetadataRecord::ChangeAuthored(_)
+        | MetadataRecord::TierChanged(_)
+        | MetadataRecord::TierPurged(_) = record
+        {
             continue;
         }
         let event = event_of(&Change {
@@ -128,6 +132,8 @@ fn object_of(change: &Change<'_>) -> v1::HistoryObject {
         | R::DrillChanged(_)
         | R::MirrorChanged(_)
         | R::MirrorAccessCopied(_)
+        | R::TierChanged(_)
+        | R::TierPurged(_)
         | R::ChangeAuthored(_) => object::cluster(),
         R::BrokerRegistered(record) => object::broker(record.broker),
         R::BrokerChanged(record) => object::broker(record.broker),
@@ -205,7 +211,7 @@ fn add_change(change: &Change<'_>, event: &mut v1::HistoryEvent) -> Option<Cause
         R::MirrorChanged(record) => event.setting = Some(mirror::changed(change.before, record)),
         R::MirrorTopicChanged(record) => event.setting = Some(mirror::topic(change.before, record)),
         R::MirrorAccessCopied(record) => event.setting = Some(mirror::copied(record)),
-        R::ChangeAuthored(_) => {}
+        R::ChangeAuthored(_) | R::TierChanged(_) | R::TierPurged(_) => {}
         R::ProducerIdsAllocated(_) => {
             event.setting = Some(v1::SettingChange {
                 name: "next producer id".to_owned(),

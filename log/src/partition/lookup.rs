@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use ottla_model::batch::{BatchHeader, decode_records};
+use ottla_model::batch::find_record;
 use ottla_model::{Offset, TimestampMs};
 
 use super::PartitionLog;
@@ -11,9 +11,6 @@ use super::read::{Place, check_range, place};
 use crate::disk::DiskFile;
 use crate::error::ReadError;
 use crate::segment::{BatchMeta, Scanner, SparseIndex, TimeFloor, read_batches};
-
-/// The maximum unpacked size of a batch during a lookup.
-const UNPACKED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 impl PartitionLog {
     /// The first record with a timestamp of `timestamp` or later, below `limit`. Blocks.
@@ -209,22 +206,10 @@ impl Wanted {
 }
 
 fn find_in_batch(batch: &Bytes, wanted: Wanted) -> Found {
-    let (timestamp, log_start) = (wanted.timestamp, wanted.log_start);
-    let header = BatchHeader::decode(batch)?;
-    if wanted.with_markers && header.attributes.is_control() {
-        let matches = header.max_timestamp >= timestamp && header.base_offset >= log_start;
-        return matches.then_some((header.base_offset, header.max_timestamp));
-    }
-    match decode_records(batch, UNPACKED_BYTES_MAX) {
-        Ok(records) => records
-            .into_iter()
-            .find(|record| record.timestamp >= timestamp && record.offset >= log_start)
-            .map(|record| (record.offset, record.timestamp)),
-        // The checksum is right, so the producer wrote the batch like this. A consumer that reads
-        // from here gets the batch and reports the error.
-        Err(_) if header.max_timestamp >= timestamp => {
-            Some((header.base_offset.max(log_start), header.max_timestamp))
-        }
-        Err(_) => None,
-    }
+    find_record(
+        batch,
+        wanted.log_start,
+        wanted.timestamp,
+        wanted.with_markers,
+    )
 }

@@ -4,7 +4,9 @@
 //! the last write to the file counts, as in Kafka.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
+use ottla_model::config::Retention;
 use ottla_model::{Offset, TimestampMs};
 
 use super::PartitionLog;
@@ -51,11 +53,33 @@ impl PartitionLog {
         now: TimestampMs,
         bound: Offset,
     ) -> Result<Option<Offset>, LogError> {
+        let settings = self.settings();
+        let (ms, bytes) = (settings.retention_ms, settings.retention_bytes);
+        self.retained_by(Retention { ms, bytes }, None, now, bound)
+    }
+
+    /// The offsets and the size of each segment that ends above `from`. The last is the active one.
+    pub fn segments_from(&self, from: Offset) -> Vec<(Range<Offset>, u64)> {
+        let state = self.lock();
+        let segments = state.physical.segments.iter().enumerate();
+        let segments = segments.map(|(at, it)| (it.base..state.physical.end_of(at), it.bytes));
+        segments.filter(|(it, _)| it.end > from).collect()
+    }
+
+    /// Like [`PartitionLog::retained_from`], with other limits than the log's own. A segment with
+    /// a timestamp after `latest` counts as one without timestamps.
+    pub fn retained_by(
+        &self,
+        limits: Retention,
+        latest: Option<TimestampMs>,
+        now: TimestampMs,
+        bound: Offset,
+    ) -> Result<Option<Offset>, LogError> {
         let mut files = Files::new();
         loop {
             let undated = {
                 let state = self.lock_present()?;
-                match new_log_start(&state, now, bound, &files) {
+                match new_log_start(&state, limits, latest, now, bound, &files) {
                     Ok(start) => return Ok(start),
                     Err(segment) => segment.clone(),
                 }
@@ -90,6 +114,8 @@ impl PartitionLog {
 /// The segment without timestamps whose file must be looked at first.
 fn new_log_start<'a>(
     state: &'a State,
+    limits: Retention,
+    latest: Option<TimestampMs>,
     now: TimestampMs,
     bound: Offset,
     files: &Files,
@@ -98,10 +124,9 @@ fn new_log_start<'a>(
     if state.pending_cuts > 0 {
         return Ok(None);
     }
-    let settings = &state.settings;
     let physical = &state.physical;
     let is_old = |time: TimestampMs| {
-        let retention_ms = settings.retention_ms;
+        let retention_ms = limits.ms;
         retention_ms.is_some_and(|retention| now.0.saturating_sub(time.0) > retention)
     };
     let mut total = physical.bytes() + state.tail.bytes_from(state.disk_end);
@@ -115,15 +140,16 @@ fn new_log_start<'a>(
             break;
         }
         let is_active = index + 1 == physical.segments.len();
-        let is_dated = segment.max_timestamp != TimestampMs::NONE;
+        let is_dated = segment.max_timestamp != TimestampMs::NONE
+            && latest.is_none_or(|it| segment.max_timestamp <= it);
         let too_much = !is_active
             && empty == 0
-            && settings
-                .retention_bytes
+            && limits
+                .bytes
                 .is_some_and(|retention| total - segment.bytes >= retention);
         let in_the_past = end <= state.log_start;
         let mut goes = in_the_past || too_much || (is_dated && is_old(segment.max_timestamp));
-        if !goes && !is_dated && settings.retention_ms.is_some() {
+        if !goes && !is_dated && limits.ms.is_some() {
             match files.get(&segment.serial) {
                 None => return Err(segment),
                 Some(Undated::WrittenAt { time, .. }) if is_old(*time) => goes = true,

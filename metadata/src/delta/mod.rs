@@ -6,6 +6,7 @@
 mod broker;
 mod error;
 mod mirror;
+mod tier;
 mod topic;
 
 #[cfg(test)]
@@ -29,6 +30,7 @@ pub struct MetadataDelta {
     base: Arc<MetadataImage>,
     image: MetadataImage,
     changed_partitions: BTreeSet<TopicIdPartition>,
+    changed_tiers: BTreeSet<TopicIdPartition>,
     changed_topics: BTreeSet<TopicId>,
     deleted_topics: BTreeMap<TopicId, TopicName>,
     short_lived_topics: BTreeSet<TopicId>,
@@ -46,6 +48,7 @@ impl MetadataDelta {
             image: MetadataImage::clone(&base),
             base,
             changed_partitions: BTreeSet::new(),
+            changed_tiers: BTreeSet::new(),
             changed_topics: BTreeSet::new(),
             deleted_topics: BTreeMap::new(),
             short_lived_topics: BTreeSet::new(),
@@ -91,6 +94,8 @@ impl MetadataDelta {
             R::MirrorChanged(record) => self.mirror_changed(record)?,
             R::MirrorTopicChanged(record) => self.mirror_topic_changed(record)?,
             R::MirrorAccessCopied(record) => self.mirror_access_copied(record)?,
+            R::TierChanged(record) => self.tier_changed(record)?,
+            R::TierPurged(record) => self.tier_purged(record),
             // For the history only.
             R::ChangeAuthored(_) => {}
         }
@@ -196,6 +201,9 @@ impl MetadataDelta {
             let partitions = topic.iter().filter(changed).map(|(id, _)| id);
             self.changed_partitions.extend(partitions);
         }
+        let tiered = base.tiers.keys().chain(image.tiers.keys());
+        let tiered = tiered.filter(|id| base.tiers.get(*id) != image.tiers.get(*id));
+        self.changed_tiers = tiered.copied().collect();
         let gone = base.topics.iter().filter(|t| image.topic(t.id).is_none());
         self.deleted_topics = gone.map(|t| (t.id, t.name.clone())).collect();
         let ids = base.brokers.keys().chain(image.brokers.keys());

@@ -45,6 +45,7 @@ impl MetadataDelta {
             self.changed_partitions.remove(&partition);
         }
         self.changed_topics.remove(&id);
+        self.maybe_drop_tiers(id);
         if let Some(mirrored) = &topic.mirrored
             && let Some(mirror) = self.image.mirror_mut(&mirrored.mirror)
         {
@@ -128,6 +129,7 @@ impl MetadataDelta {
                 let topic = topic.ok_or(ReplayError::NoSuchTopic { topic: *id })?;
                 put_config(&mut topic.configs, name, value);
                 self.resolve_topic(*id);
+                self.maybe_drop_tiers(*id);
                 self.changed_topics.insert(*id);
             }
             ConfigResource::Group(group) => self.image.put_group_config(group, name, value),

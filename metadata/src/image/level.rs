@@ -54,6 +54,7 @@ pub const LEVELS: &[Level] = &[
             "several listeners, and settings of the cluster in the configurations of brokers",
             "drills on the running cluster",
             "mirrors of other clusters",
+            "tiered storage",
         ],
     },
 ];

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use ottla_access::Access;
 use ottla_model::config::{ClusterConfig, GroupConfig, Overrides, TopicConfig};
+use ottla_model::tier::Tier;
 use ottla_model::{BrokerEpoch, ClusterId, IncarnationId, MetadataOffset, NodeId, ProducerId};
 use ottla_model::{TopicId, TopicIdPartition};
 
@@ -61,6 +62,10 @@ pub struct MetadataImage {
     /// The last record of the drill that is running.
     pub drill: Option<Arc<crate::DrillChanged>>,
     pub mirrors: OrdMap<String, Arc<MirrorImage>>,
+    /// The remote parts of the partitions of tiered topics.
+    pub tiers: OrdMap<TopicIdPartition, Arc<Tier>>,
+    /// Topics whose objects from before an offset wait for their deletion.
+    pub dropped_tiers: OrdMap<TopicId, MetadataOffset>,
     pub(crate) indexes: PartitionIndexes,
 }
 
@@ -89,6 +94,8 @@ impl Default for MetadataImage {
             activations: Activations::default(),
             drill: None,
             mirrors: OrdMap::new(),
+            tiers: OrdMap::new(),
+            dropped_tiers: OrdMap::new(),
             indexes: PartitionIndexes::default(),
         }
     }

@@ -25,6 +25,8 @@ mod partition_changed;
 mod partition_created;
 mod producer_ids_allocated;
 mod quorum_changed;
+mod tier_changed;
+mod tier_purged;
 mod topic_created;
 mod topic_deleted;
 pub(crate) mod wire;
@@ -55,6 +57,8 @@ pub use partition_changed::{LeaderChange, PartitionChanged};
 pub use partition_created::PartitionCreated;
 pub use producer_ids_allocated::ProducerIdsAllocated;
 pub use quorum_changed::QuorumChanged;
+pub use tier_changed::TierChanged;
+pub use tier_purged::TierPurged;
 pub use topic_created::TopicCreated;
 pub use topic_deleted::TopicDeleted;
 use wire::{WireRecord, frame, open, unframe};
@@ -126,4 +130,6 @@ records! {
     MirrorChanged,
     MirrorTopicChanged,
     MirrorAccessCopied,
+    TierChanged,
+    TierPurged,
 }

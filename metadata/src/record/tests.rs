@@ -18,7 +18,34 @@ fn samples() -> Vec<MetadataRecord> {
     samples.extend(access_samples());
     samples.extend(drill_samples());
     samples.extend(mirror_samples());
+    samples.extend(tier_samples());
     samples
+}
+
+fn tier_samples() -> [MetadataRecord; 2] {
+    use ottla_model::tier::{ManifestRef, ObjectId, Tier};
+    use ottla_model::{LeaderEpoch, MetadataOffset, Offset, TimestampMs, TopicIdPartition};
+    let tier = Tier {
+        generation: MetadataOffset(2),
+        version: MetadataOffset(3),
+        start: Offset(4),
+        end: Offset(5),
+        manifest: Some(ManifestRef {
+            id: ObjectId {
+                version: MetadataOffset(6),
+                nonce: 7,
+            },
+            bytes: 8,
+            last_epoch: LeaderEpoch(9),
+            newest_batch: TimestampMs(10),
+        }),
+    };
+    let (topic, before) = (TOPIC, MetadataOffset(1));
+    let id = TopicIdPartition::new(topic, PartitionIndex(1));
+    [
+        TierChanged { id, tier }.into(),
+        TierPurged { topic, before }.into(),
+    ]
 }
 
 fn mirror_samples() -> Vec<MetadataRecord> {
@@ -305,6 +332,8 @@ const GOLDEN: &[&str] = &[
     "13000a100707070707070707070707070707070712016d20043009",
     "13000a100707070707070707070707070707070712016d20053009",
     "13000a100707070707070707070707070707070712016d20063009",
+    "15000a1007070707070707070707070707070707100118022003280430053a11080611070000000000000018082009280a",
+    "16000a10070707070707070707070707070707071001",
 ];
 
 #[test]
@@ -358,7 +387,7 @@ fn a_field_that_no_writer_wrote_is_refused() {
 proptest! {
     #[test]
     fn any_bytes_decode_without_a_panic(
-        id in 0u8..21,
+        id in 0u8..23,
         body in proptest::collection::vec(any::<u8>(), 0..80),
     ) {
         let _ = MetadataRecord::decode(&body);

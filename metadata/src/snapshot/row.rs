@@ -21,12 +21,15 @@ use crate::image::{
 use crate::record::wire::{WireRecord, nodes, numbers};
 use crate::record::{
     AccessChanged, BrokerRegistered, ControllerRegistered, DrillChanged, MirrorTopicChanged,
-    QuorumChanged, RecordError,
+    QuorumChanged, RecordError, TierChanged, TierPurged,
 };
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Row {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
+    #[prost(
+        oneof = "Kind",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
+    )]
     kind: Option<Kind>,
 }
 
@@ -63,6 +66,11 @@ enum Kind {
     /// Follows the rows of its mirror and its topic.
     #[prost(message, tag = "14")]
     MirrorTopic(<MirrorTopicChanged as WireRecord>::Wire),
+    #[prost(message, tag = "15")]
+    Tier(<TierChanged as WireRecord>::Wire),
+    /// A purge that is still due.
+    #[prost(message, tag = "16")]
+    DroppedTier(<TierPurged as WireRecord>::Wire),
 }
 
 /// The settings of a group.
@@ -230,6 +238,7 @@ pub(super) fn rows_of(image: &MetadataImage) -> Vec<Row> {
             Kind::MirrorTopic(MirrorTopicChanged { topic, mirrored }.to_wire())
         }));
     }
+    kinds.extend(tier_rows(image));
     let header = Kind::Header(HeaderRow {
         offset: image.offset.0,
         cluster_id: image.cluster_id.map(|id| id.as_bytes().to_vec()),
@@ -285,6 +294,13 @@ fn controller_row(controller: &ControllerRegistration) -> Kind {
         version: controller.version.clone(),
     };
     Kind::Controller(registered.to_wire())
+}
+
+fn tier_rows(image: &MetadataImage) -> impl Iterator<Item = Kind> {
+    let (tiers, dropped) = (image.tiers.iter(), image.dropped_tiers.iter());
+    let tiers = tiers.map(|(&id, it)| TierChanged { id, tier: **it }.to_wire());
+    let dropped = dropped.map(|(&topic, &before)| TierPurged { topic, before }.to_wire());
+    tiers.map(Kind::Tier).chain(dropped.map(Kind::DroppedTier))
 }
 
 fn partition_row(partition: &PartitionImage) -> Kind {
@@ -364,6 +380,8 @@ impl Restore {
                 let put = self.image.put_mirrored(it.topic, &it.mirrored);
                 put.ok_or_else(|| damaged("a mirrored topic has no topic or no mirror"))
             }
+            Kind::Tier(wire) => self.tier(wire),
+            Kind::DroppedTier(wire) => self.dropped_tier(wire),
             Kind::Quorum(wire) => {
                 let changed = QuorumChanged::from_wire(QuorumChanged::VERSION, wire)?;
                 let changes = &mut self.image.quorum_changes;
@@ -446,6 +464,18 @@ impl Restore {
     fn feature(&mut self, row: FeatureRow) -> Result<(), RecordError> {
         let level = u16::try_from(row.level).map_err(|_| damaged("bad feature level"))?;
         self.image.features.insert(row.name, level);
+        Ok(())
+    }
+
+    fn tier(&mut self, wire: <TierChanged as WireRecord>::Wire) -> Result<(), RecordError> {
+        let it = TierChanged::from_wire(TierChanged::VERSION, wire)?;
+        self.image.tiers.insert(it.id, Arc::new(it.tier));
+        Ok(())
+    }
+
+    fn dropped_tier(&mut self, wire: <TierPurged as WireRecord>::Wire) -> Result<(), RecordError> {
+        let it = TierPurged::from_wire(TierPurged::VERSION, wire)?;
+        self.image.dropped_tiers.insert(it.topic, it.before);
         Ok(())
     }
 

@@ -4,6 +4,7 @@
 //! before that field, so a leader can set them without changing the checksum.
 
 mod builder;
+mod find;
 mod foreign;
 mod header;
 mod headers;
@@ -17,6 +18,7 @@ mod validate;
 mod varint;
 
 pub use builder::{BatchBuilder, BuildError, NewRecord};
+pub use find::{each_batch, find_record};
 pub use foreign::{adopt_batch, skipped_batches};
 pub use header::{Attributes, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, stamp};
 pub use headers::first_headers;

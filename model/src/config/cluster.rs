@@ -154,6 +154,48 @@ registry! {
              on each, and grows as brokers join.")
             .at_any_level();
 
+        remote_fetch_wait: Duration = millis,
+        key("remote.fetch.max.wait.ms", "500", int_from(1),
+            "How long a fetch without other records waits for the object store. The download goes \
+             on for the next fetch.");
+
+        remote_list_offsets_timeout: Duration = millis,
+        key("remote.list.offsets.request.timeout.ms", "30000", int_from(1),
+            "How long a search by time waits for the object store.");
+
+        remote_delete_delay: Duration = millis,
+        key("remote.log.delete.delay.ms", "600000", int_from(0),
+            "How long objects stay in the store after their records were deleted. Kafka has no \
+             such setting.");
+
+        upload_rate: u64 = number,
+        key("remote.log.manager.copy.max.bytes.per.second", "9223372036854775807", long_from(1),
+            "How many bytes a second each broker uploads at most.");
+
+        download_rate: u64 = number,
+        key("remote.log.manager.fetch.max.bytes.per.second", "9223372036854775807", long_from(1),
+            "How many bytes a second each broker downloads at most for consumers.");
+
+        uploads_at_once: usize = number,
+        key("remote.log.max.concurrent.uploads", "3", between(1, 256),
+            "How many objects each broker uploads at once, from its memory. Kafka has no such \
+             setting.");
+
+        object_bytes: usize = number,
+        key("remote.log.object.bytes", "8388608", between(1024, 1 << 30),
+            "A partition uploads an object whenever it has about so many new bytes. Kafka uploads \
+             whole segments.");
+
+        remote_cache_bytes: usize = number,
+        key("remote.log.reader.cache.bytes", "33554432", long_from(65536),
+            "Each broker's memory for downloaded records, including read-ahead. Kafka has no such \
+             setting.");
+
+        upload_interval: Duration = millis,
+        key("remote.log.upload.interval.ms", "600000", int_from(0),
+            "Records are uploaded after this time even if they fill no object and no segment. \
+             Kafka has no such setting.");
+
         request_bytes_max: usize = |value| number::<usize>(value).min(PRODUCE_MESSAGE_BYTES_MAX),
         key("socket.request.max.bytes", "104857600", int_from(1),
             "The largest Kafka request; a larger one closes the connection. A value above 101 MiB \

@@ -45,8 +45,6 @@ pub(super) enum Kind {
         max: i64,
     },
     Boolean,
-    /// A switch for a feature that Ottla does not have.
-    Off,
     OneOf(&'static [&'static str]),
     /// A number from 0 to 1.
     Ratio,
@@ -182,7 +180,7 @@ impl ConfigKey {
         match self.kind {
             Kind::Integer { max, .. } if max <= i64::from(i32::MAX) => ConfigType::Int,
             Kind::Integer { .. } | Kind::Timeout => ConfigType::Long,
-            Kind::Boolean | Kind::Off => ConfigType::Boolean,
+            Kind::Boolean => ConfigType::Boolean,
             Kind::OneOf(_) | Kind::AddressLimits | Kind::Text => ConfigType::Text,
             Kind::Ratio => ConfigType::Double,
             Kind::ListOf(_) | Kind::List => ConfigType::List,
@@ -195,7 +193,6 @@ impl ConfigKey {
             Kind::Integer { min: i64::MIN, .. } => "a whole number".to_owned(),
             Kind::Integer { min, max } => format!("a whole number from {min} to {max}"),
             Kind::Boolean => "true or false".to_owned(),
-            Kind::Off => "false".to_owned(),
             Kind::OneOf(allowed) => allowed.join(" or "),
             Kind::Ratio => "a number from 0 to 1".to_owned(),
             Kind::ListOf(allowed) => format!("{} or {}", allowed.join(", "), allowed.join(",")),
@@ -213,7 +210,6 @@ impl ConfigKey {
         let spelt = |word: &&str| value.eq_ignore_ascii_case(word);
         let is_permitted = match self.kind {
             Kind::Boolean => return ["true", "false"].into_iter().find(spelt),
-            Kind::Off => return Some("false").filter(spelt),
             Kind::Integer { min, max } => value.parse().is_ok_and(|it| (min..=max).contains(&it)),
             Kind::OneOf(allowed) => allowed.contains(&value),
             Kind::Ratio => value
@@ -236,7 +232,7 @@ impl ConfigKey {
                 value.parse().ok().map(|it: i64| it.to_string())
             }
             Kind::Ratio => value.parse().ok().map(|it: f64| format!("{it:?}")),
-            Kind::Boolean | Kind::Off | Kind::OneOf(_) | Kind::AddressLimits | Kind::Text => None,
+            Kind::Boolean | Kind::OneOf(_) | Kind::AddressLimits | Kind::Text => None,
         };
         Some(printed.map_or(value.into(), Cow::Owned))
     }

@@ -290,8 +290,8 @@ mod tests {
             (
                 Scope::Topic,
                 "remote.storage.enable",
-                "true",
-                "expected false",
+                "yes",
+                "true or false",
             ),
             (Scope::Cluster, "num.partition", "1", "num.partitions"),
             (Scope::Cluster, "num.partitions", "0", "whole number from 1"),

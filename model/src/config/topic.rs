@@ -2,7 +2,7 @@
 
 use super::key::{Kind, between, entries, int_from, key, long_from};
 use super::registry::{flag, number, optional, registry};
-use super::{Overrides, Scope, Setting};
+use super::{Overrides, REMOTE_STORAGE, Scope, Setting};
 use crate::compression::Compression;
 use crate::limits::{BATCH_BYTES_MAX, ORDINARY_BATCH_BYTES_MAX};
 
@@ -12,7 +12,6 @@ const UNLIMITED: &str = "9223372036854775807";
 const MIN_ISR: &str = "min.insync.replicas";
 const CODECS: &[&str] = &["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
 const ALWAYS_SYNCED: &str = "every batch is synced before it is acknowledged.";
-const NO_TIERING: &str = "there is no tiered storage.";
 const ONE_THROTTLE: &str =
     "the cluster's `leader.replication.throttled.rate` holds for all replicas.";
 
@@ -57,6 +56,21 @@ registry! {
             "How long compaction keeps a tombstone after it has first seen it, in milliseconds. \
              Longer than any consumer stays away.")
             .inherits(&[("log.cleaner.delete.retention.ms", 1)])
+            .at_any_level();
+
+        /// As set; [`TopicConfig::local_retention`] gives the one in effect.
+        local_retention_bytes: i64 = number,
+        key("local.retention.bytes", "-2", long_from(-2),
+            "With tiered storage, uploaded segments leave the disks while a replica is larger than \
+             this; -2 takes `retention.bytes`, and -1 keeps all.")
+            .inherits(&[("log.local.retention.bytes", 1)])
+            .at_any_level();
+
+        local_retention_ms: i64 = number,
+        key("local.retention.ms", "-2", long_from(-2),
+            "With tiered storage, uploaded segments leave the disks when their newest record is \
+             older than this; -2 takes `retention.ms`, and -1 keeps all.")
+            .inherits(&[("log.local.retention.ms", 1)])
             .at_any_level();
 
         max_compaction_lag_ms: i64 = number,
@@ -120,6 +134,37 @@ registry! {
             .inherits(&[(MIN_ISR, 1)])
             .at_any_level_if(|value| number::<usize>(value) <= 32);
 
+        /// As set; [`TopicConfig::upload_delay`] gives the one in effect.
+        copy_lag_bytes: i64 = number,
+        key("remote.copy.lag.bytes", "-1", long_from(-1),
+            "A segment is uploaded when so many bytes follow it, or after `remote.copy.lag.ms`; -1 \
+             takes the local retention.")
+            .inherits(&[("log.remote.copy.lag.bytes", 1)])
+            .at_any_level();
+
+        copy_lag_ms: i64 = number,
+        key("remote.copy.lag.ms", "0", long_from(-1),
+            "A segment is uploaded when its newest record is older than this, or after \
+             `remote.copy.lag.bytes`; 0 is no delay, and -1 takes the local retention.")
+            .inherits(&[("log.remote.copy.lag.ms", 1)])
+            .at_any_level();
+
+        is_copy_disabled: bool = flag,
+        key("remote.log.copy.disable", "false", Kind::Boolean,
+            "Stops uploads. What is uploaded stays readable until retention deletes it.")
+            .at_any_level();
+
+        deletes_on_disable: bool = flag,
+        key("remote.log.delete.on.disable", "false", Kind::Boolean,
+            "Allows `remote.storage.enable=false`, which deletes all that is not on the disks.")
+            .at_any_level();
+
+        is_tiered: bool = flag,
+        key(REMOTE_STORAGE, "false", Kind::Boolean,
+            "Whether records are uploaded to the object store, and read from there once they have \
+             left the disks.")
+            .at_any_level_if(|value| value == "false");
+
         /// `None`: no limit.
         retention_bytes: Option<u64> = optional,
         key("retention.bytes", "-1", long_from(i64::MIN),
@@ -175,19 +220,8 @@ registry! {
         key("index.interval.bytes", "4096", int_from(0), "indexes have a fixed density.")
             .inherits(&[("log.index.interval.bytes", 1)]);
         key("leader.replication.throttled.replicas", "", Kind::List, ONE_THROTTLE);
-        key("local.retention.bytes", "-2", long_from(-2), NO_TIERING)
-            .inherits(&[("log.local.retention.bytes", 1)]);
-        key("local.retention.ms", "-2", long_from(-2), NO_TIERING)
-            .inherits(&[("log.local.retention.ms", 1)]);
         key("preallocate", "false", Kind::Boolean, "only the journal is preallocated.")
             .inherits(&[("log.preallocate", 1)]);
-        key("remote.copy.lag.bytes", "-1", long_from(-1), NO_TIERING)
-            .inherits(&[("log.remote.copy.lag.bytes", 1)]);
-        key("remote.copy.lag.ms", "0", long_from(-1), NO_TIERING)
-            .inherits(&[("log.remote.copy.lag.ms", 1)]);
-        key("remote.log.copy.disable", "false", Kind::Boolean, NO_TIERING);
-        key("remote.log.delete.on.disable", "false", Kind::Boolean, NO_TIERING);
-        key("remote.storage.enable", "false", Kind::Off, NO_TIERING);
         key("segment.index.bytes", "10485760", int_from(4), "an index grows with its segment.")
             .inherits(&[("log.index.size.max.bytes", 1)]);
         key("segment.jitter.ms", "0", long_from(0), "segments roll at `segment.ms`.")

@@ -23,7 +23,10 @@ impl Counts {
     fn of(name: &str) -> Counts {
         if name.ends_with(".ms") {
             Counts::Milliseconds
-        } else if name.ends_with(".bytes") || name == REFILL_RATE {
+        } else if name.ends_with(".bytes")
+            || name.ends_with(".bytes.per.second")
+            || name == REFILL_RATE
+        {
             Counts::Bytes
         } else {
             Counts::Other
@@ -36,6 +39,8 @@ fn unlimited(name: &str) -> Option<i64> {
     let key = Scope::Topic.key(name).or_else(|_| Scope::Cluster.key(name));
     let key = key.ok().filter(|key| key.has_effect)?;
     match key.kind {
+        // There, -1 stands for the local retention.
+        _ if name.contains("remote.copy.lag.") => None,
         Kind::Integer { min: ..0, .. } => Some(-1),
         Kind::Integer { max: i64::MAX, .. } => Some(i64::MAX),
         _ => None,

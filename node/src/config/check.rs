@@ -85,6 +85,7 @@ pub(super) fn check(file: &ConfigFile) -> Result<NodeConfig, Problem> {
         console: file.console.clone(),
         allows_drills: file.drills.as_ref().is_some_and(|it| it.enabled),
         mirror_config_dir: file.mirrors.as_ref().map(|it| it.config_dir.clone()),
+        tiered_storage: file.tiered_storage.clone(),
         traces: traces(file)?,
         security,
         kafka: None,

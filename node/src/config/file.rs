@@ -40,6 +40,8 @@ pub struct ConfigFile {
     pub drills: Option<DrillsSection>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mirrors: Option<MirrorsSection>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tiered_storage: Option<TieredStorageSection>,
     #[serde(default)]
     pub traces: TracesSection,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -305,6 +307,27 @@ pub struct MirrorsSection {
     pub config_dir: PathBuf,
 }
 
+/// `[tiered_storage]`: the object store, which is the same for all brokers. Relative paths are
+/// relative to the directory of this file.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TieredStorageSection {
+    /// `s3://`, `gs://` or `az://` with a bucket and a prefix, or `file://` with a directory.
+    pub url: String,
+    /// A file with the store's endpoint, region and credentials, over the environment's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub options_file: Option<PathBuf>,
+    /// Whether credentials may come from the cloud's instance metadata service.
+    #[serde(default)]
+    pub instance_metadata: bool,
+}
+
+impl TieredStorageSection {
+    pub(crate) fn directory(&self) -> Option<&str> {
+        self.url.strip_prefix("file://").filter(|it| !it.is_empty())
+    }
+}
+
 /// `[traces]`: the traces of requests, which a broker sends to an OpenTelemetry collector.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -469,6 +492,7 @@ impl ConfigFile {
             limits: LimitsSection::default(),
             console: ConsoleSection::default(),
             mirrors: None,
+            tiered_storage: None,
             drills: None,
             traces: TracesSection::default(),
             security: None,

@@ -23,7 +23,7 @@ pub use endpoint::Endpoint;
 pub use error::ConfigError;
 pub use file::{
     ClientTlsMode, ConfigFile, ControllerEntry, MirrorsSection, NodeSection, RoleName,
-    SecurityMode, SecuritySection, TokensSection,
+    SecurityMode, SecuritySection, TieredStorageSection, TokensSection,
 };
 pub use kafka::{FromKafka, Outcome, Sources};
 pub use listener::{ClientAuth, Listener, ListenerSecurity, Protocol};
@@ -60,6 +60,12 @@ impl NodeConfig {
         }
         if let (Some(dir), Some(home)) = (&mut config.mirror_config_dir, path.parent()) {
             *dir = home.join(&*dir);
+        }
+        if let (Some(store), Some(home)) = (&mut config.tiered_storage, path.parent()) {
+            store.options_file = store.options_file.take().map(|it| home.join(it));
+            if let Some(dir) = store.directory() {
+                store.url = format!("file://{}", home.join(dir).display());
+            }
         }
         if let (Some(tls), Some(home)) = (&mut config.traces.tls, path.parent()) {
             let files = [&mut tls.certificate, &mut tls.key, &mut tls.authorities];

@@ -40,6 +40,7 @@ pub struct NodeConfig {
     pub console: ConsoleSection,
     pub allows_drills: bool,
     pub mirror_config_dir: Option<PathBuf>,
+    pub tiered_storage: Option<super::TieredStorageSection>,
     pub traces: TraceSettings,
     /// `None` if everybody may do everything.
     pub security: Option<SecuritySettings>,

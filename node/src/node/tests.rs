@@ -38,6 +38,7 @@ async fn start(dir: &Path, id: i32, [client, internal]: [u16; 2], controller: u1
         "[node]\nid = {id}\nroles = [{roles}]\ndata_dir = \"{}/{id}\"\n\
          [listen]\nclient = \"127.0.0.1:{client}\"\ninternal = \"127.0.0.1:{internal}\"\n\
          [log]\ndisk_reserve_bytes = 536870912\n\
+         [tiered_storage]\nurl = \"file://{0}/objects\"\n\
          [[controllers]]\nid = 1\naddress = \"127.0.0.1:{controller}\"\n",
         dir.display()
     );

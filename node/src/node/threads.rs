@@ -19,7 +19,7 @@ pub struct Threads {
 }
 
 impl Threads {
-    pub fn start(config: &NodeConfig) -> Result<Threads, NodeError> {
+    pub fn start(config: &NodeConfig, has_object_store: bool) -> Result<Threads, NodeError> {
         let mut all = Vec::new();
         let mut start = |name: String| {
             let runtime = start_thread(&name).map_err(NodeError)?;
@@ -31,12 +31,16 @@ impl Threads {
         let (mut broker, mut clients) = (None, Vec::new());
         if config.roles.broker {
             let background = start("background".into())?;
+            let tiering = has_object_store
+                .then(|| start("tiered-storage".into()))
+                .transpose()?;
             let mut several = |name: &str, count: usize| -> Result<Vec<Handle>, NodeError> {
                 (0..count).map(|it| start(format!("{name}-{it}"))).collect()
             };
             broker = Some(Runtimes {
                 control: internal.clone(),
                 background,
+                tiering,
                 replication: several("replication", config.machine.replication_threads())?,
             });
             clients = several("client", config.broker.threads.max(1))?;

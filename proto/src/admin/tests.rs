@@ -1,5 +1,8 @@
-use ottla_model::TimestampMs;
 use ottla_model::mirror::{FollowedTopic, MirrorChange, MirrorRequest, Transition};
+use ottla_model::tier::{ManifestRef, ObjectId, TierChange, TierRequest};
+use ottla_model::{
+    LeaderEpoch, MetadataOffset, Offset, PartitionIndex, TimestampMs, TopicIdPartition,
+};
 use prost::Message as _;
 
 use super::*;
@@ -91,7 +94,31 @@ fn calls() -> Vec<(AdminRequest, AdminReply, u8)> {
         let request = AdminRequest::Mirror(MirrorRequest { name, change });
         (request, AdminReply::Done, 10)
     }));
+    calls.extend(tier_requests().map(|it| (AdminRequest::Tier(it), AdminReply::Done, 10)));
     calls
+}
+
+fn tier_requests() -> [TierRequest; 2] {
+    let topic = TopicId::from_bytes([1; 16]);
+    let manifest = ManifestRef {
+        id: ObjectId {
+            version: MetadataOffset(2),
+            nonce: 3,
+        },
+        bytes: 4,
+        last_epoch: LeaderEpoch(5),
+        newest_batch: TimestampMs(6),
+    };
+    let change = TierChange {
+        id: TopicIdPartition::new(topic, PartitionIndex(7)),
+        leader_epoch: LeaderEpoch(8),
+        start: Offset(9),
+        upload: Some((manifest, Offset(10))),
+    };
+    [
+        TierRequest::Change(change),
+        TierRequest::Purged(topic, MetadataOffset(0)),
+    ]
 }
 
 fn mirror_changes() -> Vec<MirrorChange> {

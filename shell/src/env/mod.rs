@@ -5,6 +5,7 @@
 //! outside of any, that is the operating system's. The disk is always passed explicitly.
 
 mod network;
+mod object_store;
 mod silence;
 mod spawner;
 
@@ -22,6 +23,7 @@ use rand::distr::{Distribution, StandardUniform};
 use rand::{Rng as _, RngCore};
 
 pub use network::{Acceptor, Detached, Network, Socket, Tcp};
+pub use object_store::{ObjectStore, StoreFuture};
 pub use silence::{Links, Silencer};
 pub use spawner::{
     Blocking, BlockingError, Runtime, Spawner, scheduler, spawn_blocking, start_runtime,
@@ -35,6 +37,8 @@ pub struct Env {
     pub network: Arc<dyn Network>,
     pub random: Arc<dyn Randomness>,
     pub spawner: Arc<dyn Spawner>,
+    /// `None`: the one that the node's configuration names, if any.
+    pub object_store: Option<Arc<dyn ObjectStore>>,
 }
 
 /// The time of day. It may jump; timeouts use the monotonic time of the process instead.
@@ -80,6 +84,7 @@ impl Env {
             network: Arc::new(Tcp),
             random: Arc::new(System),
             spawner: Arc::new(System),
+            object_store: None,
         }
     }
 

@@ -4,7 +4,7 @@ use crate::faults::Fault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 50] = [
+const RARE_PATHS: [&str; 56] = [
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",
@@ -27,6 +27,12 @@ const RARE_PATHS: [&str; 50] = [
     "mirror: resumed with loss",
     "mirror: a recreated topic is copied again",
     "mirror: an offset was copied",
+    "tiering disabled",
+    "store: page read",
+    "store: page deleted",
+    "store: segment corrupted",
+    "store: manifest corrupted",
+    "log: deleted the objects of a topic",
     "aborted batch skipped",
     "acknowledgement checked on the disks",
     "Produce: NOT_ENOUGH_REPLICAS_AFTER_APPEND",

@@ -7,6 +7,7 @@ use crate::check::{RecordId, TopicKind};
 use crate::faults::Fault;
 use crate::plan::{DATA_DIR, LOG_DIRS};
 use crate::run::Run;
+use crate::world::store;
 use crate::world::trace::{self, require};
 use crate::world::{dice, files};
 
@@ -44,7 +45,7 @@ pub fn sample(run: &Run, id: RecordId) {
     trace::count("acknowledgement checked on the disks");
     require!(
         "I7",
-        copies == MIN_ISR,
+        copies == MIN_ISR || store::state().objects.values().any(|it| contains(it, name)),
         "{id:?} of {:?} was acknowledged, and is synced on {copies} disks",
         record.partition
     );
@@ -53,12 +54,14 @@ pub fn sample(run: &Run, id: RecordId) {
 fn is_durable(disk: &SimDisk, bytes: &[u8]) -> bool {
     let disk = disk.fork();
     disk.crash();
-    let has = |content: Vec<u8>| {
-        content
-            .windows(bytes.len())
-            .any(|it| it[0] == bytes[0] && it == bytes)
-    };
+    let has = |content: Vec<u8>| contains(&content, bytes);
     let dirs = [DATA_DIR].into_iter().chain(LOG_DIRS);
     let mut all = dirs.flat_map(|it| files(&disk, &std::path::Path::new(it).join("broker")));
     all.any(|path| <dyn Disk>::read(&disk, &path).is_ok_and(has))
+}
+
+fn contains(content: &[u8], bytes: &[u8]) -> bool {
+    content
+        .windows(bytes.len())
+        .any(|it| it[0] == bytes[0] && it == bytes)
 }

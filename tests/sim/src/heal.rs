@@ -14,6 +14,7 @@ use crate::check::{Partition, TopicKind};
 use crate::clients::admin::{self, REPLICAS};
 use crate::clients::commits::Committer;
 use crate::clients::read::{self, Cursor};
+use crate::clients::tiering;
 use crate::clients::{Client, metadata, mirror, produce};
 use crate::faults;
 use crate::plan::{DATA_DIR, LOG_DIRS, Workload};
@@ -77,11 +78,20 @@ pub async fn check(run: &Rc<Run>) {
         }
     }
     run.records.borrow().check_gaps();
+    for it in partitions.iter().filter(|it| it.kind == TopicKind::Plain) {
+        until("I11", async || {
+            tiering::has_at_most(&run.plan, *it, 1, ".manifest")
+        })
+        .await;
+    }
     for partition in partitions.iter().filter(|it| it.index == 0) {
         let is_deleted = async || admin::delete(&mut client, partition.id()).await;
         until("I9", holds(is_deleted, "a topic cannot be deleted")).await;
     }
     drop(client);
+    for it in &partitions {
+        until("I11", async || tiering::has_at_most(&run.plan, *it, 0, "")).await;
+    }
     until("I11", async || has_released(run)).await;
 }
 
@@ -286,9 +296,15 @@ async fn scan(
             .map_err(failed)?;
     }
     let mut progressed_at = os::now();
+    let is_tiered = client.run.plan.has(Workload::Tiering);
+    let may_download = |since| is_tiered && os::now() < since + LEADER_MOVE_MS;
     loop {
         let before = cursor.position;
         match cursor.fetch(client, 1 << 20, 0).await {
+            // A response is empty while its records are downloaded.
+            Ok(_) if cursor.position == before && before < end && may_download(progressed_at) => {
+                continue;
+            }
             Ok(_) => progressed_at = os::now(),
             Err(_) if os::now() < progressed_at + LEADER_MOVE_MS => {
                 sleep_ms(200).await;

@@ -45,10 +45,12 @@ pub enum Workload {
     Drills,
     /// A second cluster copies the topics, and takes them over.
     Mirror,
+    /// Topics keep little on the disks, and the rest in an unreliable object store.
+    Tiering,
 }
 
 /// With the share of the seeds that have it, in percent.
-pub const WORKLOADS: [(Workload, u32); 16] = [
+pub const WORKLOADS: [(Workload, u32); 17] = [
     (Workload::IdempotentProducer, 70),
     (Workload::TransactionalProducer, 70),
     (Workload::UncommittedReader, 50),
@@ -65,6 +67,7 @@ pub const WORKLOADS: [(Workload, u32); 16] = [
     (Workload::Upgrade, 10),
     (Workload::Drills, 20),
     (Workload::Mirror, 15),
+    (Workload::Tiering, 25),
 ];
 
 #[derive(Debug)]
@@ -114,6 +117,7 @@ pub struct Settings {
     internal_partitions: u32,
     leader_rebalance_delay_ms: u64,
     balances: bool,
+    tiering: [(&'static str, u64); 4],
     pub segment_bytes: u64,
     pub delete_retention_ms: u64,
 }
@@ -242,6 +246,7 @@ impl Plan {
         let mut config = config.expect("a valid configuration");
         self.settings.apply(&mut config);
         config.allows_drills = self.has(Workload::Drills);
+        config.tiered_storage = self.has(Workload::Tiering).then(Default::default);
         if host == self.unreliable && self.has_log_dirs() {
             let dirs = [DATA_DIR].into_iter().chain(LOG_DIRS);
             config.log.dirs = dirs.map(Into::into).collect();
@@ -280,6 +285,12 @@ impl Settings {
             internal_partitions: pick(&[1, 2, 5]),
             leader_rebalance_delay_ms: pick(&[0, 2_000, 45_000]),
             balances: percent(30),
+            tiering: [
+                ("remote.log.object.bytes", pick(&[1 << 10, 16 << 10])),
+                ("remote.log.upload.interval.ms", pick(&[0, 3_000])),
+                ("remote.log.delete.delay.ms", pick(&[0, 2_000])),
+                ("remote.log.reader.cache.bytes", pick(&[64 << 10, 1 << 20])),
+            ],
             segment_bytes: pick(&[1 << 10, 1 << 10, 4 << 10, 64 << 10]),
             delete_retention_ms: pick(&[0, 1_000, 86_400_000]),
         }
@@ -330,5 +341,9 @@ impl Settings {
         config
             .cluster
             .extend(cluster.map(|(name, value)| (name.to_owned(), value)));
+        let tiering = self
+            .tiering
+            .map(|(name, value)| (name.to_owned(), value.to_string()));
+        config.cluster.extend(tiering);
     }
 }

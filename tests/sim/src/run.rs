@@ -9,7 +9,7 @@ use tracing_subscriber::filter::Targets;
 
 use crate::check::{Commits, Copies, Leaders, Records, TopicKind, Topics};
 use crate::clients::{
-    Burst, Client, admin, commits, drills, grpc, members, metadata, mirror, produce, read,
+    Burst, Client, admin, commits, drills, grpc, members, metadata, mirror, produce, read, tiering,
     transactions,
 };
 use crate::plan::{Plan, Workload};
@@ -143,6 +143,7 @@ fn start(workload: Workload, number: usize, client: Client) -> LocalBoxFuture<'s
         Workload::QuorumChanges => admin::change_quorum(client).boxed_local(),
         Workload::Drills => drills::run(client).boxed_local(),
         Workload::Mirror => mirror::run(client).boxed_local(),
+        Workload::Tiering => tiering::run(client).boxed_local(),
         Workload::Upgrade => grpc::upgrade(client).boxed_local(),
     }
 }

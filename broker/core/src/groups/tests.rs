@@ -450,7 +450,7 @@ fn partitions_that_members_have_are_uncommitted_until_an_offset_is() {
         all.iter().map(|it| it.2).collect::<Vec<_>>()
     };
     // The leader has assigned nothing that is a partition.
-    assert_eq!(uncommitted(&coordinator), []);
+    assert_eq!(uncommitted(&coordinator), [0; 0]);
     let again = coordinator.join(&one, |_| {});
     coordinator.tick_after(Duration::from_secs(60));
     assert_eq!(coordinator.joined(again).generation, 2);

@@ -224,7 +224,7 @@ impl Partition {
     }
 
     /// Empties the log, and continues at the leader's log start or the batch that contains it.
-    fn restart_log_at(&mut self, offset: Offset, effects: &mut Vec<Effect>) {
+    pub(super) fn restart_log_at(&mut self, offset: Offset, effects: &mut Vec<Effect>) {
         self.log.restart_at(offset, effects);
         self.high_watermark = offset;
         let ticket = self.log.confirm_start();

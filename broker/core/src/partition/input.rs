@@ -1,11 +1,13 @@
 //! Everything that can happen to a partition replica.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_model::batch::BatchHeader;
 use ottla_model::config::TimestampType;
+use ottla_model::tier::Tier;
 use ottla_model::{
     BrokerEpoch, ErrorCode, Instant, LeaderEpoch, NodeId, Offset, PartitionEpoch, TimestampMs,
     TopicIdPartition,
@@ -95,6 +97,11 @@ pub enum Input {
     Trim(Trim),
     /// The answer to [`super::Effect::ReloadProducers`].
     ProducersReloaded(Producers),
+    /// The producer state that was uploaded with the records below `end`.
+    TieredProducers {
+        end: Offset,
+        producers: Producers,
+    },
     /// Time passed. Due at [`super::Partition::next_deadline`]; has no effect at other times.
     Tick {
         wall_ms: TimestampMs,
@@ -117,6 +124,8 @@ pub struct Assignment {
     pub max_message_bytes: usize,
     pub timestamp_type: TimestampType,
     pub writes: Writes,
+    /// What the object store has of the partition.
+    pub tier: Option<Arc<Tier>>,
     /// The metadata is from before this broker restarted, and may be older than what the broker
     /// knew then. The partition may have another leader and a larger ISR by now.
     pub is_from_earlier_run: bool,

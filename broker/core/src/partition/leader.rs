@@ -13,6 +13,7 @@ use super::isr::Isr;
 use super::local_log::LocalLog;
 use super::parked::{Parked, WaitFor};
 use super::replica_progress::ReplicaProgress;
+use super::tier::HeldProducers;
 use super::transactions::Endings;
 use super::trim::WaitingTrim;
 use super::{Partition, State, UNKNOWN_BROKER_EPOCH};
@@ -27,10 +28,12 @@ pub(super) struct Leading {
     pub(super) parked: Parked,
     pub(super) trims: Vec<WaitingTrim>,
     pub(super) endings: Endings,
+    pub(super) held: HeldProducers,
 }
 
 impl Partition {
     pub(super) fn start_leading(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        self.maybe_continue_tier(effects);
         let Some(assignment) = &self.assignment else {
             return;
         };
@@ -54,6 +57,7 @@ impl Partition {
             parked: Parked::default(),
             trims: Vec::new(),
             endings: Endings::default(),
+            held: HeldProducers::default(),
         });
         self.advance(now, effects);
     }

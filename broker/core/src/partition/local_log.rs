@@ -44,6 +44,8 @@ pub(super) struct LocalLog {
     pub(super) epochs: LeaderEpochs,
     producers: Producers,
     loading: Loading,
+    /// The producer state may lack batches below this offset.
+    pub(super) producers_from: Offset,
     /// Counts truncations, restarts, and removals of markers by compaction.
     pub(super) generation: u64,
 }
@@ -60,6 +62,7 @@ impl LocalLog {
             epochs: LeaderEpochs::new(state.epochs),
             producers: state.producers,
             loading: Loading::Done,
+            producers_from: state.log_start,
             generation: 0,
         }
     }
@@ -96,6 +99,12 @@ impl LocalLog {
     pub(super) fn forget_aborted(&mut self, markers: &[Offset]) {
         self.generation += 1;
         self.producers.forget_aborted(markers);
+    }
+
+    pub(super) fn add_earlier_producers(&mut self, earlier: &Producers) {
+        self.producers
+            .add_earlier(&earlier.below(self.producers_from));
+        self.producers_from = Offset::ZERO;
     }
 
     pub(super) fn pass_barrier(&mut self) {
@@ -213,6 +222,7 @@ impl LocalLog {
         self.unflushed.clear();
         self.epochs.clear();
         self.producers = Producers::new();
+        self.producers_from = offset;
         if self.loading != Loading::Done {
             self.producers.begin_reading();
             self.loading = Loading::Running { again: true };
@@ -248,6 +258,7 @@ impl LocalLog {
             Loading::Running { again: false } => {
                 let observed_meanwhile = std::mem::replace(&mut self.producers, read);
                 self.producers.absorb(observed_meanwhile);
+                self.producers_from = self.start;
                 self.loading = Loading::Done;
             }
         }

@@ -20,6 +20,7 @@ mod mirror;
 mod parked;
 mod produce;
 mod replica_progress;
+mod tier;
 mod transactions;
 mod trim;
 
@@ -66,6 +67,8 @@ pub enum Role {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchBounds {
     pub log_start: Offset,
+    /// Records below are only in the object store.
+    pub local_start: Offset,
     /// Records below are committed: the high watermark.
     pub limit: Offset,
     /// The last stable offset: all transactions that begin below have ended. `None` while that is
@@ -159,6 +162,7 @@ impl Partition {
                 self.log.producers_reloaded(read, effects);
                 self.maybe_pass_barrier(now, effects);
             }
+            Input::TieredProducers { end, producers } => self.on_tiered_producers(end, &producers),
             Input::Tick { wall_ms } => self.on_tick(now, wall_ms, effects),
         }
         if self.expiry_due.is_none() && self.log.producer_count() > 0 {
@@ -247,6 +251,7 @@ impl Partition {
             .map_or(PartitionEpoch(-1), |assignment| assignment.partition_epoch)
     }
 
+    /// The first offset on this disk; clients see [`Partition::earliest_offset`].
     pub fn log_start(&self) -> Offset {
         self.log.start()
     }
@@ -321,7 +326,8 @@ impl Partition {
             Some(given) if given < leader_epoch => Err(ErrorCode::FencedLeaderEpoch),
             Some(given) if given > leader_epoch => Err(ErrorCode::UnknownLeaderEpoch),
             _ => Ok(FetchBounds {
-                log_start: self.log.start(),
+                log_start: self.earliest_offset(),
+                local_start: self.log.start(),
                 limit: self.high_watermark,
                 stable: self.stable_offset(),
                 log_end: self.log.end(),
@@ -448,6 +454,7 @@ impl Partition {
             known.max_message_bytes = given.max_message_bytes;
             known.timestamp_type = given.timestamp_type;
             known.writes = given.writes;
+            known.tier = given.tier;
             known.is_from_earlier_run = given.is_from_earlier_run;
         }
         self.fail_if_under_min_isr(effects);

@@ -37,6 +37,7 @@ impl Partition {
         produce: Produce,
         effects: &mut Vec<Effect>,
     ) -> Result<Accepted, ProduceFault> {
+        let (log_start, unread) = (self.earliest_offset(), self.unread_manifest());
         let Some(assignment) = &self.assignment else {
             return Err(ProduceFault::NotAssigned);
         };
@@ -45,10 +46,11 @@ impl Partition {
         };
         check_batch(assignment, &produce)?;
         if assignment.writes != Writes::Producers {
-            return unwritten(assignment.writes, produce.writer, self.log.start());
+            return unwritten(assignment.writes, produce.writer, log_start);
         }
         check_replicas(assignment, leading, &produce)?;
         let producers = self.log.producers().ok_or(ProduceFault::ProducersLoading)?;
+        leading.held.check(unread, producers, &produce.header)?;
         let append_time = match assignment.timestamp_type {
             TimestampType::LogAppendTime => Some(produce.wall_ms),
             TimestampType::CreateTime => None,
@@ -66,7 +68,7 @@ impl Partition {
                 ack: ProduceAck {
                     base_offset: batch.map_or(end, |batch| batch.base_offset),
                     log_append_time: append_time.and(batch.map(|batch| batch.timestamp)),
-                    log_start: self.log.start(),
+                    log_start,
                     duplicate: true,
                 },
             });
@@ -97,7 +99,7 @@ impl Partition {
             ack: ProduceAck {
                 base_offset,
                 log_append_time: append_time,
-                log_start: self.log.start(),
+                log_start,
                 duplicate: false,
             },
         })
@@ -145,11 +147,11 @@ impl Partition {
         reached: ottla_model::Offset,
         effects: &mut Vec<Effect>,
     ) {
+        let log_start = self.earliest_offset();
         let State::Leading(leading) = &mut self.state else {
             return;
         };
         while let Some((reply, ack)) = leading.parked.pop_complete(condition, reached) {
-            let log_start = self.log.start();
             let result = Ok(ProduceAck { log_start, ..ack });
             effects.push(Effect::Reply { reply, result });
         }

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_model::{ErrorCode, Instant, NodeId, Offset};
+use ottla_model::{ErrorCode, Instant, LeaderEpoch, NodeId, Offset};
 
 use super::effect::Effect;
 use super::input::{ReplyId, Trim};
@@ -61,11 +61,22 @@ impl Partition {
     }
 
     fn accept_trim(&mut self, trim: &Trim, effects: &mut Vec<Effect>) -> Result<Offset, ErrorCode> {
+        let to = self.check_trim(trim.to, trim.expected_leader_epoch)?;
+        self.raise_log_start(to, effects);
+        Ok(to)
+    }
+
+    /// The offset below which a trim would delete now.
+    pub fn check_trim(
+        &self,
+        to: Option<Offset>,
+        expected_leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<Offset, ErrorCode> {
         let committed = self.latest_offset()?;
         let (State::Leading(leading), Some(assignment)) = (&self.state, &self.assignment) else {
             return Err(ErrorCode::NotLeaderOrFollower);
         };
-        match trim.expected_leader_epoch {
+        match expected_leader_epoch {
             Some(given) if given < assignment.leader_epoch => {
                 return Err(ErrorCode::FencedLeaderEpoch);
             }
@@ -74,7 +85,7 @@ impl Partition {
             }
             _ => {}
         }
-        let to = trim.to.unwrap_or(committed);
+        let to = to.unwrap_or(committed);
         if to < Offset::ZERO || to > committed {
             return Err(ErrorCode::OffsetOutOfRange);
         }
@@ -88,7 +99,6 @@ impl Partition {
         if to > self.log.durable_end() {
             return Err(ErrorCode::OffsetNotAvailable);
         }
-        self.raise_log_start(to, effects);
         Ok(to)
     }
 

@@ -22,6 +22,17 @@ pub struct Aborted {
     pub(super) stable: Offset,
 }
 
+impl Aborted {
+    pub(crate) fn new(producer: ProducerId, first: Offset, last: Offset) -> Aborted {
+        Aborted {
+            producer,
+            first,
+            last,
+            stable: Offset::ZERO,
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Transactions {
     /// The first offsets of the open transactions.

@@ -39,6 +39,7 @@ impl Controller {
             max_message_bytes: 10_000,
             timestamp_type: TimestampType::CreateTime,
             writes: Writes::Producers,
+            tier: None,
             is_from_earlier_run: false,
         };
         Controller {

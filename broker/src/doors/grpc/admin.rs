@@ -449,6 +449,7 @@ fn describe_broker(
     let image = broker.image.current();
     let throughput = broker.measures.throughput.now();
     v1::DescribeBrokerResponse {
+        tiered_storage_problems: crate::service::tiered::problems(broker),
         broker: brokers::itself(broker, &image)
             .as_ref()
             .map(|it| view::broker_view(it, listener)),

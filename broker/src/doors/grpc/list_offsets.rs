@@ -9,7 +9,7 @@ use ottla_proto::v1::list_offsets_partition::Position;
 use super::named;
 use crate::base::{Caller, Isolation, OffsetAt};
 use crate::service::Broker;
-use crate::service::offsets::find_offset;
+use crate::service::offsets::{find_offset, search_all, search_deadline};
 
 pub async fn list_offsets(
     broker: &Broker,
@@ -22,13 +22,19 @@ pub async fn list_offsets(
         return Err(ApiError::new(ErrorCode::InvalidRequest, message));
     }
     let isolation = Isolation::new(request.read_committed);
-    let mut results = Vec::with_capacity(count);
-    for part in request.partitions {
+    let deadline = search_deadline(broker);
+    let searches = request.partitions.into_iter().map(|part| async move {
         let position = match part.position {
             Some(Position::Earliest(_)) => OffsetAt::Earliest,
             Some(Position::Latest(_)) | None => OffsetAt::Latest,
             Some(Position::TimestampMs(time)) => OffsetAt::Time(TimestampMs(time)),
             Some(Position::FromOffset(offset)) => OffsetAt::From(Offset(offset)),
+        };
+        let position = match part.tier_position() {
+            v1::TierPosition::Unspecified => position,
+            v1::TierPosition::EarliestLocal => OffsetAt::EarliestLocal,
+            v1::TierPosition::LatestTiered => OffsetAt::LatestTiered,
+            v1::TierPosition::EarliestPendingUpload => OffsetAt::EarliestPendingUpload,
         };
         let partition = part.partition.unwrap_or_default();
         let at = named::partition_ref(&partition);
@@ -39,6 +45,7 @@ pub async fn list_offsets(
             part.leader_epoch.map(LeaderEpoch),
             position,
             isolation,
+            deadline,
         )
         .await;
         let result = match found {
@@ -53,10 +60,11 @@ pub async fn list_offsets(
                 ..v1::ListOffsetsResult::default()
             },
         };
-        results.push(v1::ListOffsetsResult {
+        v1::ListOffsetsResult {
             partition: Some(partition),
             ..result
-        });
-    }
+        }
+    });
+    let results = search_all(searches).await;
     Ok(v1::ListOffsetsResponse { results })
 }

@@ -17,7 +17,7 @@ use super::produce::patience;
 use super::retriable::Expects;
 use crate::base::{Isolation, OffsetAt};
 use crate::service::lookup::{PartitionRef, TopicRef};
-use crate::service::offsets::{end_of_epoch, find_offset};
+use crate::service::offsets::{end_of_epoch, find_offset, search_all, search_deadline};
 use crate::service::trim::{TrimPart, trim};
 
 /// The negative timestamps that stand for positions.
@@ -26,6 +26,8 @@ mod position {
     pub const EARLIEST: i64 = -2;
     pub const MAX_TIMESTAMP: i64 = -3;
     pub const EARLIEST_LOCAL: i64 = -4;
+    pub const LATEST_TIERED: i64 = -5;
+    pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
 }
 
 /// Stands for the high watermark.
@@ -33,13 +35,15 @@ const ALL: i64 = -1;
 
 pub async fn list(call: Call, request: ListOffsetsRequest) -> Answer {
     let isolation = Isolation::new(request.isolation_level == 1);
+    let deadline = search_deadline(&call.broker);
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for partition in &topic.partitions {
+        let searches = (0..topic.partitions.len()).map(|index| {
+            let partition = &topic.partitions[index];
             let at = partition_ref(TopicRef::Name(&topic.name), partition.partition_index);
-            partitions.push(find(&call, at, partition, isolation).await);
-        }
+            find(&call, at, partition, isolation, deadline)
+        });
+        let partitions = search_all(searches).await;
         topics.push(ListOffsetsTopicResponse {
             name: topic.name,
             partitions,
@@ -56,6 +60,7 @@ async fn find(
     at: PartitionRef<'_>,
     wanted: &ListOffsetsPartition,
     isolation: Isolation,
+    deadline: tokio::time::Instant,
 ) -> ListOffsetsPartitionResponse {
     let response = ListOffsetsPartitionResponse {
         partition_index: wanted.partition_index,
@@ -63,15 +68,24 @@ async fn find(
     };
     let position = match wanted.timestamp {
         position::LATEST => OffsetAt::Latest,
-        // All segments are local.
-        position::EARLIEST | position::EARLIEST_LOCAL => OffsetAt::Earliest,
+        position::EARLIEST => OffsetAt::Earliest,
+        position::EARLIEST_LOCAL => OffsetAt::EarliestLocal,
+        position::LATEST_TIERED => OffsetAt::LatestTiered,
+        position::EARLIEST_PENDING_UPLOAD => OffsetAt::EarliestPendingUpload,
         position::MAX_TIMESTAMP => OffsetAt::MaxTimestamp,
-        // Nothing is in tiered storage.
         ..0 => return response,
         time => OffsetAt::TimeWithMarkers(TimestampMs(time)),
     };
     let epoch = leader_epoch(wanted.current_leader_epoch);
-    let found = find_offset(&call.broker, &call.caller, at, epoch, position, isolation);
+    let found = find_offset(
+        &call.broker,
+        &call.caller,
+        at,
+        epoch,
+        position,
+        isolation,
+        deadline,
+    );
     match found.await {
         Ok(found) => ListOffsetsPartitionResponse {
             offset: found.offset.map_or(-1, |offset| offset.0),

@@ -73,7 +73,12 @@ fn partitions(broker: &Broker, image: &MetadataImage, is_first: bool, sheet: &mu
             Some(broker.manager.get(row.id)?.high_watermark().0)
         }),
         ("kafka_topic_partition_oldest_offset", &|row| {
-            Some(broker.manager.get(row.id)?.log().log_start().0)
+            Some(
+                broker
+                    .manager
+                    .get(row.id)?
+                    .with_core(|it| it.earliest_offset().0),
+            )
         }),
         ("kafka_topic_partition_leader", &|row| {
             Some(row.partition.leader.map_or(-1, |leader| leader.0.into()))

@@ -8,6 +8,7 @@ mod kafka_quotas;
 mod mirrors;
 mod node;
 mod partitions;
+mod tiering;
 mod topics;
 
 use std::sync::{Arc, Weak};
@@ -38,6 +39,7 @@ pub fn register(metrics: &Metrics, broker: &Arc<Broker>) {
         topics::gather,
         groups::gather,
         mirrors::gather,
+        tiering::gather,
     ] {
         let broker = Arc::downgrade(broker);
         metrics.gather(move |sheet| with(&broker, sheet, gather));

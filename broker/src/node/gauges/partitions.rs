@@ -163,7 +163,7 @@ pub fn rows<'i>(broker: &Broker, image: &'i MetadataImage) -> Vec<Row<'i>> {
                 let leads = core.role() == Role::Leader;
                 (
                     leads,
-                    core.log_start(),
+                    core.earliest_offset(),
                     core.log_end(),
                     core.high_watermark(),
                 )

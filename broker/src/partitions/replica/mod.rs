@@ -434,6 +434,11 @@ impl Replica {
         self.waiters.add(waiter, number);
     }
 
+    /// A download for this partition has ended.
+    pub fn wake_readers(&self) {
+        self.waiters.wake();
+    }
+
     /// Whether the leader epoch is one in which this process may write.
     pub fn is_writable(&self) -> bool {
         self.writable.load(Ordering::Acquire)

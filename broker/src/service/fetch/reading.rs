@@ -7,19 +7,21 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use ottla_access::Operation;
-use ottla_broker_core::partition::FetchBounds;
+use ottla_access::{LimitKey, Operation};
+use ottla_broker_core::partition::{FetchBounds, Partition};
 use ottla_metadata::MetadataImage;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
-use super::{Fetch, FetchPart, FetchedPart};
+use super::{Fetch, FetchPart, Fetched, FetchedPart, WAIT_MAX};
+use crate::base::memory::Unread;
 use crate::base::{Caller, Isolation};
 use crate::partitions::replica::{Replica, Waiter};
 use crate::service::Broker;
-use crate::service::committed::aborted_in;
+use crate::service::committed::{aborted_in, with_records_in};
 use crate::service::lookup::{PartitionError, not_leader, shown};
-use crate::service::traced::FetchTimes;
+use crate::service::traced::{FetchTimes, fetched};
+use crate::tier::RemoteRead;
 
 /// The most partitions of one fetch that are read at once.
 const READS_AT_ONCE: usize = 4;
@@ -29,13 +31,13 @@ pub(super) struct Reading<'a> {
     broker: &'a Broker,
     caller: &'a Caller,
     request: &'a Fetch<'a>,
-    pub image: Arc<MetadataImage>,
-    pub parts: Vec<FetchedPart>,
+    image: Arc<MetadataImage>,
+    parts: Vec<FetchedPart>,
     replicas: Vec<Option<Arc<Replica>>>,
     /// The partitions to look at even if they have not changed.
     due: BTreeSet<usize>,
     pub waiter: Arc<Waiter>,
-    pub times: FetchTimes,
+    times: FetchTimes,
 }
 
 /// A partition that has records for the consumer.
@@ -46,12 +48,19 @@ struct Ready {
     limit: Offset,
 }
 
+enum Read {
+    Local(Vec<Bytes>),
+    Remote(RemoteRead),
+}
+
 /// The outcome of one pass over the partitions.
 #[derive(Default)]
 pub(super) struct Pass {
     pub bytes: usize,
     /// Whether the client must learn at once of an error or of a nearer replica.
     pub must_tell: bool,
+    /// Whether a partition has records that the object store has not delivered.
+    pub awaits_store: bool,
 }
 
 impl<'a> Reading<'a> {
@@ -104,8 +113,37 @@ impl<'a> Reading<'a> {
         }
     }
 
+    /// Until when a fetch without records waits for the object store, from now.
+    pub fn remote_deadline(&self) -> tokio::time::Instant {
+        tokio::time::Instant::now() + self.image.cluster_config().remote_fetch_wait.min(WAIT_MAX)
+    }
+
+    /// The response, which has so many bytes of batches.
+    pub fn respond(self, mut unread: Unread, bytes: usize) -> Fetched {
+        self.count();
+        let Reading {
+            broker,
+            caller,
+            request,
+            image,
+            times,
+            parts,
+            ..
+        } = self;
+        let traces = broker.config.traces.as_ref();
+        unread.trace = traces
+            .and_then(|traces| fetched(traces, &image, caller, request, &times, &parts))
+            .map(Box::new);
+        let pause = broker.count_use(caller, LimitKey::ConsumerByteRate, bytes as f64);
+        Fetched {
+            parts,
+            unread,
+            pause,
+        }
+    }
+
     /// Adds the response to the traffic of the topics.
-    pub fn count(&self) {
+    fn count(&self) {
         for (replica, part) in self.replicas.iter().zip(&self.parts) {
             match (replica, &part.error) {
                 (Some(replica), None) => replica.traffic.read(&part.batches),
@@ -177,18 +215,26 @@ impl<'a> Reading<'a> {
         &self,
         ready: &Ready,
         max_bytes: usize,
-    ) -> (Result<Vec<Bytes>, ApiError>, Range<Instant>) {
+    ) -> (Result<Read, ApiError>, Range<Instant>) {
         let (from, began) = (self.request.parts[ready.index].offset, Instant::now());
+        if from < ready.bounds.local_start {
+            let offsets = from..ready.limit.min(ready.bounds.local_start);
+            let read = self
+                .broker
+                .tiering()
+                .and_then(|it| it.read(&ready.replica, offsets, max_bytes));
+            return (read.map(Read::Remote), began..Instant::now());
+        }
         let reads = &self.broker.disk_reads;
         let read = reads.read_records(&ready.replica, from, ready.limit, max_bytes);
-        (read.await, began..Instant::now())
+        (read.await.map(Read::Local), began..Instant::now())
     }
 
     /// Puts what was read into the response, if it still has room for it.
     fn take(
         &mut self,
         ready: &Ready,
-        read: Result<Vec<Bytes>, ApiError>,
+        read: Result<Read, ApiError>,
         share: usize,
         room: usize,
         pass: &mut Pass,
@@ -197,13 +243,24 @@ impl<'a> Reading<'a> {
             &self.request.parts[ready.index],
             &mut self.parts[ready.index],
         );
-        let batches = match read {
-            Ok(batches) => batches,
+        let (replica, isolation) = (&ready.replica, self.request.isolation);
+        let is_remote = part.offset < ready.bounds.local_start;
+        let was_uploaded =
+            |core: &Partition| (core.earliest_offset()..core.log_start()).contains(&part.offset);
+        let (batches, remote_aborted) = match read {
+            Ok(Read::Local(batches)) => (batches, None),
+            Ok(Read::Remote(read)) => (read.batches, Some(read.aborted)),
+            // The records left the disk during the read. The next pass asks the object store.
+            Err(_) if !is_remote && replica.with_core(was_uploaded) => return,
             Err(error) => {
-                (found.error, pass.must_tell) = (Some(error.into()), true);
+                found.error = Some(error.into());
+                // A client that learnt at once of a failing store would ask again without a pause.
+                pass.awaits_store |= is_remote;
+                pass.must_tell |= !is_remote;
                 return;
             }
         };
+        pass.awaits_store |= is_remote && batches.is_empty();
         let bytes: usize = batches.iter().map(Bytes::len).sum();
         let left = share.min(room.saturating_sub(pass.bytes));
         // One batch may exceed a limit that is not strict, unless others have taken its share.
@@ -211,10 +268,13 @@ impl<'a> Reading<'a> {
         if bytes > left && !may_exceed {
             return;
         }
-        // A change that invalidates the read also wakes the fetch, which reads again.
-        let (replica, isolation) = (&ready.replica, self.request.isolation);
-        if let Some(aborted) = aborted_in(replica, &ready.bounds, isolation, part.offset, &batches)
-        {
+        let aborted = match (remote_aborted, isolation) {
+            (Some(aborted), Isolation::Committed) => Some(with_records_in(aborted, &batches)),
+            (Some(_), Isolation::Uncommitted) => Some(Vec::new()),
+            // A change that invalidates the read also wakes the fetch, which reads again.
+            (None, _) => aborted_in(replica, &ready.bounds, isolation, part.offset, &batches),
+        };
+        if let Some(aborted) = aborted {
             (found.aborted, found.batches) = (aborted, batches);
             pass.bytes += bytes;
         }

@@ -2,17 +2,24 @@
 //! this broker began to look. Their leaders tell it, once for each record.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use ottla_metadata::MetadataImage;
 use ottla_model::{NodeId, Offset, TimestampMs, TopicIdPartition};
+use tokio::time::{Instant, timeout};
 
 use super::name_of;
 use crate::base::Caller;
+use crate::base::OffsetAt;
 use crate::cluster::peers::At;
 use crate::service::Broker;
+use crate::service::offsets::find_record;
 
 /// The most records that are asked for at once. Others follow with the next look.
 const ASKED_MAX: usize = 100;
+
+/// How long a leader may take. Its object store may be away.
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A record, by the offset at which a group is.
 pub type Place = (TopicIdPartition, Offset);
@@ -64,7 +71,10 @@ pub async fn find(
             });
             let all: Vec<_> = all.collect();
             let mut peer = broker.peers.get(leader, &Caller::this_broker("group-lag"));
-            match peer.timestamps(&all).await {
+            let Ok(times) = timeout(TIMEOUT, peer.timestamps(&all)).await else {
+                continue;
+            };
+            match times {
                 Ok(times) => {
                     let times = places.into_iter().zip(times);
                     found.extend(times.filter_map(|(place, time)| Some((place, time?))));
@@ -78,13 +88,13 @@ pub async fn find(
 
 async fn find_here(broker: &Broker, places: Vec<Place>) -> Vec<(Place, TimestampMs)> {
     let mut found = Vec::new();
+    let deadline = Instant::now() + TIMEOUT;
     for (id, offset) in places {
         let Some(replica) = broker.manager.get(id) else {
             continue;
         };
-        let from = offset.max(replica.with_core(|core| core.log_start()));
-        let limit = replica.high_watermark();
-        if let Ok(Some((_, time))) = broker.disk_reads.find_from(&replica, from, limit).await {
+        let (from, limit) = (OffsetAt::From(offset), replica.high_watermark());
+        if let Ok(Some((_, time))) = find_record(broker, &replica, from, limit, deadline).await {
             found.push(((id, offset), time));
         }
     }

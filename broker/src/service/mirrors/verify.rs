@@ -63,7 +63,7 @@ impl Log<'_> {
                     .map_err(unavailable)?;
                 let bounds = replica.fetch_bounds(None).map_err(unavailable)?;
                 let stable = bounds.stable.ok_or(ErrorCode::OffsetNotAvailable);
-                Ok((bounds.log_start, stable.map_err(unavailable)?))
+                Ok((bounds.local_start, stable.map_err(unavailable)?))
             }
         }
     }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::Path;
 
 use ottla_node::config::{ConfigFile, Endpoint};
-use ottla_node::config::{ControllerEntry, NodeSection, RoleName};
+use ottla_node::config::{ControllerEntry, NodeSection, RoleName, TieredStorageSection};
 use ottla_views::text::counted;
 
 use super::certificates;
@@ -122,6 +122,10 @@ pub fn config_file(manifest: &Manifest, node: &ManifestNode) -> ConfigFile {
     file.advertise.internal = node.relay.as_ref().map(Endpoint::to_string);
     // The cluster's directory, as seen from the file in that of the node.
     file.console.drills = Some("..".into());
+    file.tiered_storage = node.client.is_some().then(|| TieredStorageSection {
+        url: "file://../objects".to_owned(),
+        ..TieredStorageSection::default()
+    });
     let is_closed = manifest.client_config.is_some();
     file.security = is_closed.then(|| certificates::section(node));
     let controllers = manifest.nodes.iter().filter(|node| node.is_controller());

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use ottla_client::{Client, ClientError};
+use ottla_model::config::REMOTE_STORAGE;
 use ottla_views::topics::Described;
 use serde::Serialize;
 use tokio::time::timeout;
@@ -45,7 +46,8 @@ impl AlterArgs {
     fn may_warn(&self) -> bool {
         let set = self.configs.iter().map(|pair| pair.key.as_str());
         let mut names = set.chain(self.delete_configs.iter().map(String::as_str));
-        self.partitions.is_some() || names.any(|name| name == CLEANUP_POLICY)
+        self.partitions.is_some()
+            || names.any(|name| [CLEANUP_POLICY, REMOTE_STORAGE].contains(&name))
     }
 }
 

@@ -6,7 +6,7 @@ use ottla_model::config::{TopicConfig, shown_value};
 
 use crate::args::KeyValue;
 
-/// The only setting whose change gets a warning.
+/// Its change gets a warning, as does that of `remote.storage.enable`.
 pub const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// The state of a topic that the warnings depend on.
@@ -70,6 +70,11 @@ pub fn warnings(topic: &str, before: &State, after: &State) -> Vec<String> {
         let retention = shown_value("retention.ms", &retention.to_string());
         found.push(format!(
             "records of {topic} older than {retention} will be deleted (retention.ms)"
+        ));
+    }
+    if was.is_tiered && !is.is_tiered {
+        found.push(format!(
+            "the records of {topic} that are only in the object store will be deleted"
         ));
     }
     if after.partitions > before.partitions {

@@ -31,6 +31,7 @@ pub struct Asked {
     /// Absent from older brokers.
     throughput: Option<v1::Throughput>,
     has_offline_log_dir: bool,
+    pub tiered_storage_problems: Vec<String>,
 }
 
 /// What clients write to and read from all brokers, in a second.
@@ -104,6 +105,7 @@ impl Asked {
                 leads: HashMap::new(),
                 throughput: None,
                 has_offline_log_dir: false,
+                tiered_storage_problems: Vec::new(),
             };
         };
         let leads = answer.replicas.into_iter().filter(|replica| replica.leader);
@@ -123,6 +125,7 @@ impl Asked {
             clock: clock.map(|clock| clock.saturating_sub(asked_at_ms)),
             leads: leads.collect(),
             throughput: answer.throughput,
+            tiered_storage_problems: answer.tiered_storage_problems,
             has_offline_log_dir: answer.log_dirs.iter().any(|it| !it.error.is_empty()),
         }
     }

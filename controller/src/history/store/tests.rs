@@ -162,3 +162,24 @@ fn records_that_are_applied_again_change_nothing() {
     assert_eq!((store.times.len(), store.objects.len()), before);
     assert_eq!(store.applied().unwrap(), log.end());
 }
+
+#[test]
+fn a_record_without_an_event_is_replayed_and_expires() {
+    let ((_dir, store), mut log) = (store(), Log::default());
+    let (before, mut records) = (MetadataOffset(0), topic(1, "orders", 1));
+    records.insert(
+        0,
+        ottla_metadata::TierPurged {
+            topic: id(9),
+            before,
+        }
+        .into(),
+    );
+    let (batch, base) = log.append(1_000, records.clone());
+    store.write(&batch, &base, 10).unwrap();
+    assert_eq!(offsets(&store, &all()), [1, 2]);
+    assert_eq!(store.records(0..3).collect::<Vec<_>>(), records);
+    let (batch, base) = log.append(2_000, vec![deleted(1)]);
+    store.write(&batch, &base, 10).unwrap();
+    assert_eq!(store.first_offset().unwrap(), Some(3));
+}

@@ -36,6 +36,8 @@ pub struct Messages {
     /// Where older records are, as the field `before` takes it; absent if there are none.
     previous: Option<String>,
     examined: u64,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    timed_out: bool,
     complete: bool,
     #[serde(skip)]
     query: Fields,
@@ -81,6 +83,7 @@ pub async fn load(client: &Client, topic: &str, query: Fields) -> Result<Message
         next: listed(&found.next),
         previous: found.previous.as_ref().map(listed),
         examined: found.examined,
+        timed_out: found.has_timed_out,
         complete: found.is_complete,
         query,
     })
@@ -320,6 +323,7 @@ impl Page for Messages {
             p.quiet role="status" {
                 (counted(self.records.len(), "record")) ", "
                 (counted(self.examined, "record")) " looked at. "
+                @if self.timed_out { strong { "Timed out before the other records were read. " } }
                 @if is_tail {
                     "New records appear at the top. " a href=(path) { "Stop" }
                 } @else {

@@ -147,6 +147,7 @@ fn translate(sources: &Sources, overrides: Overrides) -> Result<NodeConfig, Refu
     let policy = it.authorizer()?;
     it.cluster_settings()?;
     it.file_keys()?;
+    it.tiered_storage()?;
     it.secure_nodes(&listeners)?;
     it.warnings.extend(it.settings.warnings());
     let report = it.settings.finish(&it.file)?;
@@ -289,6 +290,19 @@ impl Translation {
         Ok(())
     }
 
+    /// Kafka's plugins each have their own settings, so the store is named in Ottla's.
+    fn tiered_storage(&mut self) -> Result<(), Refusal> {
+        let name = "remote.log.storage.system.enable";
+        let value = self.settings.take(name, "tiered_storage");
+        match value.is_some_and(|it| !it.eq_ignore_ascii_case("false")) {
+            true if self.file.tiered_storage.is_none() => {
+                let message = "name the object store in ottla.tiered_storage.url";
+                Err(self.settings.refuse(name, message.to_owned()))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Kafka's numbers with a key in the file, and any key as `ottla.SECTION.KEY`.
     fn file_keys(&mut self) -> Result<(), Refusal> {
         let mut values = Vec::new();
@@ -308,6 +322,8 @@ impl Translation {
         }
         for name in self.settings.names_below("ottla.") {
             let path = name.trim_start_matches("ottla.");
+            // The names of variables cannot tell an underscore from a dot.
+            let path = path.replace("tiered.storage.", "tiered_storage.");
             let sections = if path.starts_with("security.tokens.") {
                 2
             } else {

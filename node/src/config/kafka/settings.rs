@@ -145,7 +145,7 @@ const HARMLESS: [&str; 13] = [
 
 /// Settings that promise a protection or a feature that Ottla does not have, with the values that
 /// promise nothing.
-const UNSUPPORTED: [(&str, &[&str]); 8] = [
+const UNSUPPORTED: [(&str, &[&str]); 7] = [
     ("alter.config.policy.class.name", &[]),
     ("connections.max.reauth.ms", &["0"]),
     ("create.topic.policy.class.name", &[]),
@@ -155,7 +155,6 @@ const UNSUPPORTED: [(&str, &[&str]); 8] = [
         "principal.builder.class",
         &["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"],
     ),
-    ("remote.log.storage.system.enable", &["false"]),
     ("security.providers", &[]),
 ];
 

@@ -301,3 +301,14 @@ fn a_wildcard_includes_ipv6_where_the_machine_has_it() {
     assert_eq!(listeners(&config)[0], "INNER [::]:19092 b:19092");
     assert_eq!(config.listen.internal.to_string(), "[::]:9093");
 }
+
+#[test]
+fn tiered_storage_needs_the_url_of_its_store() {
+    let enabled = format!("{COMBINED} KAFKA_REMOTE_LOG_STORAGE_SYSTEM_ENABLE=true");
+    let refusal = NodeConfig::from_kafka(&sources(&enabled), Overrides::default()).unwrap_err();
+    assert!(refusal.to_string().contains("ottla.tiered_storage.url"));
+    let config = of(&format!(
+        "{enabled} KAFKA_OTTLA_TIERED_STORAGE_URL=file:///objects"
+    ));
+    assert_eq!(config.tiered_storage.unwrap().url, "file:///objects");
+}

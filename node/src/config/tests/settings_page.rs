@@ -73,6 +73,11 @@ fn defaults() -> BTreeMap<String, serde_json::Value> {
     file.mirrors = Some(crate::config::MirrorsSection {
         config_dir: "/etc/ottla/mirrors".into(),
     });
+    file.tiered_storage = Some(crate::config::TieredStorageSection {
+        url: "none".into(),
+        options_file: Some("none".into()),
+        instance_metadata: false,
+    });
     file.security = Some(toml::from_str(SECURITY).unwrap());
     let serde_json::Value::Object(sections) = serde_json::to_value(&file).unwrap() else {
         panic!("a file is a table");

@@ -60,7 +60,7 @@ impl Client {
     }
 
     /// Pauses up to so long, and says whether the workload goes on.
-    async fn rest(&self, most_ms: u64) -> bool {
+    pub(super) async fn rest(&self, most_ms: u64) -> bool {
         sleep_ms(dice::range(0..most_ms)).await;
         !self.run.is_over()
     }
@@ -225,36 +225,47 @@ pub async fn shorten_internal_segments(mut client: Client) {
         ("segment.bytes", settings.segment_bytes),
         ("delete.retention.ms", settings.delete_retention_ms),
     ];
-    let configs = configs.map(|(name, value)| IncrementalConfig {
-        name: name.into(),
-        config_operation: 0,
-        value: Some(value.to_string().into()),
-    });
+    let configs = configs.map(|(name, value)| (name, value.to_string()));
     let mut left = INTERNAL_TOPICS.to_vec();
     while !left.is_empty() && client.rest(2_000).await {
         left.rotate_left(1);
-        let resource = IncrementalResource {
-            resource_type: TOPIC_RESOURCE,
-            resource_name: left[0].into(),
-            configs: configs.to_vec(),
-        };
-        let request = IncrementalAlterConfigsRequest {
-            resources: vec![resource],
-            validate_only: false,
-        };
-        if client
-            .administer::<IncrementalAlterConfigsResponse>(
-                "internal topic altered",
-                client.any_broker(),
-                1,
-                request,
-                &[],
-            )
-            .await
+        if alter(
+            &mut client,
+            "internal topic altered",
+            left[0].into(),
+            &configs,
+        )
+        .await
         {
             left.remove(0);
         }
     }
+}
+
+pub async fn alter(
+    client: &mut Client,
+    what: &str,
+    topic: Text,
+    configs: &[(&'static str, impl ToString)],
+) -> bool {
+    let configs = configs.iter().map(|(name, value)| IncrementalConfig {
+        name: (*name).into(),
+        config_operation: 0,
+        value: Some(value.to_string().into()),
+    });
+    let resource = IncrementalResource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: topic,
+        configs: configs.collect(),
+    };
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![resource],
+        validate_only: false,
+    };
+    let node = client.any_broker();
+    client
+        .administer::<IncrementalAlterConfigsResponse>(what, node, 1, request, &[])
+        .await
 }
 
 /// `None` cancels the reassignment of a partition.

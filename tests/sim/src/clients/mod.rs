@@ -12,6 +12,7 @@ pub mod metadata;
 pub mod mirror;
 pub mod produce;
 pub mod read;
+pub mod tiering;
 pub mod transactions;
 
 use std::collections::BTreeMap;

@@ -287,13 +287,19 @@ pub async fn list_offset(
         }],
         ..Default::default()
     };
+    // A search by time may wait for the object store.
+    let is_slow: &[E] = if timestamp < 0 {
+        &[]
+    } else {
+        &[E::RequestTimedOut]
+    };
     let listed = async {
         let response: ListOffsetsResponse = client.call(leader.node, 7, request).await?;
         let found = &response.topics[0].partitions[0];
         expect(
             "ListOffsets",
             found.error_code,
-            &[&RETRIABLE, &[E::LeaderNotAvailable]],
+            &[&RETRIABLE, &[E::LeaderNotAvailable], is_slow],
         )
         .map(|()| found.offset)
     };

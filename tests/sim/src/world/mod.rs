@@ -6,6 +6,7 @@ pub mod net;
 pub mod os;
 pub mod process;
 pub mod socket;
+pub mod store;
 mod thread;
 pub mod trace;
 mod units;

@@ -18,6 +18,7 @@ use tokio::sync::{Notify, oneshot};
 use super::dice::{self, Delay};
 use super::net::Interface;
 use super::os;
+use super::store::Store;
 use super::thread::Thread;
 use super::units::Units;
 
@@ -110,6 +111,7 @@ impl Process {
             network: Arc::new(interface.clone()),
             random: Arc::new(Dice),
             spawner: threads.clone(),
+            object_store: config.tiered_storage.as_ref().map(|_| Arc::new(Store) as _),
         };
         let (controls, (exits, exit)) = (Arc::default(), oneshot::channel());
         threads

@@ -8,6 +8,7 @@ mod in_sync;
 mod leading;
 mod mirroring;
 mod producing;
+mod tiering;
 mod transactions;
 mod trimming;
 
@@ -216,6 +217,7 @@ pub(super) fn assignment(leader: i32, epoch: i32, version: i32, isr: &[i32]) -> 
         max_message_bytes: 1_000,
         timestamp_type: TimestampType::CreateTime,
         writes: Writes::Producers,
+        tier: None,
         is_from_earlier_run: false,
     }
 }

@@ -181,7 +181,7 @@ fn log_rows() -> [(&'static str, Row); 8] {
         partitions: vec![v1::ListOffsetsPartition {
             partition: t(0),
             position: Some(v1::list_offsets_partition::Position::Latest(true)),
-            leader_epoch: None,
+            ..Default::default()
         }],
         ..v1::ListOffsetsRequest::default()
     };

@@ -1,0 +1,94 @@
+//! The list of a partition's segments in the object store. Each upload writes a new one, so older
+//! entries move to pages, which are written once.
+
+use bytes::Bytes;
+use ottla_model::config::Retention;
+use ottla_model::tier::ObjectId;
+use ottla_model::{Offset, TimestampMs};
+use serde::{Deserialize, Serialize};
+
+use super::object::encode;
+
+/// A manifest has at least so many entries of segments before they move to a page.
+const PAGE_ENTRIES_MIN: usize = 16;
+
+/// A segment, or a page as the sum of its segments.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    pub id: ObjectId,
+    pub base: Offset,
+    pub end: Offset,
+    /// The size of its batches.
+    pub bytes: u64,
+    /// The size of these batches and of all that the manifest has listed before them.
+    pub total_bytes: u64,
+    /// The size of a segment's index, or of the page.
+    pub section_bytes: u64,
+    pub max_timestamp: TimestampMs,
+    /// What retention goes by: the largest timestamp or, without any, the time of the upload.
+    pub dated: TimestampMs,
+}
+
+impl Entry {
+    /// Whether retention keeps it in a log that ends at `total_bytes`. It keeps the page of each
+    /// segment that it keeps.
+    pub fn is_retained(&self, limits: Retention, now: TimestampMs, total_bytes: u64) -> bool {
+        let age = now.0.saturating_sub(self.dated.0);
+        let newer_bytes = total_bytes.saturating_sub(self.total_bytes);
+        limits.ms.is_none_or(|it| age <= it) && limits.bytes.is_none_or(|it| newer_bytes < it)
+    }
+}
+
+/// Entries ascend without a gap: first those of the pages, then the manifest's own. Those that end
+/// at or below the partition's start do not count, and their objects may be gone.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Manifest {
+    /// For people. Keys have the topic's id.
+    pub topic: String,
+    pub pages: Vec<Entry>,
+    pub segments: Vec<Entry>,
+    /// The size of the next section.
+    pub producers_bytes: u64,
+}
+
+impl Manifest {
+    pub fn total_bytes(&self) -> u64 {
+        let last = self.segments.last().or(self.pages.last());
+        last.map_or(0, |it| it.total_bytes)
+    }
+
+    /// Adds segments, and forgets what lies below `start`.
+    pub fn extend(&mut self, start: Offset, segments: impl IntoIterator<Item = Entry>) {
+        for segment in segments {
+            let total_bytes = self.total_bytes() + segment.bytes;
+            self.segments.push(Entry {
+                total_bytes,
+                ..segment
+            });
+        }
+        self.pages.retain(|it| it.end > start);
+        self.segments.retain(|it| it.end > start);
+    }
+
+    /// Moves the segments to a page if there are enough, and returns that. Pages grow with their
+    /// number, so that a manifest grows with the square root of the partition's size.
+    pub fn maybe_fill_page(&mut self, id: ObjectId) -> Option<Bytes> {
+        if self.segments.len() < PAGE_ENTRIES_MIN.max(2 * self.pages.len()) {
+            return None;
+        }
+        let page = encode(id, &self.segments);
+        let sum = self.segments.drain(..).reduce(|sum, next| Entry {
+            base: sum.base,
+            bytes: sum.bytes + next.bytes,
+            max_timestamp: sum.max_timestamp.max(next.max_timestamp),
+            dated: sum.dated.max(next.dated),
+            ..next
+        })?;
+        self.pages.push(Entry {
+            id,
+            section_bytes: page.len() as u64,
+            ..sum
+        });
+        Some(page)
+    }
+}

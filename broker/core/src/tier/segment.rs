@@ -1,0 +1,193 @@
+//! An object with a range of a partition's batches, as the log had them. Readers download *chunks*
+//! of it. The index has each chunk's checksum, which also covers offsets and leader epochs, and the
+//! aborted transactions with records in it, so that no reader searches for markers.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use ottla_model::batch::{BatchHeader, each_batch, find_record};
+use ottla_model::checksum::crc32c_of;
+use ottla_model::tier::ObjectId;
+use ottla_model::{LeaderEpoch, Offset, ProducerId, TimestampMs};
+use serde::{Deserialize, Serialize};
+
+use super::manifest::Entry;
+use super::object::{Corruption, encode};
+use crate::producers::Aborted;
+
+/// The size of a chunk, unless it is one larger batch.
+pub const CHUNK_BYTES: usize = 1 << 20;
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Index {
+    pub chunks: Vec<ChunkEntry>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChunkEntry {
+    /// The first batch may begin below them.
+    pub offsets: Range<Offset>,
+    pub bytes: Range<u64>,
+    pub max_timestamp: TimestampMs,
+    crc: u32,
+    /// Producer, first offset and marker.
+    aborted: Vec<(ProducerId, Offset, Offset)>,
+}
+
+impl ChunkEntry {
+    pub fn size(&self) -> usize {
+        (self.bytes.end - self.bytes.start) as usize
+    }
+
+    pub fn verify(&self, batches: Bytes) -> Result<Chunk, Corruption> {
+        if batches.len() != self.size() || crc32c_of([&batches[..]]) != self.crc {
+            return Err(Corruption);
+        }
+        let aborted = self.aborted.iter();
+        let aborted = aborted.map(|&(producer, first, last)| Aborted::new(producer, first, last));
+        Ok(Chunk {
+            end: self.offsets.end,
+            aborted: aborted.collect(),
+            batches,
+        })
+    }
+}
+
+/// Downloaded batches whose checksum is right.
+#[derive(Debug)]
+pub struct Chunk {
+    pub end: Offset,
+    pub aborted: Vec<Aborted>,
+    batches: Bytes,
+}
+
+impl Chunk {
+    /// The batches with these offsets that fit `max_bytes`, at least one, and where they end.
+    pub fn read(&self, offsets: Range<Offset>, max_bytes: usize) -> (Bytes, Offset) {
+        let (mut taken, mut next) = (0..0, offsets.start);
+        for (header, _) in each_batch(&self.batches) {
+            let is_full = !taken.is_empty() && taken.len() + header.size > max_bytes;
+            if is_full || header.base_offset >= offsets.end {
+                break;
+            }
+            taken.end += header.size;
+            match header.next_offset() <= offsets.start {
+                true => taken.start = taken.end,
+                false => next = header.next_offset(),
+            }
+        }
+        (self.batches.slice(taken), next)
+    }
+
+    /// See [`find_record`].
+    pub fn find(
+        &self,
+        from: Offset,
+        time: TimestampMs,
+        with_markers: bool,
+    ) -> Option<(Offset, TimestampMs)> {
+        each_batch(&self.batches)
+            .filter(|(it, _)| it.next_offset() > from && it.max_timestamp >= time)
+            .find_map(|(_, it)| find_record(&self.batches.slice_ref(it), from, time, with_markers))
+    }
+}
+
+/// What a manifest and the controllers learn of an uploaded object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Segment {
+    pub entry: Entry,
+    /// As in [`ottla_model::tier::ManifestRef`].
+    pub last_epoch: LeaderEpoch,
+    pub newest_batch: TimestampMs,
+}
+
+#[derive(Debug)]
+pub struct SegmentBuilder {
+    segment: Segment,
+    index: Index,
+    parts: Vec<Bytes>,
+}
+
+impl SegmentBuilder {
+    pub fn new(id: ObjectId, base: Offset, now: TimestampMs) -> SegmentBuilder {
+        let entry = Entry {
+            id,
+            base,
+            end: base,
+            bytes: 0,
+            total_bytes: 0,
+            section_bytes: 0,
+            max_timestamp: TimestampMs::NONE,
+            dated: now,
+        };
+        SegmentBuilder {
+            segment: Segment {
+                entry,
+                last_epoch: LeaderEpoch::NONE,
+                newest_batch: TimestampMs(i64::MIN),
+            },
+            index: Index::default(),
+            parts: Vec::new(),
+        }
+    }
+
+    pub fn end(&self) -> Offset {
+        self.segment.entry.end
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.segment.entry.bytes as usize
+    }
+
+    /// Adds batches that continue the earlier ones, as one chunk.
+    pub fn push(&mut self, batches: Vec<Bytes>, aborted: &[Aborted]) {
+        let (before, mut max_timestamp) = (self.segment.entry, TimestampMs::NONE);
+        for (header, _) in batches.iter().flat_map(|it| each_batch(it)) {
+            self.observe(&header);
+            if header.record_count > 0 {
+                max_timestamp = max_timestamp.max(header.max_timestamp);
+            }
+        }
+        let entry = &mut self.segment.entry;
+        assert!(
+            entry.end > before.end,
+            "a chunk at {} ends at {}",
+            before.end,
+            entry.end
+        );
+        entry.max_timestamp = entry.max_timestamp.max(max_timestamp);
+        self.index.chunks.push(ChunkEntry {
+            offsets: before.end..entry.end,
+            bytes: before.bytes..entry.bytes,
+            max_timestamp,
+            crc: crc32c_of(batches.iter().map(|it| &it[..])),
+            aborted: Vec::from_iter(aborted.iter().map(|it| (it.producer, it.first, it.last))),
+        });
+        self.parts.extend(batches);
+    }
+
+    fn observe(&mut self, header: &BatchHeader) {
+        let segment = &mut self.segment;
+        segment.entry.end = header.next_offset();
+        segment.entry.bytes += header.size as u64;
+        segment.last_epoch = match header.is_filler() {
+            true => LeaderEpoch::NONE,
+            false => header.leader_epoch,
+        };
+        if header.is_idempotent() {
+            segment.newest_batch = segment.newest_batch.max(header.base_timestamp);
+        }
+    }
+
+    /// With the parts of the object.
+    pub fn finish(mut self) -> (Segment, Vec<Bytes>) {
+        let entry = &mut self.segment.entry;
+        let index = encode(entry.id, &self.index);
+        entry.section_bytes = index.len() as u64;
+        if entry.max_timestamp != TimestampMs::NONE {
+            entry.dated = entry.max_timestamp;
+        }
+        self.parts.push(index);
+        (self.segment, self.parts)
+    }
+}

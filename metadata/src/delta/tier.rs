@@ -1,0 +1,48 @@
+//! What the records of tiered storage change.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ottla_model::{PartitionIndex, TopicId, TopicIdPartition};
+
+use super::{MetadataDelta, ReplayError};
+use crate::record::{TierChanged, TierPurged};
+
+impl MetadataDelta {
+    /// Partitions whose remote part began, changed or ended. They may no longer exist.
+    pub fn changed_tiers(&self) -> &BTreeSet<TopicIdPartition> {
+        &self.changed_tiers
+    }
+
+    pub(super) fn tier_changed(&mut self, record: &TierChanged) -> Result<(), ReplayError> {
+        let id = record.id;
+        let partition = self.image.partition(id);
+        partition.ok_or(ReplayError::NoSuchPartition { id })?;
+        self.image.tiers.insert(id, Arc::new(record.tier));
+        self.changed_tiers.insert(id);
+        Ok(())
+    }
+
+    pub(super) fn tier_purged(&mut self, record: &TierPurged) {
+        if self.image.dropped_tiers.get(&record.topic) == Some(&record.before) {
+            self.image.dropped_tiers.remove(&record.topic);
+        }
+    }
+
+    /// Ends the remote parts of a topic that is deleted, or no longer tiered.
+    pub(super) fn maybe_drop_tiers(&mut self, topic: TopicId) {
+        if self
+            .image
+            .topic(topic)
+            .is_some_and(|it| it.config.is_tiered)
+        {
+            return;
+        }
+        let id = |index| TopicIdPartition::new(topic, PartitionIndex(index));
+        for (id, _) in self.image.tiers.clone().range(id(0)..=id(i32::MAX)) {
+            self.image.tiers.remove(id);
+            self.image.dropped_tiers.insert(topic, self.image.offset);
+            self.changed_tiers.insert(*id);
+        }
+    }
+}

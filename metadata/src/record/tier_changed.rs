@@ -1,0 +1,95 @@
+//! The remote part of a partition changed.
+
+use ottla_model::tier::{ManifestRef, ObjectId, Tier};
+use ottla_model::{
+    LeaderEpoch, MetadataOffset, Offset, PartitionIndex, TimestampMs, TopicId, TopicIdPartition,
+};
+
+use super::RecordError;
+use super::wire::{WireRecord, uuid};
+
+/// The remote part of a partition changed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TierChanged {
+    pub id: TopicIdPartition,
+    pub tier: Tier,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Wire {
+    #[prost(bytes = "vec", tag = "1")]
+    topic: Vec<u8>,
+    #[prost(int32, tag = "2")]
+    partition: i32,
+    #[prost(int64, tag = "3")]
+    generation: i64,
+    #[prost(int64, tag = "4")]
+    version: i64,
+    #[prost(int64, tag = "5")]
+    start: i64,
+    #[prost(int64, tag = "6")]
+    end: i64,
+    #[prost(message, optional, tag = "7")]
+    manifest: Option<Manifest>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Manifest {
+    #[prost(int64, tag = "1")]
+    version: i64,
+    #[prost(fixed64, tag = "2")]
+    nonce: u64,
+    #[prost(uint64, tag = "3")]
+    bytes: u64,
+    #[prost(int32, tag = "4")]
+    last_epoch: i32,
+    #[prost(int64, tag = "5")]
+    newest_batch_ms: i64,
+}
+
+impl WireRecord for TierChanged {
+    const ID: u32 = 21;
+    const VERSION: u32 = 0;
+    type Wire = Wire;
+
+    fn to_wire(&self) -> Wire {
+        let tier = &self.tier;
+        Wire {
+            topic: self.id.topic.as_bytes().to_vec(),
+            partition: self.id.partition.0,
+            generation: tier.generation.0,
+            version: tier.version.0,
+            start: tier.start.0,
+            end: tier.end.0,
+            manifest: tier.manifest.map(|it| Manifest {
+                version: it.id.version.0,
+                nonce: it.id.nonce,
+                bytes: it.bytes,
+                last_epoch: it.last_epoch.0,
+                newest_batch_ms: it.newest_batch.0,
+            }),
+        }
+    }
+
+    fn from_wire(_version: u32, wire: Wire) -> Result<TierChanged, RecordError> {
+        let topic = uuid(Self::ID, "topic", TopicId::from_slice, &wire.topic)?;
+        Ok(TierChanged {
+            id: TopicIdPartition::new(topic, PartitionIndex(wire.partition)),
+            tier: Tier {
+                generation: MetadataOffset(wire.generation),
+                version: MetadataOffset(wire.version),
+                start: Offset(wire.start),
+                end: Offset(wire.end),
+                manifest: wire.manifest.map(|it| ManifestRef {
+                    id: ObjectId {
+                        version: MetadataOffset(it.version),
+                        nonce: it.nonce,
+                    },
+                    bytes: it.bytes,
+                    last_epoch: LeaderEpoch(it.last_epoch),
+                    newest_batch: TimestampMs(it.newest_batch_ms),
+                }),
+            },
+        })
+    }
+}

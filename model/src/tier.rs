@@ -1,0 +1,79 @@
+//! What the cluster knows of a partition's records in the object store.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{LeaderEpoch, MetadataOffset, Offset, TimestampMs, TopicId, TopicIdPartition};
+
+/// Identifies an object, which never changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ObjectId {
+    /// The [`Tier::version`] that its writer knew. Only an upload on top of that can commit it.
+    pub version: MetadataOffset,
+    pub nonce: u64,
+}
+
+impl ObjectId {
+    /// The reverse of `to_string`.
+    pub fn parse(text: &str) -> Option<ObjectId> {
+        let (version, nonce) = text.split_once('-')?;
+        let id = ObjectId {
+            version: MetadataOffset(version.parse().ok()?),
+            nonce: u64::from_str_radix(nonce, 16).ok()?,
+        };
+        (id.to_string() == text).then_some(id)
+    }
+}
+
+impl fmt::Display for ObjectId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:020}-{:016x}", self.version.0, self.nonce)
+    }
+}
+
+/// The manifest of a partition, and what replicas must know of it without reading it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ManifestRef {
+    pub id: ObjectId,
+    /// The size of the object's first section.
+    pub bytes: u64,
+    /// The leader epoch of the last batch; [`LeaderEpoch::NONE`] if that only fills a gap.
+    pub last_epoch: LeaderEpoch,
+    /// The largest base timestamp of an idempotent batch. A later batch repeats none of them.
+    pub newest_batch: TimestampMs,
+}
+
+/// The remote part of a partition. Replicas delete records only below its end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Tier {
+    /// The offset of its first metadata record. Within a generation, no offset changes its batch.
+    pub generation: MetadataOffset,
+    /// The offset of the metadata record of its last upload.
+    pub version: MetadataOffset,
+    /// The log start offset of the partition, over both tiers.
+    pub start: Offset,
+    /// The first offset that is not uploaded.
+    pub end: Offset,
+    /// Present exactly if `start` is below `end`.
+    pub manifest: Option<ManifestRef>,
+}
+
+/// What a broker asks the controller to commit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TierRequest {
+    Change(TierChange),
+    /// The objects that a topic had before this metadata offset are deleted.
+    Purged(TopicId, MetadataOffset),
+}
+
+/// A leader begins a tier, raises its start, or extends it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TierChange {
+    pub id: TopicIdPartition,
+    pub leader_epoch: LeaderEpoch,
+    /// Has no effect if it is below the current start.
+    pub start: Offset,
+    /// A new manifest, and the offset after its last batch.
+    pub upload: Option<(ManifestRef, Offset)>,
+}

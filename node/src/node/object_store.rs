@@ -1,0 +1,43 @@
+//! Opens the object store that a broker's configuration names.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_shell::env::ObjectStore;
+use ottla_stores::{Access, Store, parse_options};
+
+use super::NodeError;
+use crate::config::{NodeConfig, TieredStorageSection};
+
+/// Sends no request, so a broker starts while its store is away.
+pub fn open(config: &NodeConfig) -> Result<Option<Arc<dyn ObjectStore>>, NodeError> {
+    let section = config
+        .tiered_storage
+        .as_ref()
+        .filter(|_| config.roles.broker);
+    let store = section.map(open_section).transpose();
+    let store = store.map_err(|error| NodeError(format!("tiered_storage: {error}")))?;
+    Ok(store.map(|it| Arc::new(it) as _))
+}
+
+fn open_section(section: &TieredStorageSection) -> Result<Store, String> {
+    if let Some(dir) = section.directory() {
+        return Store::in_directory(dir.as_ref());
+    }
+    let options = section.options_file.as_deref().map(read_options);
+    let variables = std::env::vars_os();
+    let variables = variables.filter_map(|it| it.0.into_string().ok().zip(it.1.into_string().ok()));
+    let access = Access {
+        environment: variables.collect(),
+        options: options.transpose()?.unwrap_or_default(),
+        uses_instance_metadata: section.instance_metadata,
+    };
+    Store::in_cloud(&section.url, &access)
+}
+
+fn read_options(file: &Path) -> Result<Vec<(String, String)>, String> {
+    let bytes = ottla_java::properties::read_bounded(&file.to_string_lossy());
+    let bytes = bytes.map_err(|error| format!("{error:#}"))?;
+    let options = parse_options(&String::from_utf8_lossy(&bytes));
+    options.map_err(|error| format!("{}: {error}", file.display()))
+}

@@ -1,0 +1,195 @@
+//! Configures the clients of S3, GCS and Azure. Without credentials each would ask its cloud's
+//! instance metadata service, so that is refused unless a setting allows it.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use object_store::RetryConfig;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
+
+use crate::AnyStore;
+
+/// How to reach a cloud's store. Names are those of the crate `object_store`, in any case.
+#[derive(Default)]
+pub struct Access {
+    /// Of these, only the cloud's own count: `AWS_…`, `GOOGLE_…` or `AZURE_…`.
+    pub environment: Vec<(String, String)>,
+    /// They override the environment, and later ones override earlier ones.
+    pub options: Vec<(String, String)>,
+    pub uses_instance_metadata: bool,
+}
+
+struct Cloud {
+    prefix: &'static str,
+    /// The sets of options that are credentials.
+    credentials: &'static [&'static [&'static str]],
+}
+
+const S3: Cloud = Cloud {
+    prefix: "AWS_",
+    credentials: &[
+        &["aws_access_key_id", "aws_secret_access_key"],
+        &["aws_web_identity_token_file", "aws_role_arn"],
+    ],
+};
+const GCS: Cloud = Cloud {
+    prefix: "GOOGLE_",
+    credentials: &[
+        &["google_service_account"],
+        &["google_service_account_key"],
+        &["google_application_credentials"],
+    ],
+};
+const AZURE: Cloud = Cloud {
+    prefix: "AZURE_",
+    credentials: &[
+        &["azure_storage_account_key"],
+        &["azure_storage_sas_key"],
+        &["azure_client_id", "azure_tenant_id", "azure_client_secret"],
+        &[
+            "azure_client_id",
+            "azure_tenant_id",
+            "azure_federated_token_file",
+        ],
+    ],
+};
+
+impl Cloud {
+    fn options<K: FromStr + PartialEq>(&self, access: &Access) -> Result<Vec<(K, String)>, String> {
+        let key = |name: &str| name.to_ascii_lowercase().parse::<K>().ok();
+        let mut options = Vec::new();
+        for (name, value) in &access.environment {
+            let key = key(name).filter(|_| name.starts_with(self.prefix) && !value.is_empty());
+            options.extend(key.map(|key| (key, value.clone())));
+        }
+        for (name, value) in &access.options {
+            let key = key(name).ok_or_else(|| format!("this store has no option {name}"))?;
+            options.push((key, value.clone()));
+        }
+        let has = |name: &&str| key(name).is_some_and(|key| options.iter().any(|it| it.0 == key));
+        if access.uses_instance_metadata || self.credentials.iter().any(|it| it.iter().all(has)) {
+            return Ok(options);
+        }
+        let choices: Vec<_> = self.credentials.iter().map(|it| it.join(" and ")).collect();
+        Err(format!(
+            "there are no credentials; set {}, or instance_metadata = true",
+            choices.join(", or ").to_uppercase()
+        ))
+    }
+}
+
+pub(crate) fn open(scheme: &str, bucket: &str, access: &Access) -> Result<AnyStore, String> {
+    // Fails only if the process has one already.
+    #[allow(
+        deprecated,
+        reason = "it lacks post-quantum algorithms, as all TLS here does"
+    )]
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    // Brokers go on retrying, and report meanwhile.
+    let retry = RetryConfig {
+        max_retries: 3,
+        retry_timeout: Duration::from_secs(10),
+        ..RetryConfig::default()
+    };
+    let store = match scheme {
+        "s3" => {
+            let mut builder = AmazonS3Builder::new().with_retry(retry);
+            for (key, value) in S3.options(access)? {
+                if let AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint = key {
+                    builder = builder.with_allow_http(is_plaintext(&value)?);
+                }
+                builder = builder.with_config(key, value);
+            }
+            builder
+                .with_bucket_name(bucket)
+                .build()
+                .map(|it| Box::new(it) as AnyStore)
+        }
+        "gs" => {
+            let mut builder = GoogleCloudStorageBuilder::new().with_retry(retry);
+            for (key, value) in GCS.options::<GoogleConfigKey>(access)? {
+                builder = builder.with_config(key, value);
+            }
+            builder
+                .with_bucket_name(bucket)
+                .build()
+                .map(|it| Box::new(it) as AnyStore)
+        }
+        "az" => {
+            let mut builder = MicrosoftAzureBuilder::new().with_retry(retry);
+            for (key, value) in AZURE.options(access)? {
+                if key == AzureConfigKey::Endpoint {
+                    builder = builder.with_allow_http(is_plaintext(&value)?);
+                }
+                builder = builder.with_config(key, value);
+            }
+            builder
+                .with_container_name(bucket)
+                .build()
+                .map(|it| Box::new(it) as AnyStore)
+        }
+        _ => return Err("the URL must begin with s3://, gs://, az:// or file://".to_owned()),
+    };
+    store.map_err(|error| error.to_string())
+}
+
+fn is_plaintext(endpoint: &str) -> Result<bool, String> {
+    match reqwest::Url::parse(endpoint)
+        .as_ref()
+        .map(reqwest::Url::scheme)
+    {
+        Ok("http") => Ok(true),
+        Ok("https") => Ok(false),
+        _ => Err("the endpoint must be a URL that begins with https:// or http://".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pairs(names: &[&str]) -> Vec<(String, String)> {
+        names
+            .iter()
+            .map(|it| (it.to_uppercase(), "x".to_owned()))
+            .collect()
+    }
+
+    fn needs_whole_credentials<K: FromStr + PartialEq>(cloud: &Cloud) {
+        for names in cloud.credentials {
+            let mut access = Access {
+                environment: pairs(names),
+                ..Access::default()
+            };
+            assert!(cloud.options::<K>(&access).is_ok(), "{names:?}");
+            access.environment.pop();
+            let refusal = cloud.options::<K>(&access).err().unwrap();
+            assert!(refusal.contains("instance_metadata"), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn options_without_whole_credentials_are_refused() {
+        needs_whole_credentials::<AmazonS3ConfigKey>(&S3);
+        needs_whole_credentials::<GoogleConfigKey>(&GCS);
+        needs_whole_credentials::<AzureConfigKey>(&AZURE);
+    }
+
+    #[test]
+    fn an_unknown_option_is_refused_and_an_unrelated_variable_is_ignored() {
+        let mut access = Access {
+            environment: pairs(&["endpoint", "aws_pager"]),
+            options: pairs(S3.credentials[0]),
+            ..Access::default()
+        };
+        assert_eq!(S3.options::<AmazonS3ConfigKey>(&access).unwrap().len(), 2);
+        access.options.extend(pairs(&["regoin"]));
+        assert!(
+            S3.options::<AmazonS3ConfigKey>(&access)
+                .unwrap_err()
+                .contains("REGOIN")
+        );
+    }
+}
