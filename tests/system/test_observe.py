@@ -15,7 +15,7 @@ import urllib.request
 from pathlib import Path
 
 import pytest
-from harness import ROOT, fail, free_ports, wait_for
+from harness import ROOT, fail, free_ports, tiers, wait_for
 
 OBSERVE = ROOT / "deploy" / "observe"
 TOPIC = "orders"
@@ -353,3 +353,18 @@ def test_mirror(cluster, prometheus, start_cluster):
     prometheus.fires("OttlaMirrorStopped")
     cluster.run("topic", "delete", "mirrored")
     prometheus.is_quiet()
+
+
+def test_object_store(cluster, prometheus):
+    """The store refuses uploads, and then returns wrong bytes."""
+    store = cluster.data_dir / "objects"
+    store.write_text("no directory")
+    tiers.create(cluster, "tiered")
+    produce(cluster, "tiered", 1)
+    prometheus.fires("OttlaTieredUploadsBehind")
+    store.unlink()
+    tiers.await_remote(cluster, "tiered")
+    for segment in store.rglob("*.segment"):
+        segment.write_bytes(segment.read_bytes().replace(b"record", b"RECORD"))
+    cluster.spawn(cluster.command("consume", "tiered", "--from-beginning"))
+    prometheus.fires("OttlaTieredObjectCorrupt")

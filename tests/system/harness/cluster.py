@@ -143,6 +143,16 @@ class Cluster(contextlib.ExitStack):
         self.restart_broker(node)
         return paths
 
+    def set_object_store(self, **section):
+        """Restarts the brokers with these keys of `[tiered_storage]`, or without a store."""
+        keys = "".join(f"{name} = {json.dumps(str(value))}\n" for name, value in section.items())
+        for node in self.with_role("broker"):
+            config = Path(node["config"])
+            config.write_text(without_object_store(config.read_text()) + (keys and f"\n[tiered_storage]\n{keys}"))
+            self.kill(node["id"])
+            self.restart_broker(node)
+        self.healthy()
+
     def restart_broker(self, node, within=60):
         """Starts a broker that has ended, and waits until it serves under a new epoch."""
         identity = Path(node["data_dir"]) / "broker" / "identity.json"
@@ -247,6 +257,10 @@ class Cluster(contextlib.ExitStack):
             except subprocess.TimeoutExpired:
                 process.kill()
         self.known_to_dev.clear()
+
+
+def without_object_store(config):
+    return re.sub(r"\[tiered_storage\]\n(.+\n)*", "", config)
 
 
 def find_partitions(described):

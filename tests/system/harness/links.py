@@ -6,6 +6,8 @@ import socket
 import threading
 from pathlib import Path
 
+from .cluster import without_object_store
+
 
 class Relay:
     """One broker's way to one controller."""
@@ -68,7 +70,7 @@ def behind_relays(cluster, closes=False, brokers_program=None):
             relay = relays[broker["id"], controller["id"]] = Relay((host, int(port)), closes)
             text = text.replace(f'"{controller["internal"]}"', f'"{relay.address}"')
         assert text != config.read_text(), f"{config} names no controller"
-        config.write_text(text)
+        config.write_text(without_object_store(text) if brokers_program else text)
     for node in cluster.nodes:
         cluster.restart(node, brokers_program if "broker" in node["roles"] else None)
     cluster.healthy()

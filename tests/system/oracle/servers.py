@@ -49,6 +49,19 @@ group.consumer.assignor.offload.enable=false
 offsets.retention.check.interval.ms=86400000
 log.initial.task.delay.ms=86400000
 """
+TIERED = """
+remote.log.storage.system.enable=true
+remote.log.storage.manager.class.name=org.apache.kafka.server.log.remote.storage.LocalTieredStorage
+rsm.config.dir={directory}
+remote.log.metadata.manager.listener.name=PLAINTEXT
+rlmm.config.remote.log.metadata.topic.num.partitions=1
+rlmm.config.remote.log.metadata.topic.replication.factor=1
+rlmm.config.remote.log.metadata.topic.min.isr=1
+remote.fetch.max.wait.ms=60000
+remote.log.manager.task.interval.ms=300
+log.retention.check.interval.ms=300
+log.initial.task.delay.ms=0
+"""
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
 # What that Kafka has, by its file or as a default that it stores.
 AS_KAFKA = {"min.insync.replicas": "1", "group.initial.rebalance.delay.ms": "0",
@@ -164,14 +177,24 @@ def jars():
     return peers.server_jars(TARGET)
 
 
+def tiering_jars():
+    """The folder of Kafka's plugin that tiers into a directory."""
+    folder = TARGET / f"kafka-{KAFKA}" / "tiering"
+    if not (folder / f"kafka-storage-{KAFKA}-test-fixtures.jar").exists():
+        peers.run("mvn", "-q", "-B", "dependency:copy", f"-DoutputDirectory={folder}",
+                  f"-Dartifact=org.apache.kafka:kafka-storage:{KAFKA}:jar:test-fixtures")
+    return folder
+
+
 @contextlib.contextmanager
-def kafka(directory, disks=()):
+def kafka(directory, disks=(), tiered=False):
     libs, log_dirs = jars(), {it: Path(directory, it) for it in disks}
     java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dlog4j2.level=INFO",
-            "-cp", f"{libs}/*"]
+            "-cp", f"{libs}/*:{tiering_jars()}/*" if tiered else f"{libs}/*"]
     ports, config, log = free_ports(3), Path(directory, "server.properties"), Path(directory, "log")
     config.write_text(PROPERTIES.format(*ports, user=USER, password=PASSWORD, scram=SCRAM,
-                                        log_dirs=",".join(f"{directory}/{it}" for it in disks or ["data"])))
+                                        log_dirs=",".join(f"{directory}/{it}" for it in disks or ["data"]))
+                      + TIERED.format(directory=directory) * tiered)
     peers.run(*java, "kafka.tools.StorageTool", "format", "-t", "b3R0bGEtb3JhY2xlLTAwMQ", "-c", config)
     with log.open("w") as output:
         process = subprocess.Popen([*java, "kafka.Kafka", config], stdout=output, stderr=output)
@@ -186,13 +209,17 @@ def kafka(directory, disks=()):
         process.wait()
 
 
-def ottla(start_cluster, protocol, secure, disks=()):
+def ottla(start_cluster, protocol, secure, disks=(), tiered=False):
     port, admin, user = free_ports(2)[0], None, None
     cluster = start_cluster("--nodes", "1", "--base-port", str(port), *["--secure"] * secure)
     if secure:
         certs = Path(cluster.client_config).parent
         admin, user = (ssl.create_default_context(cafile=certs / "ca.crt") for _ in range(2))
         admin.load_cert_chain(certs / "client.crt", certs / "client.key")
+    if tiered:
+        cluster.run("cluster", "alter", "--config=remote.fetch.max.wait.ms=60000")
+    else:
+        cluster.set_object_store()
     log_dirs = cluster.set_log_dirs(cluster.nodes[0], disks) if disks else {}
     server = Server(protocol, (port, admin), (port, user), log_dirs)
     server.call("IncrementalAlterConfigs", 1, Resources=[{"ResourceType": 4, "ResourceName": "", "Configs": [

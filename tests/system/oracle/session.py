@@ -14,8 +14,8 @@ READS = ("Describe", "List", "Fetch", "Metadata", "OffsetFetch", "OffsetFor", "C
 
 
 def scenario(function):
-    """Registers a written scenario. Those named `acl_*` run against the closed cluster, and those named
-    `disks_*` against one with two log directories."""
+    """Registers a written scenario. Those named `acl_*` run against the closed cluster, `disks_*`
+    against one with two log directories, and `tiered_*` against one with tiered storage."""
     SCENARIOS[function.__name__] = function
     return function
 

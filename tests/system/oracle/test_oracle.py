@@ -17,7 +17,7 @@ from oracle.session import SCENARIOS, Over, Session, Tally, Unlisted
 
 DISKS = ("a", "b")
 
-for area in ("cluster", "configs", "records", "groups"):
+for area in ("cluster", "configs", "records", "groups", "tiered"):
     importlib.import_module(f"oracle.scenarios_{area}")
 
 
@@ -44,6 +44,7 @@ def generated(options, tally):
 
 def prepare(_):
     servers.jars()
+    servers.tiering_jars()
 
 
 @pytest.mark.parametrize(("seconds", "requests"), [
@@ -55,10 +56,13 @@ def test_same_answers(directory, start_cluster, pytestconfig, seconds, requests)
                               seconds=given.seconds or seconds, requests=requests)
     tally, passed, failures = Tally(options.triage), 0, []
 
-    (directory / "disks").mkdir()
-    with servers.kafka(directory) as kafka, servers.kafka(directory / "disks", DISKS) as kafka_with_disks:
+    for name in "disks", "tiered":
+        (directory / name).mkdir()
+    with (servers.kafka(directory) as kafka, servers.kafka(directory / "disks", DISKS) as kafka_with_disks,
+          servers.kafka(directory / "tiered", tiered=True) as tiered_kafka):
         ottla, closed = (servers.ottla(start_cluster, kafka.protocol, secure) for secure in (False, True))
         pairs = {"acl": (kafka, closed),
+                 "tiered": (tiered_kafka, servers.ottla(start_cluster, kafka.protocol, False, tiered=True)),
                  "disks": (kafka_with_disks, servers.ottla(start_cluster, kafka.protocol, True, DISKS))}
         began = time.monotonic()
         for name, case, function, pick in itertools.chain(written(options), generated(options, tally)):
