@@ -23,6 +23,8 @@ pub(crate) struct Piece {
     pub metas: Vec<BatchMeta>,
     /// The position behind the entry, if the batches were placed.
     pub placed: Option<WalPosition>,
+    /// The first offset of the append, of which the checkpoint may contain a part.
+    pub first: Offset,
 }
 
 impl Piece {
@@ -119,6 +121,7 @@ impl Folded {
         // A checkpoint can contain a part of one entry, or of several that were written together.
         let contained = metas.partition_point(|meta| meta.next <= self.log_end);
         let mut piece = Piece {
+            first: metas.first().map_or(self.log_end, |meta| meta.base),
             bytes,
             metas,
             placed,

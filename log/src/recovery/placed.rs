@@ -146,21 +146,26 @@ pub(super) fn check(
     Ok(torn)
 }
 
-/// Checks all placed batches that were synced, with their checksums. Changes nothing.
+/// Checks all placed batches that were synced, with their checksums. Changes no file. No part of a
+/// torn append is required afterwards: an interrupted recovery may have removed it.
 ///
 /// # Errors
 /// [`LogError::Corrupt`] if one is missing or damaged.
-pub(super) fn verify(disk: &dyn Disk, dirs: &Dirs, fold: &Fold) -> Result<(), LogError> {
+pub(super) fn verify(disk: &dyn Disk, dirs: &Dirs, fold: &mut Fold) -> Result<(), LogError> {
     let durable = fold.placed_durable;
-    for (id, log) in &fold.logs {
+    for (id, log) in &mut fold.logs {
         if log.damage.is_some() || !log.has_placed() {
             continue;
         }
         let dir = dirs.of(*id);
-        if let Some((behind, what)) = find_missing(disk, &dir, log, durable, true)?
-            && behind <= durable
-        {
+        let Some((behind, what)) = find_missing(disk, &dir, log, durable, true)? else {
+            continue;
+        };
+        if behind <= durable {
             return Err(LogError::corrupt(&dir, 0, what));
+        }
+        if let Some(torn) = log.appends.iter().find(|it| it.placed == Some(behind)) {
+            log.keep_end = log.keep_end.min(torn.first);
         }
     }
     Ok(())

@@ -83,8 +83,21 @@ fn a_torn_append_leaves_nothing_although_a_checkpoint_has_a_part_of_it() {
     hold.release();
     drop(store);
     disk.crash();
-    let log = open(&disk).get(id(1)).unwrap();
-    assert_eq!(read_all(&log).unwrap(), [first]);
+
+    // Recovery shortens the segment before it replaces the checkpoint, and may be interrupted.
+    for operations in 0.. {
+        let disk = disk.fork();
+        disk.lose_power_after(operations);
+        let is_recovered = try_open(&disk, config()).is_ok();
+        disk.crash_keeping_some(operations);
+        let verified = crate::verify::verify_dir(&disk, Path::new(DIR)).unwrap();
+        assert_eq!(verified.findings, [], "after {operations} operations");
+        let log = open(&disk).get(id(1)).unwrap();
+        assert_eq!(read_all(&log).unwrap(), std::slice::from_ref(&first));
+        if is_recovered {
+            break;
+        }
+    }
 }
 
 #[test]
