@@ -94,19 +94,11 @@ pub(crate) fn open(scheme: &str, bucket: &str, access: &Access) -> Result<AnySto
         ..RetryConfig::default()
     };
     let store = match scheme {
-        "s3" => {
-            let mut builder = AmazonS3Builder::new().with_retry(retry);
-            for (key, value) in S3.options(access)? {
-                if let AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint = key {
-                    builder = builder.with_allow_http(is_plaintext(&value)?);
-                }
-                builder = builder.with_config(key, value);
-            }
-            builder
-                .with_bucket_name(bucket)
-                .build()
-                .map(|it| Box::new(it) as AnyStore)
-        }
+        "s3" => s3(access)?
+            .with_retry(retry)
+            .with_bucket_name(bucket)
+            .build()
+            .map(|it| Box::new(it) as AnyStore),
         "gs" => {
             let mut builder = GoogleCloudStorageBuilder::new().with_retry(retry);
             for (key, value) in GCS.options::<GoogleConfigKey>(access)? {
@@ -133,6 +125,25 @@ pub(crate) fn open(scheme: &str, bucket: &str, access: &Access) -> Result<AnySto
         _ => return Err("the URL must begin with s3://, gs://, az:// or file://".to_owned()),
     };
     store.map_err(|error| error.to_string())
+}
+
+/// TLS protects the body, so its SHA-256 is not signed then: that is most of an upload's CPU time.
+fn s3(access: &Access) -> Result<AmazonS3Builder, String> {
+    let (options, mut builder) = (
+        S3.options(access)?,
+        AmazonS3Builder::new().with_unsigned_payload(true),
+    );
+    for (key, value) in &options {
+        if let AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint = key {
+            let is_plaintext = is_plaintext(value)?;
+            builder = builder
+                .with_allow_http(is_plaintext)
+                .with_unsigned_payload(!is_plaintext);
+        }
+    }
+    Ok(options
+        .into_iter()
+        .fold(builder, |it, (key, value)| it.with_config(key, value)))
 }
 
 fn is_plaintext(endpoint: &str) -> Result<bool, String> {
@@ -167,6 +178,28 @@ mod tests {
             access.environment.pop();
             let refusal = cloud.options::<K>(&access).err().unwrap();
             assert!(refusal.contains("instance_metadata"), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn a_body_is_signed_without_tls_or_on_request() {
+        for (more, expected) in [
+            ("", "true"),
+            ("AWS_ENDPOINT=http://127.0.0.1:1", "false"),
+            (
+                "AWS_UNSIGNED_PAYLOAD=false\nAWS_ENDPOINT=https://127.0.0.1:1",
+                "false",
+            ),
+        ] {
+            let access = Access {
+                environment: pairs(S3.credentials[0]),
+                options: crate::parse_options(more).unwrap(),
+                ..Access::default()
+            };
+            let found = s3(&access)
+                .unwrap()
+                .get_config_value(&AmazonS3ConfigKey::UnsignedPayload);
+            assert_eq!(found.as_deref(), Some(expected), "{more}");
         }
     }
 
