@@ -31,6 +31,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     )?;
     // Commands and the console print these as JSON.
     let printed = [
+        "BackupPartition",
+        "BackupTopic",
+        "DescribeBackupResponse",
+        "RestoreClusterResponse",
+        "RestorePoint",
         "CheckMirrorResponse",
         "CheckedTopic",
         "Mirror",

@@ -41,6 +41,7 @@ pub(crate) fn config(dir: &Path, identity: BrokerIdentity, controller: SocketAdd
         log_dirs: Vec::new(),
         mirror_config_dir: dir.join("mirrors"),
         object_store: None,
+        is_store_read_only: false,
         identity,
         incarnation: IncarnationId::from_bytes([1; 16]),
         client_endpoint: here.clone(),

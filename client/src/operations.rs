@@ -30,6 +30,15 @@ macro_rules! call {
     }};
 }
 
+/// A call in which the broker waits for the object store.
+macro_rules! backup_call {
+    ($operations:expr, $what:literal, $method:ident, $request:expr) => {{
+        let call = Call::new(&$operations.client, $what).with_whole_timeout();
+        let failure = |status: &_| Failure::of_new_call(status, "it has no restore points");
+        call_service!(call, OperationsServiceClient::$method, $request, failure)
+    }};
+}
+
 impl Operations {
     pub(crate) fn new(client: Client) -> Operations {
         Operations { client }
@@ -48,6 +57,44 @@ impl Operations {
             check_stop,
             request
         )
+    }
+
+    /// The restore points in the object store, and what it has of each topic.
+    ///
+    /// # Errors
+    /// If the broker has no object store, or cannot read it.
+    pub async fn describe_backup(&self) -> Result<v1::DescribeBackupResponse, ClientError> {
+        backup_call!(
+            self,
+            "listing restore points",
+            describe_backup,
+            v1::DescribeBackupRequest {}
+        )
+    }
+
+    /// Makes a restore point, which has everything that was acknowledged before this call.
+    ///
+    /// # Errors
+    /// If a partition stays offline, or the uploads take longer than the client's timeout.
+    pub async fn create_restore_point(&self) -> Result<v1::RestorePoint, ClientError> {
+        let created = backup_call!(
+            self,
+            "making a restore point",
+            create_restore_point,
+            v1::CreateRestorePointRequest {}
+        );
+        Ok(created?.point.unwrap_or_default())
+    }
+
+    /// Fills a new cluster from a restore point. Repeat the call if it fails halfway.
+    ///
+    /// # Errors
+    /// `POLICY_VIOLATION` if the cluster has topics, or there is no such point.
+    pub async fn restore_cluster(
+        &self,
+        request: v1::RestoreClusterRequest,
+    ) -> Result<v1::RestoreClusterResponse, ClientError> {
+        backup_call!(self, "restoring the cluster", restore_cluster, request)
     }
 
     /// The moves that would even the cluster, or that would empty brokers.

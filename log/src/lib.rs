@@ -34,7 +34,7 @@ pub mod unit;
 pub mod verify;
 pub mod wal;
 
-pub use compaction::{Compacted, CompactionNeed, Compactor, KnownProducers};
+pub use compaction::{Cleaner, Compacted, CompactionNeed, Compactor, Fate, KnownProducers};
 pub use damage::Damage;
 pub use disk::{Disk, RealDisk, SimDisk};
 pub use error::{LogError, ReadError};

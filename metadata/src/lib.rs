@@ -19,11 +19,11 @@ pub use image::{
     TopicImage, Topics, overrides, release,
 };
 pub use record::{
-    AccessChanged, BrokerChanged, BrokerRegistered, BrokerUnregistered, Cause, ChangeAuthored,
-    ClusterCreated, ConfigChanged, ConfigResource, ControllerActivated, ControllerRegistered,
-    DrillChanged, DrillEvent, Endpoint, FeatureLevelChanged, LeaderChange, MetadataRecord,
-    MirrorAccessCopied, MirrorChanged, MirrorDefinition, MirrorTopicChanged, PartitionChanged,
-    PartitionCreated, Predecessor, ProducerIdsAllocated, QuorumChanged, RecordError, TierChanged,
-    TierPurged, TopicCreated, TopicDeleted,
+    AccessChanged, BackupChanged, BrokerChanged, BrokerRegistered, BrokerUnregistered, Cause,
+    ChangeAuthored, ClusterCreated, ConfigChanged, ConfigResource, ControllerActivated,
+    ControllerRegistered, DrillChanged, DrillEvent, Endpoint, FeatureLevelChanged, LeaderChange,
+    MetadataRecord, MirrorAccessCopied, MirrorChanged, MirrorDefinition, MirrorTopicChanged,
+    PartitionChanged, PartitionCreated, PartitionRestored, Predecessor, ProducerIdsAllocated,
+    QuorumChanged, RecordError, TierChanged, TierPurged, TopicCreated, TopicDeleted,
 };
 pub use snapshot::{decode_snapshot, encode_snapshot, snapshot_from_bytes, snapshot_to_bytes};

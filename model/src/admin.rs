@@ -3,6 +3,7 @@
 
 use ottla_access::AccessChange;
 
+use crate::backup::BackupRequest;
 use crate::drill::DrillRequest;
 use crate::error::ApiError;
 use crate::mirror::MirrorRequest;
@@ -35,6 +36,7 @@ pub enum AdminRequest {
     Drill(DrillRequest),
     Mirror(MirrorRequest),
     Tier(TierRequest),
+    Backup(BackupRequest),
 }
 
 /// The result of a change. It holds once the change is committed. With `validate_only`, it says

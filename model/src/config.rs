@@ -17,6 +17,6 @@ pub use group::GroupConfig;
 pub use key::{ConfigKey, ConfigType};
 pub use mirror::{MirrorConfig, is_mirrored_setting};
 pub use scope::{ConfigError, Overrides, Scope, Setting, Synonym};
-pub use tiering::{REMOTE_STORAGE, Retention};
+pub use tiering::{DEFAULT_REMOTE_STORAGE, REMOTE_STORAGE, Retention};
 pub use topic::{CleanupPolicy, TimestampType, TopicConfig};
 pub use typed::{shown_value, typed_value};

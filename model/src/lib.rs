@@ -3,6 +3,7 @@
 //! configuration.
 
 pub mod admin;
+pub mod backup;
 pub mod batch;
 pub mod checksum;
 pub mod compression;

@@ -255,6 +255,8 @@ pub enum OffsetSync {
     Final,
     /// Changes nothing.
     Compare,
+    /// For a cluster that is being restored.
+    Restore,
 }
 
 /// What became of a group's offsets.

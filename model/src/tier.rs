@@ -4,11 +4,15 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{LeaderEpoch, MetadataOffset, Offset, TimestampMs, TopicId, TopicIdPartition};
+use crate::{
+    ClusterId, LeaderEpoch, MetadataOffset, Offset, TimestampMs, TopicId, TopicIdPartition,
+};
 
 /// Identifies an object, which never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ObjectId {
+    /// Whose folder has it. A restored cluster begins with the objects of its source.
+    pub cluster: ClusterId,
     /// The [`Tier::version`] that its writer knew. Only an upload on top of that can commit it.
     pub version: MetadataOffset,
     pub nonce: u64,
@@ -16,9 +20,10 @@ pub struct ObjectId {
 
 impl ObjectId {
     /// The reverse of `to_string`.
-    pub fn parse(text: &str) -> Option<ObjectId> {
+    pub fn parse(cluster: ClusterId, text: &str) -> Option<ObjectId> {
         let (version, nonce) = text.split_once('-')?;
         let id = ObjectId {
+            cluster,
             version: MetadataOffset(version.parse().ok()?),
             nonce: u64::from_str_radix(nonce, 16).ok()?,
         };
@@ -42,12 +47,16 @@ pub struct ManifestRef {
     pub last_epoch: LeaderEpoch,
     /// The largest base timestamp of an idempotent batch. A later batch repeats none of them.
     pub newest_batch: TimestampMs,
+    /// Counts the completed passes of compaction.
+    pub compactions: u64,
+    /// Whether it may list objects of another cluster.
+    pub is_inherited: bool,
 }
 
 /// The remote part of a partition. Replicas delete records only below its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tier {
-    /// The offset of its first metadata record. Within a generation, no offset changes its batch.
+    /// Its first metadata record. Within a generation, only compaction changes batches.
     pub generation: MetadataOffset,
     /// The offset of the metadata record of its last upload.
     pub version: MetadataOffset,
@@ -76,4 +85,12 @@ pub struct TierChange {
     pub start: Offset,
     /// A new manifest, and the offset after its last batch.
     pub upload: Option<(ManifestRef, Offset)>,
+}
+
+impl TierChange {
+    /// The first offset that a tier with only this change lacks.
+    pub fn end(&self) -> Offset {
+        self.upload
+            .map_or(self.start, |(_, end)| end.max(self.start))
+    }
 }

@@ -221,6 +221,7 @@ impl Node {
             log_dirs: directory::log_dirs(config),
             mirror_config_dir: config.mirror_config_dir(),
             object_store: self.env.object_store.clone(),
+            is_store_read_only: config.tiered_storage.iter().any(|it| it.read_only),
             identity,
             incarnation: IncarnationId::from_random(env::random()),
             client_endpoint: endpoint(&config.advertise.client),

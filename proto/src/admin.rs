@@ -15,7 +15,7 @@ use crate::convert::topic_id;
 use crate::v1;
 use crate::v1::decide_request::Request as Ask;
 use crate::v1::decide_response::Response as Answer;
-use crate::{access, drill, mirror, tier};
+use crate::{access, backup, drill, mirror, tier};
 
 type Converted<T> = Result<T, ApiError>;
 
@@ -344,6 +344,7 @@ pub fn decode_request(
         Ask::ReassignPartitions(wire) => AdminRequest::Reassign(reassign(wire)?),
         Ask::DrillStep(wire) => AdminRequest::Drill(drill::decode(wire)?),
         Ask::TierChange(wire) => AdminRequest::Tier(tier::decode(&wire)?),
+        Ask::BackupChange(wire) => AdminRequest::Backup(backup::decode(wire)?),
         Ask::MirrorChange(wire) => AdminRequest::Mirror(mirror::decode(wire)?),
         Ask::ElectLeaders(wire) => AdminRequest::ElectLeaders(elect_leaders(wire, find)?),
     })
@@ -414,6 +415,7 @@ pub fn encode_request(request: &AdminRequest) -> Ask {
         }
         AdminRequest::Drill(request) => Ask::DrillStep(drill::encode(request)),
         AdminRequest::Tier(request) => Ask::TierChange(tier::encode(request)),
+        AdminRequest::Backup(request) => Ask::BackupChange(backup::encode(request)),
         AdminRequest::Mirror(request) => Ask::MirrorChange(mirror::encode(request)),
         AdminRequest::ElectLeaders(elect) => Ask::ElectLeaders(elect_wire(elect)),
     }
@@ -432,7 +434,8 @@ pub fn encode_reply(request: &AdminRequest, reply: &AdminReply) -> Option<Answer
             Request::AlterCluster(_)
             | Request::AlterGroup(_)
             | Request::Mirror(_)
-            | Request::Tier(_),
+            | Request::Tier(_)
+            | Request::Backup(_),
             Reply::Done,
         ) => Answer::AlterCluster(v1::AlterClusterResponse {}),
         (Request::CreatePartitions(_), Reply::Done) => {

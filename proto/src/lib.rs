@@ -4,6 +4,7 @@
 
 pub mod access;
 pub mod admin;
+pub mod backup;
 pub mod convert;
 pub mod drill;
 pub mod messages;

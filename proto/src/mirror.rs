@@ -22,12 +22,12 @@ use crate::{access, v1};
 
 type Converted<T> = Result<T, ApiError>;
 
-fn missing(field: &str) -> ApiError {
+pub(crate) fn missing(field: &str) -> ApiError {
     let message = format!("the {field} is missing or unknown");
     ApiError::new(ErrorCode::InvalidRequest, message).in_field(field)
 }
 
-fn all<A, B>(wire: Vec<A>, read: impl Fn(A) -> Converted<B>) -> Converted<Vec<B>> {
+pub(crate) fn all<A, B>(wire: Vec<A>, read: impl Fn(A) -> Converted<B>) -> Converted<Vec<B>> {
     wire.into_iter().map(read).collect()
 }
 
@@ -196,27 +196,15 @@ pub fn offsets_wire(
     metadata: MetadataOffset,
     groups: &[MirroredGroup],
 ) -> v1::SyncMirrorOffsetsRequest {
-    let group = |group: &MirroredGroup| {
-        let each = group.offsets.iter();
-        let each = each.map(|(id, offset, metadata)| offsets::Offset {
-            topic_id: id_bytes(id.topic),
-            partition: id.partition.0,
-            offset: offset.0,
-            metadata: metadata.clone(),
-        });
-        offsets::Group {
-            group: group.group.clone(),
-            offsets: each.collect(),
-        }
-    };
     v1::SyncMirrorOffsetsRequest {
         mode: i32::from(match mode {
             OffsetSync::Periodic => Mode::Periodic,
             OffsetSync::Final => Mode::Final,
             OffsetSync::Compare => Mode::Compare,
+            OffsetSync::Restore => Mode::Restore,
         }),
         metadata_offset: metadata.0,
-        groups: groups.iter().map(group).collect(),
+        groups: groups.iter().map(group_wire).collect(),
     }
 }
 
@@ -230,16 +218,32 @@ pub fn offsets(
         Mode::Periodic => OffsetSync::Periodic,
         Mode::Final => OffsetSync::Final,
         Mode::Compare => OffsetSync::Compare,
+        Mode::Restore => OffsetSync::Restore,
     };
-    let offset = |it: offsets::Offset| {
+    let groups = all(wire.groups, group)?;
+    Ok((mode, MetadataOffset(wire.metadata_offset), groups))
+}
+
+pub(crate) fn group_wire(group: &MirroredGroup) -> offsets::Group {
+    let each = group.offsets.iter();
+    let each = each.map(|(id, offset, metadata)| offsets::Offset {
+        topic_id: id_bytes(id.topic),
+        partition: id.partition.0,
+        offset: offset.0,
+        metadata: metadata.clone(),
+    });
+    offsets::Group {
+        group: group.group.clone(),
+        offsets: each.collect(),
+    }
+}
+
+pub(crate) fn group(offsets::Group { group, offsets }: offsets::Group) -> Converted<MirroredGroup> {
+    let offsets = all(offsets, |it| {
         let id = topic_id_partition(&it.topic_id, it.partition, "topic_id")?;
         Ok((id, Offset(it.offset), it.metadata))
-    };
-    let groups = all(wire.groups, |offsets::Group { group, offsets }| {
-        let offsets = all(offsets, offset)?;
-        Ok(MirroredGroup { group, offsets })
     })?;
-    Ok((mode, MetadataOffset(wire.metadata_offset), groups))
+    Ok(MirroredGroup { group, offsets })
 }
 
 pub fn outcome_wire(outcome: GroupOutcome) -> Outcome {

@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use ottla_model::batch::BatchHeader;
+use bytes::Bytes;
+use ottla_model::batch::{BatchHeader, Ending, Marker, stamp};
 use ottla_model::limits::{PRODUCER_BATCHES, PRODUCERS_PER_PARTITION_MAX};
 use ottla_model::mirror::PROMOTED_EPOCH;
-use ottla_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, TimestampMs};
+use ottla_model::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TimestampMs};
 
 /// How a batch relates to its producer's earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -236,9 +237,28 @@ impl Producers {
         self.transactions.open.keys().copied()
     }
 
-    /// The largest timestamp of a producer's last batch.
-    pub(crate) fn last_timestamp_of(&self, id: ProducerId) -> Option<TimestampMs> {
-        self.by_id.get(&id).map(|it| it.last().timestamp)
+    /// Batches from `from` on that abort the open transactions.
+    pub(crate) fn abort_markers(&self, from: Offset, epoch: LeaderEpoch) -> Bytes {
+        let markers = self
+            .in_transaction()
+            .zip(from.0..)
+            .flat_map(|(producer_id, offset)| {
+                let marker = Marker {
+                    producer_id,
+                    producer_epoch: self.epoch_of(producer_id).unwrap_or_default(),
+                    ending: Ending::Aborted,
+                    coordinator_epoch: 0,
+                };
+                let time = self
+                    .by_id
+                    .get(&producer_id)
+                    .map_or(0, |it| it.last().timestamp.0);
+                let batch = marker.batch(TimestampMs(time.max(0)));
+                let mut batch = batch.expect("a marker fits into a batch").to_vec();
+                stamp(&mut batch, Offset(offset), epoch, None);
+                batch
+            });
+        markers.collect()
     }
 
     /// A marker can raise the producer's epoch, which fences earlier transactions.

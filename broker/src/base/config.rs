@@ -31,6 +31,7 @@ pub struct BrokerConfig {
     pub mirror_config_dir: PathBuf,
     /// `None` without tiered storage.
     pub object_store: Option<Arc<dyn ObjectStore>>,
+    pub is_store_read_only: bool,
     /// The identity of the directory.
     pub identity: BrokerIdentity,
     /// Random for each run of the process.

@@ -1,5 +1,6 @@
 //! Calls to other brokers, on behalf of clients whose partitions they lead.
 
+mod backup;
 mod mirrors;
 mod sizes;
 mod transactions;

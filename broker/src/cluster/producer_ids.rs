@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::image::ImageStore;
 use crate::cluster::controllers::Controllers;
 use crate::cluster::registration::Registration;
 
@@ -20,6 +21,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The ids that this broker may allocate.
 pub struct ProducerIds {
+    image: Arc<ImageStore>,
     stock: Mutex<Stock>,
     /// Notified when an id was allocated: another block may be needed.
     taken: Notify,
@@ -54,8 +56,9 @@ impl Stock {
 }
 
 impl ProducerIds {
-    pub fn new() -> ProducerIds {
+    pub fn new(image: &Arc<ImageStore>) -> ProducerIds {
         ProducerIds {
+            image: Arc::clone(image),
             stock: Mutex::new(Stock::default()),
             taken: Notify::new(),
             filled: Notify::new(),
@@ -67,9 +70,13 @@ impl ProducerIds {
         let deadline = Instant::now() + patience;
         loop {
             let filled = self.filled.notified();
-            if let Some(id) = self.stock.lock().take() {
+            let restore = self.image.current().backup.restore;
+            while let Some(id) = self.stock.lock().take() {
                 self.taken.notify_one();
-                return Ok(id);
+                // A block from before a restore has ids that are in the restored logs.
+                if restore.is_none_or(|it| id >= it.first_producer_id) {
+                    return Ok(id);
+                }
             }
             if timeout_at(deadline, filled).await.is_err() {
                 let message = "this broker has no producer ids left, and no controller answered its \

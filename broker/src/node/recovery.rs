@@ -38,6 +38,7 @@ use crate::partitions::replica::{Alarms, ReplicaContext};
 use crate::partitions::replication::{LeaderLinkContext, LeaderLinks};
 use crate::service::advertised::AddressWarning;
 use crate::service::audit::Refusals;
+use crate::service::backup;
 use crate::service::brokers::FencedSince;
 use crate::service::identify::KnownPasswords;
 use crate::service::lag::LogEnds;
@@ -119,14 +120,15 @@ impl Starter {
         let disk_reads = Arc::new(DiskReads::new(config.machine.disk_reads()));
         let store = Option::zip(config.object_store.clone(), self.runtimes.tiering.clone());
         let broker = Arc::new(Broker {
-            tiering: store.map(|it| Tiering::new(it, clock, &image, &controllers, &disk_reads)),
+            producer_ids: ProducerIds::new(&image),
+            tiering: store
+                .map(|it| Tiering::new(it, config, clock, &image, &controllers, &disk_reads)),
             config: config.clone(),
             clock: context.clock,
             coordinators: Coordinators::new(context.clock, &image, &manager),
             transactions: Coordinators::new(context.clock, &image, &manager),
             image,
             manager,
-            producer_ids: ProducerIds::new(),
             controllers,
             registration,
             leader_links,
@@ -239,6 +241,7 @@ impl Starter {
         (0..shards).try_for_each(|shard| {
             let mut compaction = Compaction {
                 manager: Arc::clone(&broker.manager),
+                tiering: broker.tiering.clone(),
                 shard: (shard, shards),
                 clock: broker.clock,
                 schedule: Schedule::new(self.config.compaction_check_interval),
@@ -348,6 +351,7 @@ impl Starter {
         let coordinators = Arc::clone(&broker.transactions);
         spawn(background.spawn(coordinators.run()));
         spawn(background.spawn(markers::run(Arc::clone(broker))));
+        spawn(background.spawn(backup::points::run(Arc::clone(broker))));
         let fetching = self.runtimes.replication.clone();
         spawn(background.spawn(Links::run(Arc::clone(broker), fetching)));
         let registration = Arc::clone(&broker.registration);

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_log::{PartitionLog, ReadOutcome};
-use ottla_model::batch::{BatchHeader, decode_records};
+use ottla_model::batch::{BatchHeader, find_record};
 use ottla_model::error::ApiError;
-use ottla_model::limits::DECOMPRESSED_BYTES_MAX;
 use ottla_model::{Offset, TimestampMs};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -127,7 +126,9 @@ impl DiskReads {
                 return Ok(None);
             };
             let next = header.next_offset();
-            let found = read_blocking(move || first_record(&batch, &header, from)).await?;
+            let found =
+                read_blocking(move || find_record(&batch, from, TimestampMs(i64::MIN), false))
+                    .await?;
             if found.is_some() {
                 return Ok(found);
             }
@@ -170,22 +171,6 @@ impl DiskReads {
         let next_at = (pause > Duration::ZERO).then(|| Instant::now() + pause);
         *self.next_at.lock() = next_at;
         Ok(read)
-    }
-}
-
-/// The first record of a batch that is not below an offset.
-fn first_record(
-    batch: &Bytes,
-    header: &BatchHeader,
-    from: Offset,
-) -> Option<(Offset, TimestampMs)> {
-    match decode_records(batch, DECOMPRESSED_BYTES_MAX) {
-        Ok(records) => {
-            let found = records.into_iter().find(|record| record.offset >= from);
-            found.map(|record| (record.offset, record.timestamp))
-        }
-        // The producer wrote it like this. It is in the way of consumers, so it counts.
-        Err(_) => Some((from.max(header.base_offset), header.max_timestamp)),
     }
 }
 

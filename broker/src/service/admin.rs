@@ -104,6 +104,7 @@ pub fn permit_change(
         | AdminRequest::Drill(_)
         | AdminRequest::Mirror(_)
         | AdminRequest::Tier(_)
+        | AdminRequest::Backup(_)
         | AdminRequest::ElectLeaders(_)
         | AdminRequest::Reassign(_) => (Operation::Alter, cluster),
         AdminRequest::AlterAccess(changes) => return permit_changes(broker, caller, changes),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ottla_metadata::MetadataImage;
 use ottla_model::admin::AdminRequest;
+use ottla_model::backup::RESTORING;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, PartitionIndex, TopicIdPartition, TopicName};
 use tokio::time::Instant;
@@ -49,6 +50,10 @@ pub async fn coordinator_of(
     topic: &str,
     name: &str,
 ) -> Result<Located, ApiError> {
+    // A consumer would find no offsets, and reset its position.
+    if broker.image.current().backup.is_restoring() {
+        return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, RESTORING));
+    }
     let id = state_of(broker, caller, topic, name).await?;
     let image = broker.image.current();
     let unavailable = |message: &str| ApiError::new(ErrorCode::CoordinatorNotAvailable, message);

@@ -5,6 +5,7 @@ pub mod access;
 pub mod admin;
 pub mod advertised;
 pub mod audit;
+pub mod backup;
 mod broker;
 pub mod brokers;
 mod committed;

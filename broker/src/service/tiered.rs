@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::admin::AdminRequest;
-use ottla_model::config::{REMOTE_STORAGE, Scope};
+use ottla_model::config::{DEFAULT_REMOTE_STORAGE, REMOTE_STORAGE, Scope};
 use ottla_model::error::ApiError;
 use ottla_model::tier::{TierChange, TierRequest};
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
@@ -34,29 +34,31 @@ pub fn problems(broker: &Broker) -> Vec<String> {
             .any(|it| it.config.is_tiered)
     };
     match broker.tiering() {
-        Ok(tiering) => tiering.problems(),
+        Ok(tiering) => tiering
+            .problems()
+            .into_iter()
+            .chain(super::backup::problem(broker, tiering))
+            .collect(),
         Err(error) => Vec::from_iter(is_needed().then_some(error.message)),
     }
 }
 
 /// Refuses to tier a topic without an object store.
 pub fn check_request(broker: &Broker, request: &AdminRequest) -> Result<(), ApiError> {
-    let settings = match request {
-        AdminRequest::CreateTopic(it) => &it.configs,
-        AdminRequest::AlterTopic(it) => &it.set,
+    let (scope, key, settings) = match request {
+        AdminRequest::CreateTopic(it) => (Scope::Topic, REMOTE_STORAGE, &it.configs),
+        AdminRequest::AlterTopic(it) => (Scope::Topic, REMOTE_STORAGE, &it.set),
+        AdminRequest::AlterCluster(it) => (Scope::Cluster, DEFAULT_REMOTE_STORAGE, &it.set),
         _ => return Ok(()),
     };
     let enables = |(name, value): &(String, String)| {
-        name == REMOTE_STORAGE && matches!(Scope::Topic.check(name, value), Ok("true"))
+        name == key && matches!(scope.check(name, value), Ok("true"))
     };
     match broker.tiering() {
         Err(error) if settings.iter().any(enables) => {
-            let message = format!(
-                "{REMOTE_STORAGE}=true is refused, because {}",
-                error.message
-            );
+            let message = format!("{key}=true is refused, because {}", error.message);
             let error = ApiError::new(ErrorCode::InvalidConfig, message);
-            Err(error.in_field(format!("configs[{REMOTE_STORAGE}]")))
+            Err(error.in_field(format!("configs[{key}]")))
         }
         _ => Ok(()),
     }

@@ -1,5 +1,5 @@
-//! This cluster's objects, under `CLUSTER/topics/TOPIC-ID/PARTITION/`. Whatever is read here has
-//! passed its checksum.
+//! The objects of partitions, under `CLUSTER/topics/TOPIC-ID/PARTITION/`. Whatever is read here has
+//! passed its checksum. Only this cluster's objects are written and deleted.
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -14,11 +14,11 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use ottla_broker_core::Producers;
 use ottla_broker_core::tier::{
-    Chunk, ChunkEntry, Corruption, Entry, Index, Kind, Manifest, decode, parse_key, unseal,
+    Chunk, ChunkEntry, Corruption, Entry, Index, Kind, Manifest, decode, unseal,
 };
 use ottla_model::error::ApiError;
 use ottla_model::tier::{ManifestRef, ObjectId};
-use ottla_model::{NodeId, TopicId, TopicIdPartition};
+use ottla_model::{ClusterId, NodeId, TopicId, TopicIdPartition};
 use ottla_shell::env::ObjectStore;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -51,6 +51,14 @@ struct Sections {
 
 type Object = (TopicIdPartition, Kind, ObjectId);
 
+fn key((TopicIdPartition { topic, partition }, kind, id): Object) -> String {
+    format!(
+        "{}/topics/{topic}/{partition}/{}",
+        id.cluster,
+        kind.name(id)
+    )
+}
+
 impl Bucket {
     pub(super) fn new(store: Arc<dyn ObjectStore>, image: Arc<ImageStore>) -> Bucket {
         Bucket {
@@ -72,8 +80,8 @@ impl Bucket {
         format!("{}/{}", self.topic_folder(id.topic), id.partition)
     }
 
-    fn key(&self, (partition, kind, id): Object) -> String {
-        format!("{}/{}", self.folder(partition), kind.name(id))
+    pub fn cluster(&self) -> ClusterId {
+        self.image.current().cluster_id.unwrap_or(ClusterId::ZERO)
     }
 
     fn failed(&self, verb: &str, key: &str, error: &io::Error) -> ApiError {
@@ -82,26 +90,27 @@ impl Bucket {
     }
 
     pub(super) async fn put(&self, object: Object, parts: Vec<Bytes>) -> Result<(), ApiError> {
-        let (key, bytes) = (
-            self.key(object),
-            parts.iter().map(|it| it.len() as u64).sum(),
-        );
-        let put = self.store.put(&key, parts).await;
-        put.map_err(|error| self.failed("upload", &key, &error))?;
+        self.put_at(&key(object), parts).await
+    }
+
+    pub(super) async fn put_at(&self, key: &str, parts: Vec<Bytes>) -> Result<(), ApiError> {
+        let bytes = parts.iter().map(|it| it.len() as u64).sum();
+        let put = self.store.put(key, parts).await;
+        put.map_err(|error| self.failed("upload", key, &error))?;
         self.uploaded_bytes.fetch_add(bytes, Relaxed);
         Ok(())
     }
 
-    async fn get<T>(
+    pub(super) async fn get<T>(
         &self,
-        object: Object,
+        key: String,
         range: Range<u64>,
         verify: impl FnOnce(Bytes) -> Result<T, Corruption>,
     ) -> Result<T, ApiError> {
-        let key = self.key(object);
         let bytes = self.store.get(&key, range.clone()).await;
         let bytes = bytes.map_err(|error| self.failed("download", &key, &error))?;
         self.downloaded_bytes.fetch_add(bytes.len() as u64, Relaxed);
+        let range = range.start..range.start + bytes.len() as u64;
         verify(bytes).map_err(|Corruption| {
             self.corruptions.fetch_add(1, Relaxed);
             storage_error(format!(
@@ -134,7 +143,7 @@ impl Bucket {
         if let Some(Ok(section)) = known.map(Arc::downcast) {
             return Ok(section);
         }
-        let section = self.get(object, at..at + bytes, |it| decode::<T>(id, &it));
+        let section = self.get(key(object), at..at + bytes, |it| decode::<T>(id, &it));
         let section = Arc::new(section.await?);
         self.remember(id, bytes, Arc::clone(&section) as _);
         Ok(section)
@@ -156,10 +165,14 @@ impl Bucket {
         id: TopicIdPartition,
         manifest: ManifestRef,
     ) -> Result<Producers, ApiError> {
+        // A restored cluster has none of its source's producers.
+        if manifest.id.cluster != self.cluster() {
+            return Ok(Producers::default());
+        }
         let bytes = self.manifest(id, Some(manifest)).await?.producers_bytes;
         let verify = |it: Bytes| Producers::decode(unseal(manifest.id, &it)?).ok_or(Corruption);
         let range = manifest.bytes..manifest.bytes + bytes;
-        self.get((id, Kind::Manifest, manifest.id), range, verify)
+        self.get(key((id, Kind::Manifest, manifest.id)), range, verify)
             .await
     }
 
@@ -173,9 +186,7 @@ impl Bucket {
         Box::pin(async_stream::try_stream! {
             let wanted = |all: &[Entry]| Vec::from_iter(all.iter().copied().filter(&is_wanted));
             for page in wanted(&manifest.pages) {
-                let object = (id, Kind::Page, page.id);
-                let page = self.section::<Vec<Entry>>(object, 0, page.section_bytes).await?;
-                for segment in wanted(&page) {
+                for segment in wanted(&self.page(id, page).await?) {
                     yield segment;
                 }
             }
@@ -183,6 +194,15 @@ impl Bucket {
                 yield segment;
             }
         })
+    }
+
+    pub(super) async fn page(
+        &self,
+        id: TopicIdPartition,
+        page: Entry,
+    ) -> Result<Vec<Entry>, ApiError> {
+        let stored = self.section::<Vec<Entry>>((id, Kind::Page, page.id), 0, page.section_bytes);
+        Ok(page.segments_of_page(&stored.await?))
     }
 
     pub(super) async fn index(
@@ -205,7 +225,7 @@ impl Bucket {
     ) -> Result<Chunk, ApiError> {
         let object = (id, Kind::Segment, segment);
         let read = self
-            .get(object, chunk.bytes.clone(), |it| chunk.verify(it))
+            .get(key(object), chunk.bytes.clone(), |it| chunk.verify(it))
             .await;
         read.map_err(|error| within(chunk.offsets.start.0..chunk.offsets.end.0, &error))
     }
@@ -216,14 +236,21 @@ impl Bucket {
 
     /// The brokers that have written to this store.
     pub(super) async fn markers(&self) -> Result<BTreeSet<NodeId>, ApiError> {
-        let folder = self.marker_folder();
-        let broker = |key: String| key.rsplit('/').next()?.parse().ok().map(NodeId);
+        let broker = |key: &str| key.rsplit('/').next()?.parse().ok().map(NodeId);
+        self.list(&self.marker_folder(), broker).await
+    }
+
+    pub(super) async fn list<T: Ord>(
+        &self,
+        folder: &str,
+        parse: fn(&str) -> Option<T>,
+    ) -> Result<BTreeSet<T>, ApiError> {
         let found = self
             .store
-            .list(&folder)
-            .try_filter_map(|key| futures::future::ok(broker(key)));
+            .list(folder)
+            .try_filter_map(|key| futures::future::ok(parse(&key)));
         let found = found.try_collect().await;
-        found.map_err(|error| self.failed("list", &folder, &error))
+        found.map_err(|error| self.failed("list", folder, &error))
     }
 
     pub(super) async fn put_marker(&self, broker: NodeId) -> Result<(), ApiError> {
@@ -233,17 +260,18 @@ impl Bucket {
     }
 
     /// Deletes objects below a folder. What no broker has written stays.
-    pub(super) async fn delete_if(
+    pub(super) async fn delete_if<T>(
         &self,
         folder: &str,
-        is_garbage: impl Fn(ObjectId) -> bool,
+        parse: fn(&str) -> Option<T>,
+        is_garbage: impl Fn(T) -> bool,
     ) -> Result<(), ApiError> {
         let (mut keys, mut garbage) = (self.store.list(folder), Vec::new());
         loop {
             let key = keys.next().await.transpose();
             let key = key.map_err(|error| self.failed("list", folder, &error))?;
             let is_last = key.is_none();
-            garbage.extend(key.filter(|it| parse_key(it).is_some_and(&is_garbage)));
+            garbage.extend(key.filter(|it| parse(it).is_some_and(&is_garbage)));
             if garbage.len() == DELETIONS_MAX || (is_last && !garbage.is_empty()) {
                 let deleted = self.store.delete(std::mem::take(&mut garbage)).await;
                 deleted.map_err(|error| self.failed("delete in", folder, &error))?;

@@ -2,9 +2,12 @@
 //! that, and only then replicas delete them. All calls of the store run on a thread of their own.
 
 mod bucket;
+mod cuts;
 mod garbage;
 mod pace;
+mod points;
 mod reads;
+mod rewrite;
 mod round;
 mod schedule;
 mod search;
@@ -16,6 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use futures::FutureExt;
 use ottla_model::admin::AdminRequest;
 use ottla_model::error::ApiError;
 use ottla_model::tier::{Tier, TierRequest};
@@ -25,10 +29,13 @@ use ottla_shell::env::ObjectStore;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+pub use self::points::RestorePoint;
 pub use self::reads::RemoteRead;
 pub use self::search::Wanted;
+use crate::base::config::BrokerConfig;
 use crate::cluster::controllers::Controllers;
 use crate::cluster::decisions::decide;
 use crate::cluster::image::ImageStore;
@@ -51,11 +58,20 @@ pub struct Tiering {
     sweeps: Semaphore,
     /// Whether most brokers are known to have the same store.
     is_shared: AtomicBool,
+    /// Then nothing in the store is written or deleted.
+    pub is_read_only: bool,
+    cuts: Mutex<cuts::Cuts>,
+    oldest_point: Mutex<Option<garbage::OldestPoint>>,
+    /// Held while this broker makes a restore point, or deletes some.
+    pub making_point: tokio::sync::Mutex<()>,
+    rewrites: Semaphore,
+    compaction_memory_bytes: usize,
 }
 
 impl Tiering {
     pub fn new(
         (store, runtime): (Arc<dyn ObjectStore>, Handle),
+        config: &BrokerConfig,
         clock: Clock,
         image: &Arc<ImageStore>,
         controllers: &Arc<Controllers>,
@@ -74,11 +90,28 @@ impl Tiering {
             searches: Semaphore::new(search::SEARCHES_MAX),
             sweeps: Semaphore::new(garbage::SWEEPS_MAX),
             is_shared: AtomicBool::new(false),
+            is_read_only: config.is_store_read_only,
+            cuts: Mutex::default(),
+            oldest_point: Mutex::default(),
+            making_point: tokio::sync::Mutex::default(),
+            rewrites: Semaphore::new(rewrite::REWRITES_MAX),
+            compaction_memory_bytes: config.compaction_memory_bytes,
         })
     }
 
     async fn commit(&self, request: TierRequest) -> Result<(), ApiError> {
         commit(&self.controllers, &self.image, COMMIT_TIMEOUT, request).await
+    }
+
+    /// Runs work on the store's thread. It ends if the caller goes away.
+    async fn run<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let mut task = JoinSet::new();
+        task.spawn_on(work.boxed(), &self.runtime);
+        let joined = task.join_next().await.and_then(Result::ok);
+        joined.unwrap_or_else(|| Err(storage_error("the broker is shutting down")))
     }
 
     /// Whether the metadata still has this state. If not, its objects may be gone.

@@ -11,7 +11,7 @@ use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
 use ottla_broker_core::producers::Aborted;
 use ottla_broker_core::tier::{
-    CHUNK_BYTES, Chunk, ChunkCache, ChunkEntry, ChunkKey, Entry, Lookup, Need, Reserved,
+    CHUNK_BYTES, Chunk, ChunkCache, ChunkEntry, ChunkKey, Entry, Lookup, Need, Reserved, chunk_key,
 };
 use ottla_model::error::ApiError;
 use ottla_model::tier::{ObjectId, Tier};
@@ -132,7 +132,7 @@ impl Tiering {
 
 impl Reader {
     fn key(&self, offset: Offset) -> ChunkKey {
-        (self.replica.id, self.tier.generation, offset)
+        chunk_key(self.replica.id, &self.tier, offset)
     }
 
     fn read(mut self, mut room: usize) -> Result<RemoteRead, ApiError> {

@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use futures::TryStreamExt;
 use ottla_broker_core::partition::{FetchBounds, Input};
-use ottla_broker_core::tier::{Entry, Segment, UploadPlan};
-use ottla_model::config::Retention;
+use ottla_broker_core::tier::{Cut, Entry, Segment, UploadPlan};
+use ottla_model::config::TopicConfig;
 use ottla_model::error::ApiError;
 use ottla_model::name::TopicName;
 use ottla_model::tier::{ManifestRef, Tier, TierChange, TierRequest};
 use ottla_model::{LeaderEpoch, Offset};
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::cuts::Tail;
 use super::garbage::Sweeps;
 use super::status::Activity;
 use super::{Tiering, outdated};
@@ -27,7 +29,9 @@ pub struct Led {
     pub bounds: FetchBounds,
     pub tier: Option<Tier>,
     pub plan: UploadPlan,
-    pub retention: Retention,
+    pub config: Arc<TopicConfig>,
+    /// Of a restore point that waits for its upload.
+    pub cut: Option<Arc<Cut>>,
     /// Where retention would start the log if nothing were uploaded.
     pub expired_locally: Offset,
 }
@@ -37,6 +41,7 @@ pub struct Led {
 pub struct Progress {
     epoch: Option<LeaderEpoch>,
     stored: Vec<Segment>,
+    tail: Tail,
     /// The first segment of a tier, and the total size at its end.
     oldest: Option<(Tier, Entry, u64)>,
     sweeps: Sweeps,
@@ -65,13 +70,16 @@ impl Progress {
 pub struct Round<'a> {
     pub tiering: &'a Arc<Tiering>,
     pub replica: &'a Arc<Replica>,
-    pub led: Led,
+    pub led: &'a Led,
+    /// Uploads and rewrites take turns, because a commit voids the objects of the other.
+    pub writing: &'a Mutex<()>,
 }
 
 pub async fn run(
     tiering: &Arc<Tiering>,
     replica: &Arc<Replica>,
-    led: Option<Led>,
+    led: Option<&Led>,
+    writing: &Mutex<()>,
     progress: &mut Progress,
 ) {
     let succeeded = |activity, result: Result<(), ApiError>| match result {
@@ -95,13 +103,17 @@ pub async fn run(
             tiering,
             replica,
             led,
+            writing,
         };
-        if let Some(tier) = round.led.tier {
+        if round.led.tier.is_some() {
             is_well &= succeeded(Activity::Retention, round.retain(progress).await);
-            is_well &= succeeded(Activity::Upload, round.upload(&mut progress.stored).await);
-            let swept = tiering
-                .maybe_sweep(replica.id, tier, &mut progress.sweeps)
-                .await;
+            let uploaded = async {
+                let _turn = writing.lock().await;
+                round.upload(&mut progress.stored).await?;
+                round.maybe_complete_cut(&mut progress.tail).await
+            };
+            is_well &= succeeded(Activity::Upload, uploaded.await);
+            let swept = tiering.maybe_sweep(replica.id, &mut progress.sweeps).await;
             if let Err(error) = swept {
                 tiering.report(Activity::Cleanup, Some(replica.id), &error);
             }
@@ -155,7 +167,7 @@ impl Round<'_> {
     /// deleted unless their manifest can be read.
     async fn retain(&self, progress: &mut Progress) -> Result<(), ApiError> {
         let (tier, id, bucket) = (self.tier()?, self.replica.id, &self.tiering.bucket);
-        let (limits, now) = (self.led.retention, self.tiering.clock.wall());
+        let (limits, now) = (self.led.config.retention(), self.tiering.clock.wall());
         let local_bytes = self.led.plan.backlog.certain_bytes(tier.end);
         let stays = |it: &Entry, total| it.is_retained(limits, now, total + local_bytes);
         if progress

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker_core::partition::Input;
-use ottla_broker_core::tier::{Backlog, Growth, UploadPlan};
+use ottla_broker_core::tier::{Backlog, Growth, UploadPlan, upload_limit};
 use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_model::config::Retention;
 use ottla_model::{DirectoryId, MetadataOffset, NodeId, Offset, TimestampMs, TopicIdPartition};
@@ -16,7 +16,8 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
 use super::Tiering;
-use super::round::{self, Led, Progress};
+use super::rewrite::Checked;
+use super::round::{self, Led, Progress, Round};
 use crate::base::config::BrokerConfig;
 use crate::partitions::manager::ReplicaManager;
 use crate::partitions::replica::Replica;
@@ -41,6 +42,9 @@ struct Schedule {
 struct Tracked {
     /// Locked by a round.
     progress: Arc<Mutex<Progress>>,
+    /// Locked by a rewrite.
+    checked: Arc<Mutex<Checked>>,
+    writing: Arc<Mutex<()>>,
     remote_bytes: u64,
     /// Since when the records below an offset could be uploaded.
     waiting: Option<(Instant, Offset)>,
@@ -79,12 +83,16 @@ impl Tiering {
 
 impl Schedule {
     async fn run(mut self, local: NodeId, interval: Duration) {
-        let tiering = Arc::clone(&self.tiering);
-        self.rounds
-            .spawn(async move { tiering.purge_dropped(local).await });
-        let tiering = Arc::clone(&self.tiering);
-        self.rounds
-            .spawn(async move { tiering.check_sharing(local).await });
+        if !self.tiering.is_read_only {
+            let tiering = Arc::clone(&self.tiering);
+            self.rounds.spawn(async move {
+                tokio::join!(
+                    tiering.purge_dropped(local),
+                    tiering.check_sharing(local),
+                    tiering.follow_oldest_point()
+                );
+            });
+        }
         loop {
             sleep(interval).await;
             while self.rounds.try_join_next().is_some() {}
@@ -152,6 +160,26 @@ impl Schedule {
         status.disk_time_left = left;
     }
 
+    fn maybe_start_rewrite(&mut self, tracked: &Tracked, replica: &Arc<Replica>, led: &Arc<Led>) {
+        let checked = Arc::clone(&tracked.checked).try_lock_owned().ok();
+        let Some(mut checked) = checked.filter(|it| it.is_due(led)) else {
+            return;
+        };
+        let (tiering, replica) = (Arc::clone(&self.tiering), Arc::clone(replica));
+        let (led, writing) = (Arc::clone(led), Arc::clone(&tracked.writing));
+        self.rounds.spawn(async move {
+            let round = Round {
+                tiering: &tiering,
+                replica: &replica,
+                led: &led,
+                writing: &writing,
+            };
+            // Never closed.
+            let _slot = tiering.rewrites.acquire().await;
+            *checked = Box::pin(round.rewrite()).await;
+        });
+    }
+
     fn maybe_start_round(&mut self, tracked: &mut Tracked, seen: Seen) {
         let Seen {
             replica,
@@ -159,6 +187,13 @@ impl Schedule {
             mut led,
             ..
         } = seen;
+        led.take_if(|_| self.tiering.is_read_only);
+        if let Some((led, pending)) = led.as_mut().zip(self.tiering.pending_cut(replica.id))
+            && pending.cut.leader_epoch == led.bounds.leader_epoch
+        {
+            led.plan.limit = led.plan.limit.min(pending.cut.stable);
+            led.cut = pending.is_begun.then_some(pending.cut);
+        }
         let interval = self
             .tiering
             .image
@@ -175,7 +210,7 @@ impl Schedule {
         let has_waited = tracked
             .waiting
             .is_some_and(|(since, _)| since.elapsed() >= interval);
-        if let Some(led) = led.as_mut().filter(|_| has_waited) {
+        if let Some(led) = led.as_mut().filter(|it| has_waited || it.cut.is_some()) {
             led.plan.urgent = led.plan.limit;
         }
         tracked.due = track(
@@ -183,6 +218,10 @@ impl Schedule {
             led.as_ref().and_then(|it| it.plan.next_object(uploaded_to)),
         );
 
+        let led = led.map(Arc::new);
+        if let Some(led) = &led {
+            self.maybe_start_rewrite(tracked, &replica, led);
+        }
         let Ok(mut progress) = Arc::clone(&tracked.progress).try_lock_owned() else {
             return;
         };
@@ -191,10 +230,18 @@ impl Schedule {
         tracked.remote_bytes = progress.remote_bytes();
         if is_ready && (led.is_some() || wanted.is_some()) {
             let (tiering, slots) = (Arc::clone(&self.tiering), Arc::clone(&self.slots));
+            let writing = Arc::clone(&tracked.writing);
             self.rounds.spawn(async move {
                 // Never closed.
                 let _slot = slots.acquire().await;
-                Box::pin(round::run(&tiering, &replica, led, &mut progress)).await;
+                Box::pin(round::run(
+                    &tiering,
+                    &replica,
+                    led.as_deref(),
+                    &writing,
+                    &mut progress,
+                ))
+                .await;
             });
         }
     }
@@ -242,11 +289,7 @@ fn look_at(
         false => backlog.estimated_bytes(uploaded_to..Offset(i64::MAX)),
     };
     let led = bounds.and_then(|bounds| {
-        let limit = match config.upload_delay() {
-            _ if config.is_copy_disabled => Offset::ZERO,
-            Some(delay) if !is_full => expired(delay, bounds.stable?),
-            _ => bounds.stable?,
-        };
+        let limit = upload_limit(config, bounds.stable?, is_full, expired);
         let plan = UploadPlan {
             backlog,
             limit: limit.max(bounds.local_start),
@@ -258,7 +301,8 @@ fn look_at(
             bounds,
             tier,
             plan,
-            retention: config.retention(),
+            config: Arc::clone(config),
+            cut: None,
             expired_locally: start_by(config.retention(), None, bounds.limit),
         })
     });

@@ -26,6 +26,7 @@ pub enum Activity {
     Retention,
     Cleanup,
     Check,
+    Rewrite,
 }
 
 #[derive(Debug, Default)]
@@ -38,6 +39,10 @@ pub struct Status {
     pub lag: Duration,
     /// Until the first log directory is full, if the backlog keeps growing.
     pub(super) disk_time_left: Option<Duration>,
+    /// Since when the cluster should have restore points.
+    pub needs_points_since: Option<Instant>,
+    /// Why this broker's last attempt of a restore point failed.
+    pub point_error: Option<String>,
     /// When each was logged, with its text until it is resolved.
     errors: BTreeMap<(Option<TopicIdPartition>, Activity), (Instant, Option<String>)>,
 }

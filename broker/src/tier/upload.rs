@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
-use ottla_broker_core::tier::{CHUNK_BYTES, Kind, Segment, SegmentBuilder, encode, seal};
+use bytes::{Buf, Bytes};
+use ottla_broker_core::tier::{
+    Cut, Entry, Kind, Manifest, Segment, SegmentBuilder, chunk_bytes, encode, seal,
+};
 use ottla_model::batch::{BatchHeader, empty_batches};
 use ottla_model::error::ApiError;
 use ottla_model::tier::{ManifestRef, ObjectId, Tier};
-use ottla_model::{LeaderEpoch, Offset};
+use ottla_model::{LeaderEpoch, Offset, TimestampMs, TopicIdPartition};
 use ottla_shell::env;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -18,11 +20,11 @@ use tokio::time::Instant;
 
 use super::pace::Pace;
 use super::round::Round;
-use super::{outdated, storage_error};
+use super::{Tiering, outdated, storage_error};
 use crate::partitions::replica::end_of;
 
 /// A round begins no further object after this time, so that disks are freed steadily.
-const COMMIT_INTERVAL: Duration = Duration::from_secs(2);
+pub const COMMIT_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub struct Uploads {
@@ -43,17 +45,44 @@ impl Uploads {
     }
 }
 
-fn new_id(tier: &Tier) -> ObjectId {
-    ObjectId {
-        version: tier.version,
-        nonce: env::random(),
+impl Tiering {
+    pub(super) async fn put_segment(
+        &self,
+        id: TopicIdPartition,
+        entry: Entry,
+        parts: Vec<Bytes>,
+    ) -> Result<(), ApiError> {
+        let rate = || self.image.current().cluster_config().upload_rate;
+        self.uploads.pace.admit(entry.bytes, rate).await;
+        self.bucket.put((id, Kind::Segment, entry.id), parts).await
     }
 }
 
 impl Round<'_> {
+    pub(super) fn may_write(&self) -> bool {
+        self.tiering.is_shared.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn new_id(&self, tier: &Tier) -> ObjectId {
+        ObjectId {
+            cluster: self.tiering.bucket.cluster(),
+            version: tier.version,
+            nonce: env::random(),
+        }
+    }
+
+    pub(super) fn new_segment(
+        &self,
+        tier: &Tier,
+        base: Offset,
+        dated: TimestampMs,
+    ) -> SegmentBuilder {
+        SegmentBuilder::new(self.new_id(tier), base, dated)
+    }
+
     /// `stored` are segments that wait for their commit. They are not uploaded again if that fails.
     pub(super) async fn upload(&self, stored: &mut Vec<Segment>) -> Result<(), ApiError> {
-        if !self.tiering.is_shared.load(Ordering::Relaxed) {
+        if !self.may_write() {
             stored.clear();
             return Ok(());
         }
@@ -61,25 +90,34 @@ impl Round<'_> {
         stored.retain(|it| it.entry.id.version == tier.version);
         let mut result = Ok(());
         if stored.is_empty() {
-            result = self.put_segments(&tier, stored).await;
+            result = self.put_segments(&tier, None, stored).await;
         }
-        if let Some(last) = stored.last() {
-            let manifest = self.put_manifest(&tier, stored, last).await?;
+        if let Some(upload) = self.extend_manifest(&tier, stored).await? {
             // What left the disks before the first upload was deleted.
             let start = tier
                 .manifest
                 .map_or(self.led.bounds.local_start, |_| tier.start);
-            self.commit(start, Some((manifest, last.entry.end))).await?;
+            self.commit(start, Some(upload)).await?;
             stored.clear();
         }
         result
     }
 
-    /// Adds to `stored` those before the first failure.
-    async fn put_segments(&self, tier: &Tier, stored: &mut Vec<Segment>) -> Result<(), ApiError> {
+    /// Adds to `stored` those before the first failure. With a cut, they are its tail.
+    pub(super) async fn put_segments(
+        &self,
+        tier: &Tier,
+        cut: Option<&Cut>,
+        stored: &mut Vec<Segment>,
+    ) -> Result<(), ApiError> {
         let (mut puts, mut done) = (JoinSet::new(), Vec::new());
-        let (mut from, mut result, began) = (tier.end, Ok(()), Instant::now());
-        while let Some(limit) = self.led.plan.next_object(from) {
+        let first = stored.last().map_or(tier.end, |it| it.entry.end);
+        let (mut from, mut result, began) = (first, Ok(()), Instant::now());
+        let next_object = |from| match cut {
+            Some(cut) => (from < cut.end).then_some(cut.end),
+            None => self.led.plan.next_object(from),
+        };
+        while let Some(limit) = next_object(from) {
             let slots = self
                 .tiering
                 .image
@@ -88,11 +126,11 @@ impl Round<'_> {
                 .uploads_at_once;
             let slot = self.tiering.uploads.slot(slots).await;
             done.extend(std::iter::from_fn(|| puts.try_join_next()).flatten());
-            let is_late = from > tier.end && began.elapsed() > COMMIT_INTERVAL;
+            let is_late = from > first && began.elapsed() > COMMIT_INTERVAL;
             if is_late || done.iter().any(Result::is_err) {
                 break;
             }
-            let (segment, parts) = match self.read_segment(tier, from, limit).await {
+            let (segment, parts) = match self.read_segment(tier, cut, from, limit).await {
                 Ok(read) => read,
                 Err(error) => {
                     result = Err(error);
@@ -102,12 +140,7 @@ impl Round<'_> {
             from = segment.entry.end;
             let (tiering, id) = (Arc::clone(self.tiering), self.replica.id);
             puts.spawn(async move {
-                let rate = || tiering.image.current().cluster_config().upload_rate;
-                tiering.uploads.pace.admit(segment.entry.bytes, rate).await;
-                let put = tiering
-                    .bucket
-                    .put((id, Kind::Segment, segment.entry.id), parts)
-                    .await;
+                let put = tiering.put_segment(id, segment.entry, parts).await;
                 drop(slot);
                 put.map(|()| segment)
             });
@@ -127,11 +160,12 @@ impl Round<'_> {
     async fn read_segment(
         &self,
         tier: &Tier,
+        cut: Option<&Cut>,
         base: Offset,
         limit: Offset,
     ) -> Result<(Segment, Vec<Bytes>), ApiError> {
         let (replica, bounds) = (self.replica, &self.led.bounds);
-        let mut builder = SegmentBuilder::new(new_id(tier), base, self.tiering.clock.wall());
+        let mut builder = self.new_segment(tier, base, self.tiering.clock.wall());
         if base < bounds.local_start {
             // A replica deleted them before it knew that the topic is tiered.
             tracing::warn!(partition = %replica.id, from = %base, to = %bounds.local_start,
@@ -140,7 +174,7 @@ impl Round<'_> {
             builder.push(vec![gap.into()], &[]);
         }
         let size = self.led.plan.object_bytes;
-        let chunk_bytes = CHUNK_BYTES.min(size / 4);
+        let chunk_bytes = chunk_bytes(size);
         while builder.end() < limit && builder.bytes() + chunk_bytes <= size {
             let from = builder.end();
             let read = self
@@ -157,55 +191,84 @@ impl Round<'_> {
             });
             let aborted = aborted.ok_or_else(outdated)?;
             let mut batches = read.map_err(|error| storage_error(error.message))?;
-            let first = batches.first().and_then(|it| BatchHeader::decode(it));
-            // Compaction may have left a gap, before the topic was tiered.
-            let first = first.map_or(limit, |it| it.base_offset);
-            if first > from {
-                batches.insert(0, empty_batches(from, first, LeaderEpoch(0)).into());
+            match batches.first().and_then(|it| BatchHeader::decode(it)) {
+                // Compaction has merged a gap with uploaded offsets.
+                Some(first) if first.is_filler() && first.base_offset < from => {
+                    batches[0].advance(first.size);
+                    batches.insert(
+                        0,
+                        empty_batches(from, first.next_offset(), first.leader_epoch).into(),
+                    );
+                }
+                Some(first) if first.base_offset <= from => {}
+                first => {
+                    let first = first.map_or(limit, |it| it.base_offset);
+                    batches.insert(0, empty_batches(from, first, LeaderEpoch(0)).into());
+                }
             }
-            builder.push(batches, &aborted);
+            builder.push(batches, cut.map_or(&aborted, |it| &it.aborted));
         }
         Ok(builder.finish())
     }
 
-    async fn put_manifest(
+    /// Uploads a manifest with further segments, if there are any. Returns it with its end.
+    pub(super) async fn extend_manifest(
         &self,
         tier: &Tier,
         stored: &[Segment],
-        last: &Segment,
-    ) -> Result<ManifestRef, ApiError> {
+    ) -> Result<Option<(ManifestRef, Offset)>, ApiError> {
+        let Some(last) = stored.last() else {
+            return Ok(None);
+        };
         let (bucket, partition) = (&self.tiering.bucket, self.replica.id);
         let mut manifest = Arc::unwrap_or_clone(bucket.manifest(partition, tier.manifest).await?);
         manifest.extend(tier.start, stored.iter().map(|it| it.entry));
-        let (id, page_id) = (new_id(tier), new_id(tier));
+        let page_id = self.new_id(tier);
         if let Some(page) = manifest.maybe_fill_page(page_id) {
             bucket
                 .put((partition, Kind::Page, page_id), vec![page])
                 .await?;
         }
-        let producers = self
-            .replica
-            .with_core(|core| core.producers_below(last.entry.end));
+        let mut new = self.put_manifest(tier, manifest, last.entry.end).await?;
+        new.last_epoch = last.last_epoch;
+        new.newest_batch = stored
+            .iter()
+            .map(|it| it.newest_batch)
+            .fold(new.newest_batch, Ord::max);
+        Ok(Some((new, last.entry.end)))
+    }
+
+    /// The result says of the batches what the tier's manifest does.
+    pub(super) async fn put_manifest(
+        &self,
+        tier: &Tier,
+        mut manifest: Manifest,
+        end: Offset,
+    ) -> Result<ManifestRef, ApiError> {
+        let (bucket, id) = (&self.tiering.bucket, self.new_id(tier));
+        let producers = self.replica.with_core(|core| core.producers_below(end));
         let producers = seal(id, producers.ok_or_else(outdated)?.encode());
         manifest.topic = self.led.topic.to_string();
         manifest.producers_bytes = producers.len() as u64;
         let section = encode(id, &manifest);
         let bytes = section.len() as u64;
         bucket
-            .put((partition, Kind::Manifest, id), vec![section, producers])
+            .put(
+                (self.replica.id, Kind::Manifest, id),
+                vec![section, producers],
+            )
             .await?;
         bucket.remember(id, bytes, Arc::new(manifest));
-        let earlier = tier
-            .manifest
-            .map_or(last.newest_batch, |it| it.newest_batch);
-        Ok(ManifestRef {
+        let first = ManifestRef {
             id,
             bytes,
-            last_epoch: last.last_epoch,
-            newest_batch: stored
-                .iter()
-                .map(|it| it.newest_batch)
-                .fold(earlier, Ord::max),
-        })
+            last_epoch: LeaderEpoch::NONE,
+            newest_batch: TimestampMs(i64::MIN),
+            compactions: 0,
+            is_inherited: false,
+        };
+        Ok(tier
+            .manifest
+            .map_or(first, |it| ManifestRef { id, bytes, ..it }))
     }
 }

@@ -8,12 +8,14 @@ use std::time::{Duration, Instant};
 use ottla_broker_core::partition::Partition;
 use ottla_log::unit::Next;
 use ottla_log::{CompactionNeed, KnownProducers, LogError};
+use ottla_model::Offset;
 use ottla_model::TopicIdPartition;
 use ottla_shell::{Clock, error_chain};
 
 use super::periodic::CaughtUp;
 use crate::partitions::manager::ReplicaManager;
 use crate::partitions::replica::{Replica, Stored};
+use crate::tier::Tiering;
 
 /// How long a log is skipped after its files could not be read or written.
 const FAILURE_PAUSE: Duration = Duration::from_secs(600);
@@ -26,6 +28,7 @@ pub struct Compaction {
     /// Which logs this unit compacts: its number, and how many units there are.
     pub shard: (usize, usize),
     pub clock: Clock,
+    pub tiering: Option<Arc<Tiering>>,
     pub schedule: Schedule,
     pub caught_up: CaughtUp,
     /// Logs whose compaction failed, and until when they are skipped.
@@ -148,7 +151,11 @@ impl Compaction {
                     remembered,
                     aborted: aborted.collect(),
                     others_compacted_to: replica.with_core(Partition::others_compacted_to),
+                    keeps_tombstones_from: replica.with_core(Partition::tier).map(|_| Offset::ZERO),
                 };
+                // Later records must not replace those that a restore point has yet to upload.
+                let cut = self.tiering.as_ref().and_then(|it| it.pending_cut(id));
+                let bound = cut.map_or(bound, |it| bound.min(it.cut.stable));
                 dir.store.compactor().compact(&log, now, bound, &producers)
             }
             None => Ok(None),

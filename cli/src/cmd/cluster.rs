@@ -14,6 +14,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::args::{KeyValue, RequestArgs, at_least_one, key_value};
+use crate::cmd::backup::{self, BackupArgs, RestoreArgs};
 use crate::cmd::broker::{self, ListedBroker};
 use crate::cmd::upgrade::{self, CanStopArgs, UpgradeArgs};
 use crate::exit::{CommandError, CommandResult, Exit};
@@ -36,6 +37,10 @@ pub enum ClusterCommand {
     Upgrade(UpgradeArgs),
     /// Check whether a node can stop without making anything unavailable; exits with 3 if not
     CanStop(CanStopArgs),
+    /// Show the restore points in the object store and which topics they cover, or make one
+    Backup(BackupArgs),
+    /// Fill a new cluster from a restore point; exits with 3 if a part is corrupt
+    Restore(RestoreArgs),
 }
 
 #[derive(Debug, Args)]
@@ -86,6 +91,8 @@ pub async fn run(command: ClusterCommand) -> CommandResult {
         ClusterCommand::Alter(args) => alter(args).await,
         ClusterCommand::Upgrade(args) => upgrade::upgrade(args).await,
         ClusterCommand::CanStop(args) => upgrade::can_stop(args).await,
+        ClusterCommand::Backup(args) => backup::backup(args).await,
+        ClusterCommand::Restore(args) => backup::restore(args).await,
     }
 }
 

@@ -76,6 +76,7 @@ impl DevArgs {
             brokers,
         });
         DevOptions {
+            store: None,
             shape: combined.or(isolated),
             base_port: self.base_port,
             place: self

@@ -16,6 +16,7 @@ use ottla_lab::drill::{
 use ottla_views::drills::Target;
 
 use crate::args::{ConnectArgs, OutputArgs};
+use crate::cmd::backup;
 use crate::confirm::confirm;
 use crate::exit::{CommandError, CommandResult};
 use crate::{duration, output, session, signals};
@@ -27,6 +28,16 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Commands under `ottla drill`.
 #[derive(Debug, Subcommand)]
 pub enum DrillCommand {
+    #[command(flatten)]
+    Fault(FaultCommand),
+    /// Restore a backup into a scratch cluster on this machine, and read all of its records
+    ///
+    /// Nothing is written to the object store. Exits with 3 if a part cannot be read
+    Restore(backup::DrillArgs),
+}
+
+#[derive(Debug, Subcommand)]
+pub enum FaultCommand {
     /// Kill the active controller
     Controller(DrillArgs),
     /// Kill the broker that leads the most partitions
@@ -56,17 +67,17 @@ pub enum DrillCommand {
     AllNodes(DrillArgs),
 }
 
-impl DrillCommand {
+impl FaultCommand {
     fn parts(self) -> (Target, DrillArgs) {
         match self {
-            DrillCommand::Controller(args) => (Target::Controller, args),
-            DrillCommand::Broker(args) => (Target::Broker, args),
-            DrillCommand::Pause(args) => (Target::Pause, args),
-            DrillCommand::Isolate(args) => (Target::Isolate, args),
-            DrillCommand::Rack(args) => (Target::Rack, args),
-            DrillCommand::FullDisk(args) => (Target::FullDisk, args),
-            DrillCommand::Rolling(args) => (Target::Rolling, args),
-            DrillCommand::AllNodes(args) => (Target::AllNodes, args),
+            FaultCommand::Controller(args) => (Target::Controller, args),
+            FaultCommand::Broker(args) => (Target::Broker, args),
+            FaultCommand::Pause(args) => (Target::Pause, args),
+            FaultCommand::Isolate(args) => (Target::Isolate, args),
+            FaultCommand::Rack(args) => (Target::Rack, args),
+            FaultCommand::FullDisk(args) => (Target::FullDisk, args),
+            FaultCommand::Rolling(args) => (Target::Rolling, args),
+            FaultCommand::AllNodes(args) => (Target::AllNodes, args),
         }
     }
 }
@@ -171,7 +182,10 @@ impl DeployedArgs {
 
 /// Runs a drill.
 pub async fn run(command: DrillCommand) -> CommandResult {
-    let (target, args) = command.parts();
+    let (target, args) = match command {
+        DrillCommand::Fault(it) => it.parts(),
+        DrillCommand::Restore(args) => return backup::drill(args).await,
+    };
     args.report.iter().try_for_each(|it| check_writable(it))?;
     let report = match args.deployed.bootstrap.is_empty() {
         true => run_locally(target, &args).await?,

@@ -1,6 +1,7 @@
 //! The commands, one file each: options, requests and output.
 
 pub mod acl;
+pub mod backup;
 pub mod bench;
 pub mod broker;
 pub mod certs;

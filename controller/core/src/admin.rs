@@ -9,8 +9,8 @@ use ottla_model::{Instant, NodeId};
 use crate::draft::Draft;
 use crate::session::Sessions;
 use crate::{
-    access, cluster_config, draining, drill, election, group_config, internal_topic, mirror,
-    reassignment, release, tier, topic, topic_config, unregistration,
+    access, backup, cluster_config, draining, drill, election, group_config, internal_topic,
+    mirror, reassignment, release, tier, topic, topic_config, unregistration,
 };
 
 /// Answers [`crate::Request::Admin`]. `gone` are brokers that are about to be fenced.
@@ -23,8 +23,11 @@ pub(crate) fn decide(
     request: AdminRequest,
 ) -> Result<AdminReply, ApiError> {
     mirror::check_local_change(draft.image(), &request)?;
+    backup::check_change(draft.image(), &request)?;
     match request {
-        AdminRequest::CreateTopic(it) => topic::create_topic(draft, random, it),
+        AdminRequest::CreateTopic(it) => {
+            topic::create_topic(draft, random, tier::with_default(draft.image(), it))
+        }
         AdminRequest::CreateInternalTopic(name) => internal_topic::create(draft, random, &name),
         AdminRequest::AlterTopic(it) => topic_config::alter_topic(draft, gone, &it),
         AdminRequest::AlterCluster(it) => cluster_config::alter_cluster(draft, gone, &it),
@@ -41,6 +44,7 @@ pub(crate) fn decide(
         AdminRequest::Drill(it) => drill::decide(draft, gone, it),
         AdminRequest::Mirror(it) => mirror::decide(draft, gone, random, it),
         AdminRequest::Tier(it) => tier::decide(draft, it),
+        AdminRequest::Backup(it) => backup::decide(draft, random, it),
         AdminRequest::Upgrade { validate_only } => release::upgrade(draft, validate_only),
     }
 }

@@ -7,6 +7,7 @@
 mod access;
 mod admin;
 mod alter_partition;
+mod backup;
 pub mod balance;
 mod beat;
 mod broker;

@@ -3,7 +3,7 @@
 
 use ottla_metadata::{MetadataImage, TierChanged, TierPurged, TopicImage};
 use ottla_model::ErrorCode;
-use ottla_model::admin::AdminReply;
+use ottla_model::admin::{AdminReply, CreateTopic};
 use ottla_model::config::{REMOTE_STORAGE, TopicConfig};
 use ottla_model::error::ApiError;
 use ottla_model::tier::{Tier, TierChange, TierRequest};
@@ -58,6 +58,17 @@ fn changed(image: &MetadataImage, change: &TierChange) -> Result<Tier, ApiError>
         (tier.end, tier.manifest) = (tier.start, None);
     }
     Ok(tier)
+}
+
+/// The default is copied to the topic, so that changing it later deletes nothing.
+pub(crate) fn with_default(image: &MetadataImage, mut topic: CreateTopic) -> CreateTopic {
+    let is_set = topic.configs.iter().any(|(name, _)| name == REMOTE_STORAGE);
+    if image.cluster_config().tiers_new_topics && !is_set {
+        topic
+            .configs
+            .push((REMOTE_STORAGE.to_owned(), "true".to_owned()));
+    }
+    topic
 }
 
 /// Checks the settings of a new topic.

@@ -15,7 +15,7 @@ use ottla_model::limits::{
     METADATA_RECORDS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, REPLICATION_FACTOR_MAX,
 };
 use ottla_model::name::TopicName;
-use ottla_model::{ErrorCode, NodeId, PartitionIndex, TopicId};
+use ottla_model::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicIdPartition};
 
 use crate::draft::Draft;
 use crate::placement::{place, usable_brokers};
@@ -354,21 +354,34 @@ fn push_partitions(
     assignments: Vec<Vec<NodeId>>,
 ) -> Result<(), ApiError> {
     for (at, replicas) in assignments.into_iter().enumerate() {
-        let eligible = |node: &NodeId| draft.image().is_eligible(*node);
-        let isr: Vec<NodeId> = replicas.iter().copied().filter(eligible).collect();
-        let Some(leader) = isr.first().copied() else {
-            let message = format!("none of the brokers {} can lead", listed(&replicas));
-            return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
-        };
-        draft.push(PartitionCreated {
-            topic,
-            partition: PartitionIndex(i32::try_from(first + at).unwrap_or(i32::MAX)),
+        let index = PartitionIndex(i32::try_from(first + at).unwrap_or(i32::MAX));
+        draft.push(new_partition(
+            draft.image(),
+            TopicIdPartition::new(topic, index),
             replicas,
-            isr,
-            leader,
-        })?;
+        )?)?;
     }
     Ok(())
+}
+
+pub(crate) fn new_partition(
+    image: &MetadataImage,
+    id: TopicIdPartition,
+    replicas: Vec<NodeId>,
+) -> Result<PartitionCreated, ApiError> {
+    let eligible = |node: &NodeId| image.is_eligible(*node);
+    let isr: Vec<NodeId> = replicas.iter().copied().filter(eligible).collect();
+    let Some(leader) = isr.first().copied() else {
+        let message = format!("none of the brokers {} can lead", listed(&replicas));
+        return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
+    };
+    Ok(PartitionCreated {
+        topic: id.topic,
+        partition: id.partition,
+        replicas,
+        isr,
+        leader,
+    })
 }
 
 pub(crate) fn seed(random: u128) -> u64 {

@@ -4,9 +4,11 @@
 use std::sync::Arc;
 
 use ottla_metadata::{
-    BrokerRegistration, Cause, ConfigChanged, ConfigResource, Endpoint, MetadataDelta,
-    MetadataImage, MetadataRecord, PartitionImage, Predecessor, QuorumChanged,
+    BrokerRegistration, Cause, ConfigChanged, ConfigResource, DrillChanged, Endpoint,
+    MetadataDelta, MetadataImage, MetadataRecord, PartitionImage, PartitionRestored, Predecessor,
+    QuorumChanged,
 };
+use ottla_model::backup::Restore;
 use ottla_model::{MetadataOffset, NodeId, PartitionIndex, TimestampMs, TopicId, TopicIdPartition};
 use ottla_proto::v1;
 
@@ -48,12 +50,13 @@ pub fn events_of(
     for (at, record) in records.iter().enumerate() {
         let before = delta.apply();
         delta.replay(record).ok()?;
-        // Uploads are too frequent for the history.
-        if let MetadataRecord::ChangeAuthored(_)
-        | MetadataRecord::TierChanged(_)
-        | MetadataRecord::TierPurged(_) = record
-        {
-            continue;
+        // Uploads and restore points are too frequent for the history.
+        match record {
+            MetadataRecord::ChangeAuthored(_)
+            | MetadataRecord::TierChanged(_)
+            | MetadataRecord::TierPurged(_) => continue,
+            MetadataRecord::BackupChanged(it) if it.0.restore == before.backup.restore => continue,
+            _ => {}
         }
         let event = event_of(&Change {
             offset: batch.base_offset + at as i64,
@@ -77,7 +80,10 @@ pub fn events_of(
 /// that another record stands for.
 fn new_partitions(base: &MetadataImage, records: &[MetadataRecord], at: usize) -> usize {
     let created = |record: &MetadataRecord| match record {
-        MetadataRecord::PartitionCreated(created) => Some(created.topic),
+        MetadataRecord::PartitionCreated(created)
+        | MetadataRecord::PartitionRestored(PartitionRestored { created, .. }) => {
+            Some(created.topic)
+        }
         _ => None,
     };
     let (topic, from) = match &records[at] {
@@ -113,6 +119,29 @@ fn event_of(change: &Change<'_>) -> v1::HistoryEvent {
     event
 }
 
+fn drill_setting(record: &DrillChanged) -> v1::SettingChange {
+    v1::SettingChange {
+        name: format!("drill {:x}", record.drill),
+        before: None,
+        after: Some(words::drill(&record.event)),
+    }
+}
+
+fn restore_setting(restore: Restore) -> v1::SettingChange {
+    v1::SettingChange {
+        name: format!("the restore from {}", restore.source),
+        before: None,
+        after: Some(
+            if restore.is_complete {
+                "is complete"
+            } else {
+                "began"
+            }
+            .to_owned(),
+        ),
+    }
+}
+
 fn count(count: usize) -> i32 {
     i32::try_from(count).unwrap_or(i32::MAX)
 }
@@ -134,6 +163,7 @@ fn object_of(change: &Change<'_>) -> v1::HistoryObject {
         | R::MirrorAccessCopied(_)
         | R::TierChanged(_)
         | R::TierPurged(_)
+        | R::BackupChanged(_)
         | R::ChangeAuthored(_) => object::cluster(),
         R::BrokerRegistered(record) => object::broker(record.broker),
         R::BrokerChanged(record) => object::broker(record.broker),
@@ -145,7 +175,10 @@ fn object_of(change: &Change<'_>) -> v1::HistoryObject {
         R::TopicCreated(record) => topic(record.topic, None),
         R::TopicDeleted(record) => topic(record.topic, None),
         R::MirrorTopicChanged(record) => topic(record.topic, None),
-        R::PartitionCreated(record) => topic(record.topic, Some(record.partition)),
+        R::PartitionCreated(record)
+        | R::PartitionRestored(PartitionRestored {
+            created: record, ..
+        }) => topic(record.topic, Some(record.partition)),
         R::PartitionChanged(record) => topic(record.topic, Some(record.partition)),
         R::ConfigChanged(record) => match record.resource {
             ConfigResource::Topic(id) => topic(id, None),
@@ -171,7 +204,10 @@ fn add_change(change: &Change<'_>, event: &mut v1::HistoryEvent) -> Option<Cause
             }
             return Some(record.cause);
         }
-        R::PartitionCreated(record) => {
+        R::PartitionCreated(record)
+        | R::PartitionRestored(PartitionRestored {
+            created: record, ..
+        }) => {
             let id = TopicIdPartition::new(record.topic, record.partition);
             event.partition_after = partition_view(change.after, id);
         }
@@ -201,13 +237,8 @@ fn add_change(change: &Change<'_>, event: &mut v1::HistoryEvent) -> Option<Cause
         R::QuorumChanged(record) => {
             event.setting = Some(quorum_setting(change.before, record));
         }
-        R::DrillChanged(record) => {
-            event.setting = Some(v1::SettingChange {
-                name: format!("drill {:x}", record.drill),
-                before: None,
-                after: Some(words::drill(&record.event)),
-            });
-        }
+        R::DrillChanged(record) => event.setting = Some(drill_setting(record)),
+        R::BackupChanged(record) => event.setting = record.0.restore.map(restore_setting),
         R::MirrorChanged(record) => event.setting = Some(mirror::changed(change.before, record)),
         R::MirrorTopicChanged(record) => event.setting = Some(mirror::topic(change.before, record)),
         R::MirrorAccessCopied(record) => event.setting = Some(mirror::copied(record)),

@@ -260,7 +260,9 @@ fn set(event: &v1::HistoryEvent, node: i32, setting: &v1::SettingChange) -> Stri
             None => format!("controller {node} was removed from the quorum"),
         };
     }
-    if event.record == "DrillChanged" || event.record.starts_with("Mirror") {
+    if matches!(&*event.record, "DrillChanged" | "BackupChanged")
+        || event.record.starts_with("Mirror")
+    {
         return format!("{name} {}", after.unwrap_or_default());
     }
     if event.record == "AccessChanged" {

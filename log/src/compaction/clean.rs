@@ -4,12 +4,11 @@ use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::Bytes;
-use ottla_model::batch::{BatchHeader, RecordView, UnpackedBatch, empty_batches, next_batch};
-use ottla_model::limits::{DECOMPRESSED_BYTES_MAX, RECORDS_PER_BATCH_MAX};
+use ottla_model::batch::{BatchHeader, empty_batches, next_batch};
+use ottla_model::limits::RECORDS_PER_BATCH_MAX;
 use ottla_model::{LeaderEpoch, Offset, TimestampMs};
 
-use super::{Compacted, Compactor, Pass};
+use super::{Compacted, Compactor, Fate, Pass};
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::{IoContext as _, LogError};
 use crate::segment::{BatchMeta, Segment, SegmentIndex, log_path};
@@ -20,14 +19,6 @@ use crate::swap::{Swap, file_name};
 /// journal's.
 const SYNC_BYTES: u64 = 4 * 1024 * 1024;
 const WRITE_BYTES: usize = 256 * 1024;
-
-/// What happens to a batch.
-enum Fate {
-    Unchanged,
-    /// It loses some of its records, or gets a delete horizon.
-    Changed(Vec<u8>),
-    Gone,
-}
 
 /// The file that is being written. Batches without records replace what is removed, so the file has
 /// no gaps in its offsets.
@@ -111,7 +102,7 @@ impl Compactor {
     ) -> Result<(bool, Segment), LogError> {
         let shared = self.shared.clone();
         let base = pass.seen.segments[group.start].base;
-        let mut output = Output::create(&shared, path, base, pass.epoch_at(base))?;
+        let mut output = Output::create(&shared, path, base, pass.cleaner.epoch_at(base))?;
         let mut changed = false;
         for index in group.clone() {
             let segment = pass.seen.segments[index].clone();
@@ -124,7 +115,7 @@ impl Compactor {
                 let must_stay = last_batch_at == Some(position);
                 position += batch.len() as u64;
                 let before = output.segment.bytes;
-                match pass.fate(header, batch, must_stay, done) {
+                match pass.cleaner.fate(header, batch, must_stay, done) {
                     Fate::Unchanged => output.push(batch)?,
                     Fate::Changed(bytes) => {
                         changed = true;
@@ -166,152 +157,6 @@ impl Compactor {
         output.write()?;
         let kept = output.file.set_modified(time);
         kept.or_log("set the time of", &output.path)
-    }
-}
-
-impl Pass<'_> {
-    /// What happens to a batch. A batch that must stay loses its records at most.
-    fn fate(
-        &mut self,
-        header: &BatchHeader,
-        batch: &Bytes,
-        must_stay: bool,
-        done: &mut Compacted,
-    ) -> Fate {
-        if header.attributes.is_control() {
-            return self.fate_of_marker(header, batch, must_stay, done);
-        }
-        if header.is_filler() {
-            return match self.begins_epoch(header) {
-                true => Fate::Unchanged,
-                false => Fate::Gone,
-            };
-        }
-        let Ok(unpacked) = UnpackedBatch::open(batch, DECOMPRESSED_BYTES_MAX) else {
-            done.unreadable_batches += 1;
-            self.keep_transaction(header);
-            return Fate::Unchanged;
-        };
-        let horizon = header.delete_horizon();
-        let is_aborted = self.producers.is_aborted(header);
-        let (mut kept, mut tombstones) = (0, 0);
-        let counted = unpacked.for_each(&mut |record| {
-            if !is_aborted && self.stays(record, horizon) {
-                kept += 1;
-                tombstones += i32::from(record.is_tombstone);
-            }
-        });
-        if counted.is_err() {
-            done.unreadable_batches += 1;
-            self.keep_transaction(header);
-            return Fate::Unchanged;
-        }
-        let is_known = header.next_offset() <= self.known_to;
-        let new_horizon = (tombstones > 0 && horizon.is_none() && is_known)
-            .then(|| TimestampMs(self.now.0.saturating_add(self.delete_retention_ms)));
-        let must_stay = must_stay || self.begins_epoch(header) || self.is_remembered(header);
-        if kept == 0 && !must_stay {
-            return Fate::Gone;
-        }
-        if kept > 0 {
-            self.keep_transaction(header);
-        }
-        if kept == header.record_count && new_horizon.is_none() {
-            return Fate::Unchanged;
-        }
-        let keep = &mut |record: &RecordView<'_>| !is_aborted && self.stays(record, horizon);
-        match unpacked.retain(new_horizon, keep) {
-            Ok(bytes) => Fate::Changed(bytes),
-            Err(_) => Fate::Unchanged,
-        }
-    }
-
-    /// A batch stays, and if it is part of a transaction, so does the marker.
-    fn keep_transaction(&mut self, header: &BatchHeader) {
-        if header.attributes.is_transactional() {
-            self.in_transaction.insert(header.producer_id);
-        }
-    }
-
-    /// What happens to a marker: it stays with the records of its transaction. Afterwards consumers
-    /// have a while to read it, because they may have begun before the records went.
-    fn fate_of_marker(
-        &mut self,
-        header: &BatchHeader,
-        batch: &Bytes,
-        must_stay: bool,
-        done: &mut Compacted,
-    ) -> Fate {
-        let has_records = self.in_transaction.remove(&header.producer_id);
-        let is_known = header.next_offset() <= self.known_to;
-        if has_records || !is_known || header.ends().is_none() {
-            return Fate::Unchanged;
-        }
-        let must_stay = must_stay || self.begins_epoch(header) || self.is_remembered(header);
-        // Any record that earlier passes saw may have replaced those of the transaction.
-        let is_obsolete =
-            self.is_compacted_everywhere(header.next_offset().max(self.seen.dirty_from));
-        match header.delete_horizon() {
-            None => {
-                let horizon = self.now.0.saturating_add(self.delete_retention_ms);
-                let unpacked = UnpackedBatch::open(batch, DECOMPRESSED_BYTES_MAX).ok();
-                let marked = unpacked
-                    .and_then(|it| it.retain(Some(TimestampMs(horizon)), &mut |_| true).ok());
-                marked.map_or(Fate::Unchanged, Fate::Changed)
-            }
-            Some(horizon) if horizon <= self.now && is_obsolete && !must_stay => {
-                done.markers.push(header.base_offset);
-                Fate::Gone
-            }
-            Some(_) => Fate::Unchanged,
-        }
-    }
-
-    /// Whether a record stays, in a batch with this delete horizon.
-    fn stays(&self, record: &RecordView<'_>, horizon: Option<TimestampMs>) -> bool {
-        if record.offset < self.seen.log_start {
-            return false;
-        }
-        if record.offset >= self.known_to {
-            return true;
-        }
-        let Some(key) = record.key else {
-            return false;
-        };
-        if self.keys.last(key).is_some_and(|last| last > record.offset) {
-            return false;
-        }
-        !record.is_tombstone
-            || horizon.is_none_or(|horizon| self.now < horizon)
-            || !self.is_compacted_everywhere(record.offset.next())
-    }
-
-    /// Whether all replicas, this one included, had compacted their logs up to `end` before this
-    /// pass.
-    fn is_compacted_everywhere(&self, end: Offset) -> bool {
-        let others = self.producers.others_compacted_to;
-        end <= self.seen.dirty_from && others.is_none_or(|others| end <= others)
-    }
-
-    fn begins_epoch(&self, header: &BatchHeader) -> bool {
-        let starts = self
-            .epochs
-            .binary_search_by_key(&header.base_offset, |it| it.1);
-        starts.is_ok()
-    }
-
-    /// The epoch of a batch at this offset; for an offset below the log start, the first known
-    /// epoch.
-    fn epoch_at(&self, offset: Offset) -> LeaderEpoch {
-        let behind = self.epochs.partition_point(|(_, start)| *start <= offset);
-        let epoch = self.epochs.get(behind.saturating_sub(1));
-        epoch.map_or(LeaderEpoch::NONE, |(epoch, _)| *epoch)
-    }
-
-    /// Whether the batch is one of a producer's last, which must stay.
-    fn is_remembered(&self, header: &BatchHeader) -> bool {
-        let last: Offset = header.last_offset();
-        header.is_idempotent() && self.producers.remembered.binary_search(&last).is_ok()
     }
 }
 

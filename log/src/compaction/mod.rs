@@ -20,23 +20,22 @@
 //! everything is committed.
 
 mod clean;
+mod cleaner;
 mod key_table;
 mod pace;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ottla_model::batch::{BatchHeader, UnpackedBatch, next_batch};
-use ottla_model::limits::DECOMPRESSED_BYTES_MAX;
-use ottla_model::{LeaderEpoch, Offset, ProducerId, TimestampMs};
+use ottla_model::batch::{BatchHeader, next_batch};
+use ottla_model::{Offset, TimestampMs};
 
 use crate::disk::OpenMode;
 use crate::error::{LogError, ReadError};
 use crate::partition::{Cleanable, PartitionLog};
 use crate::segment::{Segment, log_path, read_batches};
 use crate::shared::Shared;
-use key_table::KeyTable;
+pub use cleaner::{Cleaner, Fate, KnownProducers};
 
 /// The size of a read, in bytes. A larger batch is read whole.
 const READ_BYTES: usize = 256 * 1024;
@@ -69,29 +68,6 @@ pub struct Compacted {
     pub is_cancelled: bool,
 }
 
-/// What the caller knows of the log's producers, and of its other replicas.
-#[derive(Debug, Clone, Default)]
-pub struct KnownProducers {
-    /// The last offsets of the batches that must stay because of their producers, ascending.
-    pub remembered: Vec<Offset>,
-    /// The aborted transactions: producer and first record, with the marker. Those of one producer
-    /// do not overlap.
-    pub aborted: BTreeMap<(ProducerId, Offset), Offset>,
-    /// The other replicas have compacted their logs below this offset. `None` if there are none.
-    pub others_compacted_to: Option<Offset>,
-}
-
-impl KnownProducers {
-    fn is_aborted(&self, header: &BatchHeader) -> bool {
-        if !header.attributes.is_transactional() || header.attributes.is_control() {
-            return false;
-        }
-        let (producer, at) = (header.producer_id, header.base_offset);
-        let before = self.aborted.range(..=(producer, at)).next_back();
-        before.is_some_and(|((of, _), marker)| *of == producer && at < *marker)
-    }
-}
-
 /// Compacts the logs of one store, one at a time.
 #[derive(Debug)]
 pub struct Compactor {
@@ -103,16 +79,7 @@ pub struct Compactor {
 struct Pass<'a> {
     log: &'a PartitionLog,
     seen: Cleanable,
-    keys: KeyTable,
-    /// The last offsets of keys are known up to this offset.
-    known_to: Offset,
-    now: TimestampMs,
-    delete_retention_ms: i64,
-    /// The first offset of each leader epoch, ascending.
-    epochs: Vec<(LeaderEpoch, Offset)>,
-    producers: &'a KnownProducers,
-    /// The producers of whose transaction, up to here, a record stays.
-    in_transaction: BTreeSet<ProducerId>,
+    cleaner: Cleaner,
 }
 
 impl PartitionLog {
@@ -179,19 +146,19 @@ impl Compactor {
         if seen.end <= seen.dirty_from {
             return Ok(None);
         }
-        let span = seen.end.0.saturating_sub(seen.dirty_from.0);
-        let bytes = self.shared.config.compaction_memory_bytes;
-        let mut pass = Pass {
-            log,
-            known_to: seen.dirty_from,
-            seen,
-            keys: KeyTable::new(bytes, usize::try_from(span).unwrap_or(0)),
+        let (dirty, bytes) = (
+            seen.dirty_from..seen.end,
+            self.shared.config.compaction_memory_bytes,
+        );
+        let mut cleaner = Cleaner::new(
+            seen.log_start,
+            dirty,
+            bytes,
             now,
-            delete_retention_ms: settings.delete_retention_ms,
-            epochs: log.epochs(),
-            producers,
-            in_transaction: BTreeSet::new(),
-        };
+            settings.delete_retention_ms,
+        );
+        (cleaner.epochs, cleaner.producers) = (log.epochs(), producers.clone());
+        let mut pass = Pass { log, seen, cleaner };
         let mut done = Compacted::default();
         done.is_cancelled = match self.rewrite(&mut pass, &mut done) {
             Ok(is_finished) => !is_finished,
@@ -202,7 +169,7 @@ impl Compactor {
         if done.is_cancelled {
             return Ok(Some(done));
         }
-        log.note_cleaned(&pass.seen, pass.known_to);
+        log.note_cleaned(&pass.seen, pass.cleaner.known_to);
         let counters = &self.shared.counters;
         counters.compactions.fetch_add(1, Ordering::Relaxed);
         let saved = done.bytes_before.saturating_sub(done.bytes_after);
@@ -215,7 +182,7 @@ impl Compactor {
     /// Rewrites the segments of a pass; false if the log has changed and the pass ended early.
     fn rewrite(&mut self, pass: &mut Pass<'_>, done: &mut Compacted) -> Result<bool, LogError> {
         self.learn_keys(pass)?;
-        done.is_complete = pass.known_to >= pass.seen.end;
+        done.is_complete = pass.cleaner.known_to >= pass.seen.end;
         for group in self.groups(pass) {
             if !self.clean_group(pass, group, done)? {
                 return Ok(false);
@@ -234,21 +201,15 @@ impl Compactor {
                 continue;
             }
             let segment = pass.seen.segments[index].clone();
-            let mut full_at = None;
-            let (keys, producers) = (&mut pass.keys, pass.producers);
-            let end = pass.seen.end_of(index);
+            let mut has_room = true;
             self.read_segment(pass.log, &segment, end, &mut |header, batch| {
-                let counts = header.next_offset() > from && !producers.is_aborted(header);
-                if full_at.is_none() && counts {
-                    full_at = learn_batch(keys, header, batch, from);
-                }
-                Ok(full_at.is_none())
+                has_room = pass.cleaner.learn(header, batch);
+                Ok(has_room)
             })?;
-            if let Some(at) = full_at {
-                pass.known_to = at;
+            if !has_room {
                 return Ok(());
             }
-            pass.known_to = end;
+            pass.cleaner.known_to = end;
         }
         Ok(())
     }
@@ -260,7 +221,7 @@ impl Compactor {
         let mut groups: Vec<std::ops::Range<usize>> = Vec::new();
         let mut bytes = 0;
         for (index, segment) in pass.seen.segments.iter().enumerate() {
-            if segment.base >= pass.known_to {
+            if segment.base >= pass.cleaner.known_to {
                 break;
             }
             bytes += segment.bytes;
@@ -315,30 +276,4 @@ impl Compactor {
         }
         Ok(())
     }
-}
-
-/// Collects a batch's keys. Returns the offset of the first record for which the table had no room.
-fn learn_batch(
-    keys: &mut KeyTable,
-    header: &BatchHeader,
-    batch: &bytes::Bytes,
-    from: Offset,
-) -> Option<Offset> {
-    if header.attributes.is_control() {
-        return None;
-    }
-    // A batch that cannot be read stays, and so do the older records of its keys.
-    let unpacked = UnpackedBatch::open(batch, DECOMPRESSED_BYTES_MAX).ok()?;
-    unpacked.for_each(&mut |_| {}).ok()?;
-    let mut full_at = None;
-    let walked = unpacked.for_each(&mut |record| {
-        if let (None, Some(key)) = (full_at, record.key)
-            && record.offset >= from
-            && !keys.put(key, record.offset)
-        {
-            full_at = Some(record.offset);
-        }
-    });
-    debug_assert!(walked.is_ok(), "the batch was walked before");
-    full_at
 }

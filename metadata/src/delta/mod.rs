@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_model::name::TopicName;
-use ottla_model::{NodeId, TopicId, TopicIdPartition};
+use ottla_model::{LeaderEpoch, NodeId, TopicId, TopicIdPartition};
 
 pub use error::ReplayError;
 
@@ -79,7 +79,7 @@ impl MetadataDelta {
             R::BrokerUnregistered(record) => self.broker_unregistered(record)?,
             R::TopicCreated(record) => self.topic_created(record)?,
             R::TopicDeleted(record) => self.topic_deleted(record)?,
-            R::PartitionCreated(record) => self.partition_created(record)?,
+            R::PartitionCreated(record) => self.partition_created(record, LeaderEpoch(0))?,
             R::PartitionChanged(record) => self.partition_changed(record)?,
             R::ConfigChanged(record) => self.config_changed(record)?,
             R::FeatureLevelChanged(record) => self.feature_level_changed(record),
@@ -96,6 +96,8 @@ impl MetadataDelta {
             R::MirrorAccessCopied(record) => self.mirror_access_copied(record)?,
             R::TierChanged(record) => self.tier_changed(record)?,
             R::TierPurged(record) => self.tier_purged(record),
+            R::BackupChanged(record) => self.backup_changed(record),
+            R::PartitionRestored(record) => self.partition_restored(record)?,
             // For the history only.
             R::ChangeAuthored(_) => {}
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_model::{PartitionIndex, TopicId, TopicIdPartition};
 
 use super::{MetadataDelta, ReplayError};
-use crate::record::{TierChanged, TierPurged};
+use crate::record::{BackupChanged, PartitionRestored, TierChanged, TierPurged};
 
 impl MetadataDelta {
     /// Partitions whose remote part began, changed or ended. They may no longer exist.
@@ -27,6 +27,19 @@ impl MetadataDelta {
         if self.image.dropped_tiers.get(&record.topic) == Some(&record.before) {
             self.image.dropped_tiers.remove(&record.topic);
         }
+    }
+
+    pub(super) fn backup_changed(&mut self, BackupChanged(backup): &BackupChanged) {
+        self.image.backup = **backup;
+        if let Some(restore) = backup.restore {
+            let next = &mut self.image.next_producer_id;
+            *next = restore.first_producer_id.max(*next);
+        }
+    }
+
+    pub(super) fn partition_restored(&mut self, it: &PartitionRestored) -> Result<(), ReplayError> {
+        self.partition_created(&it.created, it.leader_epoch)?;
+        it.tier.as_ref().map_or(Ok(()), |it| self.tier_changed(it))
     }
 
     /// Ends the remote parts of a topic that is deleted, or no longer tiered.

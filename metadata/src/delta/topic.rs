@@ -62,6 +62,7 @@ impl MetadataDelta {
     pub(super) fn partition_created(
         &mut self,
         record: &PartitionCreated,
+        leader_epoch: LeaderEpoch,
     ) -> Result<(), ReplayError> {
         let id = TopicIdPartition::new(record.topic, record.partition);
         let topic = self.image.topic(id.topic);
@@ -79,7 +80,7 @@ impl MetadataDelta {
             removing: Vec::new(),
             catching_up: Vec::new(),
             leader: Some(record.leader),
-            leader_epoch: LeaderEpoch(0),
+            leader_epoch,
             partition_epoch: PartitionEpoch(0),
         };
         self.put_partition(id, state)?;

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use ottla_access::Access;
+use ottla_model::backup::{Backup, PointId};
 use ottla_model::config::{ClusterConfig, GroupConfig, Overrides, TopicConfig};
 use ottla_model::tier::Tier;
 use ottla_model::{BrokerEpoch, ClusterId, IncarnationId, MetadataOffset, NodeId, ProducerId};
@@ -66,6 +67,7 @@ pub struct MetadataImage {
     pub tiers: OrdMap<TopicIdPartition, Arc<Tier>>,
     /// Topics whose objects from before an offset wait for their deletion.
     pub dropped_tiers: OrdMap<TopicId, MetadataOffset>,
+    pub backup: Backup,
     pub(crate) indexes: PartitionIndexes,
 }
 
@@ -96,6 +98,7 @@ impl Default for MetadataImage {
             mirrors: OrdMap::new(),
             tiers: OrdMap::new(),
             dropped_tiers: OrdMap::new(),
+            backup: Backup::default(),
             indexes: PartitionIndexes::default(),
         }
     }
@@ -116,6 +119,26 @@ impl MetadataImage {
 
     pub fn broker(&self, id: NodeId) -> Option<&BrokerRegistration> {
         self.brokers.get(&id)
+    }
+
+    /// The broker that does the work on the object store that belongs to no partition.
+    pub fn first_active_broker(&self) -> Option<&BrokerRegistration> {
+        self.brokers.values().find(|it| !it.fenced)
+    }
+
+    /// Refuses to restore a cluster that is not new, unless that repeats its restore.
+    pub fn check_restore(&self, point: PointId) -> Result<(), String> {
+        let topic = self.topics.iter().find(|it| !it.name.is_internal());
+        let reason = match (self.backup.restore, topic) {
+            (Some(it), _) if it.source == point => return Ok(()),
+            (Some(it), _) => format!("was restored from {}", it.source),
+            _ if self.cluster_id == Some(point.cluster) => "has made that restore point".to_owned(),
+            (None, Some(topic)) => format!("has topics, such as {}", topic.name),
+            (None, None) => return Ok(()),
+        };
+        Err(format!(
+            "a restore needs a new, empty cluster; this one {reason}"
+        ))
     }
 
     /// Whether this run of the broker is registered. Then the image is newer than everything that

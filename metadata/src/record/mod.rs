@@ -5,6 +5,7 @@
 //! image.
 
 mod access_changed;
+mod backup_changed;
 mod broker_changed;
 mod broker_registered;
 mod broker_unregistered;
@@ -23,6 +24,7 @@ mod mirror_changed;
 mod mirror_topic_changed;
 mod partition_changed;
 mod partition_created;
+mod partition_restored;
 mod producer_ids_allocated;
 mod quorum_changed;
 mod tier_changed;
@@ -37,6 +39,7 @@ mod tests;
 use bytes::Bytes;
 
 pub use access_changed::AccessChanged;
+pub use backup_changed::BackupChanged;
 pub use broker_changed::BrokerChanged;
 pub use broker_registered::BrokerRegistered;
 pub use broker_unregistered::BrokerUnregistered;
@@ -55,6 +58,7 @@ pub use mirror_changed::{MirrorChanged, MirrorDefinition};
 pub use mirror_topic_changed::MirrorTopicChanged;
 pub use partition_changed::{LeaderChange, PartitionChanged};
 pub use partition_created::PartitionCreated;
+pub use partition_restored::PartitionRestored;
 pub use producer_ids_allocated::ProducerIdsAllocated;
 pub use quorum_changed::QuorumChanged;
 pub use tier_changed::TierChanged;
@@ -132,4 +136,6 @@ records! {
     MirrorAccessCopied,
     TierChanged,
     TierPurged,
+    BackupChanged,
+    PartitionRestored,
 }

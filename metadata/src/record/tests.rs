@@ -22,7 +22,8 @@ fn samples() -> Vec<MetadataRecord> {
     samples
 }
 
-fn tier_samples() -> [MetadataRecord; 2] {
+fn tier_samples() -> [MetadataRecord; 4] {
+    use ottla_model::backup::{Backup, KeptPoints, PointId, Restore};
     use ottla_model::tier::{ManifestRef, ObjectId, Tier};
     use ottla_model::{LeaderEpoch, MetadataOffset, Offset, TimestampMs, TopicIdPartition};
     let tier = Tier {
@@ -31,7 +32,10 @@ fn tier_samples() -> [MetadataRecord; 2] {
         start: Offset(4),
         end: Offset(5),
         manifest: Some(ManifestRef {
+            compactions: 11,
+            is_inherited: true,
             id: ObjectId {
+                cluster: ottla_model::ClusterId::from_random(12),
                 version: MetadataOffset(6),
                 nonce: 7,
             },
@@ -42,8 +46,39 @@ fn tier_samples() -> [MetadataRecord; 2] {
     };
     let (topic, before) = (TOPIC, MetadataOffset(1));
     let id = TopicIdPartition::new(topic, PartitionIndex(1));
+    let point = |it| PointId {
+        cluster: ottla_model::ClusterId::from_random(1),
+        offset: MetadataOffset(it),
+        time: TimestampMs(2),
+    };
+    let backup = Backup {
+        last_begun: Some(point(3)),
+        kept: Some(KeptPoints {
+            oldest: point(4),
+            newest: point(5),
+        }),
+        restore: Some(Restore {
+            source: point(6),
+            first_producer_id: ProducerId(7),
+            is_complete: false,
+        }),
+    };
+    let created = PartitionCreated {
+        topic,
+        partition: id.partition,
+        replicas: vec![NodeId(1)],
+        isr: vec![NodeId(1)],
+        leader: NodeId(1),
+    };
     [
         TierChanged { id, tier }.into(),
+        BackupChanged(Box::new(backup)).into(),
+        PartitionRestored {
+            created,
+            leader_epoch: LeaderEpoch(8),
+            tier: Some(Box::new(TierChanged { id, tier })),
+        }
+        .into(),
         TierPurged { topic, before }.into(),
     ]
 }
@@ -387,7 +422,7 @@ fn a_field_that_no_writer_wrote_is_refused() {
 proptest! {
     #[test]
     fn any_bytes_decode_without_a_panic(
-        id in 0u8..23,
+        id in 0u8..25,
         body in proptest::collection::vec(any::<u8>(), 0..80),
     ) {
         let _ = MetadataRecord::decode(&body);

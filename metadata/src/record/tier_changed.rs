@@ -2,7 +2,8 @@
 
 use ottla_model::tier::{ManifestRef, ObjectId, Tier};
 use ottla_model::{
-    LeaderEpoch, MetadataOffset, Offset, PartitionIndex, TimestampMs, TopicId, TopicIdPartition,
+    ClusterId, LeaderEpoch, MetadataOffset, Offset, PartitionIndex, TimestampMs, TopicId,
+    TopicIdPartition,
 };
 
 use super::RecordError;
@@ -45,6 +46,12 @@ struct Manifest {
     last_epoch: i32,
     #[prost(int64, tag = "5")]
     newest_batch_ms: i64,
+    #[prost(bytes = "vec", tag = "6")]
+    cluster: Vec<u8>,
+    #[prost(uint64, tag = "7")]
+    compactions: u64,
+    #[prost(bool, tag = "8")]
+    is_inherited: bool,
 }
 
 impl WireRecord for TierChanged {
@@ -67,12 +74,29 @@ impl WireRecord for TierChanged {
                 bytes: it.bytes,
                 last_epoch: it.last_epoch.0,
                 newest_batch_ms: it.newest_batch.0,
+                cluster: it.id.cluster.as_bytes().to_vec(),
+                compactions: it.compactions,
+                is_inherited: it.is_inherited,
             }),
         }
     }
 
     fn from_wire(_version: u32, wire: Wire) -> Result<TierChanged, RecordError> {
         let topic = uuid(Self::ID, "topic", TopicId::from_slice, &wire.topic)?;
+        let manifest = |it: Manifest| {
+            Ok(ManifestRef {
+                id: ObjectId {
+                    cluster: uuid(Self::ID, "cluster", ClusterId::from_slice, &it.cluster)?,
+                    version: MetadataOffset(it.version),
+                    nonce: it.nonce,
+                },
+                bytes: it.bytes,
+                last_epoch: LeaderEpoch(it.last_epoch),
+                newest_batch: TimestampMs(it.newest_batch_ms),
+                compactions: it.compactions,
+                is_inherited: it.is_inherited,
+            })
+        };
         Ok(TierChanged {
             id: TopicIdPartition::new(topic, PartitionIndex(wire.partition)),
             tier: Tier {
@@ -80,15 +104,7 @@ impl WireRecord for TierChanged {
                 version: MetadataOffset(wire.version),
                 start: Offset(wire.start),
                 end: Offset(wire.end),
-                manifest: wire.manifest.map(|it| ManifestRef {
-                    id: ObjectId {
-                        version: MetadataOffset(it.version),
-                        nonce: it.nonce,
-                    },
-                    bytes: it.bytes,
-                    last_epoch: LeaderEpoch(it.last_epoch),
-                    newest_batch: TimestampMs(it.newest_batch_ms),
-                }),
+                manifest: wire.manifest.map(manifest).transpose()?,
             },
         })
     }

@@ -20,15 +20,15 @@ use crate::image::{
 };
 use crate::record::wire::{WireRecord, nodes, numbers};
 use crate::record::{
-    AccessChanged, BrokerRegistered, ControllerRegistered, DrillChanged, MirrorTopicChanged,
-    QuorumChanged, RecordError, TierChanged, TierPurged,
+    AccessChanged, BackupChanged, BrokerRegistered, ControllerRegistered, DrillChanged,
+    MirrorTopicChanged, QuorumChanged, RecordError, TierChanged, TierPurged,
 };
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Row {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
     )]
     kind: Option<Kind>,
 }
@@ -71,6 +71,8 @@ enum Kind {
     /// A purge that is still due.
     #[prost(message, tag = "16")]
     DroppedTier(<TierPurged as WireRecord>::Wire),
+    #[prost(message, tag = "17")]
+    Backup(<BackupChanged as WireRecord>::Wire),
 }
 
 /// The settings of a group.
@@ -300,7 +302,12 @@ fn tier_rows(image: &MetadataImage) -> impl Iterator<Item = Kind> {
     let (tiers, dropped) = (image.tiers.iter(), image.dropped_tiers.iter());
     let tiers = tiers.map(|(&id, it)| TierChanged { id, tier: **it }.to_wire());
     let dropped = dropped.map(|(&topic, &before)| TierPurged { topic, before }.to_wire());
-    tiers.map(Kind::Tier).chain(dropped.map(Kind::DroppedTier))
+    let backup = Some(image.backup).filter(|it| *it != Default::default());
+    let backup = backup.map(|it| Kind::Backup(BackupChanged(Box::new(it)).to_wire()));
+    tiers
+        .map(Kind::Tier)
+        .chain(dropped.map(Kind::DroppedTier))
+        .chain(backup)
 }
 
 fn partition_row(partition: &PartitionImage) -> Kind {
@@ -382,6 +389,10 @@ impl Restore {
             }
             Kind::Tier(wire) => self.tier(wire),
             Kind::DroppedTier(wire) => self.dropped_tier(wire),
+            Kind::Backup(wire) => {
+                self.image.backup = *BackupChanged::from_wire(BackupChanged::VERSION, wire)?.0;
+                Ok(())
+            }
             Kind::Quorum(wire) => {
                 let changed = QuorumChanged::from_wire(QuorumChanged::VERSION, wire)?;
                 let changes = &mut self.image.quorum_changes;

@@ -57,6 +57,11 @@ registry! {
             "A Kafka connection is closed after this time without a request; -1 keeps it open.");
 
         /// `None`: [`ClusterConfig::replication_factor_for`] chooses.
+        tiers_new_topics: bool = flag,
+        key(super::DEFAULT_REMOTE_STORAGE, "false", Kind::Boolean,
+            "Whether a topic that is created without `remote.storage.enable` gets it. Kafka has no \
+             such setting.");
+
         replication_factor: Option<usize> = optional,
         key("default.replication.factor", "", REPLICAS,
             "The replication factor of a topic that is created without one; by default 3, or the \
@@ -195,6 +200,16 @@ registry! {
         key("remote.log.upload.interval.ms", "600000", int_from(0),
             "Records are uploaded after this time even if they fill no object and no segment. \
              Kafka has no such setting.");
+
+        point_age_max: Option<Duration> = |it| Some(millis(it)).filter(|it| !it.is_zero()),
+        key("remote.restore.point.max.age.ms", "1200000", int_from(0),
+            "How old the newest restore point may be. One is made after half of this time; with 0, \
+             only on request. Kafka has no such setting.");
+
+        point_retention: Duration = millis,
+        key("remote.restore.point.retention.ms", "86400000", long_from(0),
+            "How long older restore points stay, with the deleted records that they need. Kafka \
+             has no such setting.");
 
         request_bytes_max: usize = |value| number::<usize>(value).min(PRODUCE_MESSAGE_BYTES_MAX),
         key("socket.request.max.bytes", "104857600", int_from(1),

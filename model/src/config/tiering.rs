@@ -3,6 +3,7 @@
 use super::TopicConfig;
 
 pub const REMOTE_STORAGE: &str = "remote.storage.enable";
+pub const DEFAULT_REMOTE_STORAGE: &str = "default.remote.storage.enable";
 
 /// Limits of age and size; `None` is no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -61,6 +62,15 @@ impl TopicConfig {
         Some(self.copy_lag()).filter(|it| it.ms != Some(0) && it.bytes != Some(0))
     }
 
+    /// Why restore points lack records of the topic; `None` if they have all.
+    pub fn backup_gap(&self) -> Option<&'static str> {
+        match () {
+            () if !self.is_tiered => Some("not tiered"),
+            () if self.is_copy_disabled => Some("uploads are disabled"),
+            () => self.upload_delay().map(|_| "uploads are delayed"),
+        }
+    }
+
     /// Refuses settings that contradict each other, or delete uploaded records without consent.
     pub fn check_tiering(&self, was_tiered: bool) -> Result<(), String> {
         if !self.is_tiered && (!was_tiered || self.deletes_on_disable) {
@@ -71,8 +81,6 @@ impl TopicConfig {
             "remote.storage.enable=false deletes the uploaded records; confirm that with \
              remote.log.delete.on.disable=true, or keep them with remote.log.copy.disable=true"
                 .to_owned()
-        } else if self.cleanup.compact {
-            "remote.storage.enable=true is not supported with cleanup.policy=compact".to_owned()
         } else if let Some(unit) = local.exceeds(total) {
             format!("local.retention.{unit} must not be above retention.{unit}")
         } else if let Some(unit) = total.exceeds(local).filter(|_| self.is_copy_disabled) {

@@ -320,10 +320,13 @@ pub struct TieredStorageSection {
     /// Whether credentials may come from the cloud's instance metadata service.
     #[serde(default)]
     pub instance_metadata: bool,
+    /// Whether the broker only reads from the store, as in a cluster that tries out a backup.
+    #[serde(default)]
+    pub read_only: bool,
 }
 
 impl TieredStorageSection {
-    pub(crate) fn directory(&self) -> Option<&str> {
+    pub fn directory(&self) -> Option<&str> {
         self.url.strip_prefix("file://").filter(|it| !it.is_empty())
     }
 }

@@ -101,7 +101,10 @@ fn calls() -> Vec<(AdminRequest, AdminReply, u8)> {
 fn tier_requests() -> [TierRequest; 2] {
     let topic = TopicId::from_bytes([1; 16]);
     let manifest = ManifestRef {
+        compactions: 11,
+        is_inherited: true,
         id: ObjectId {
+            cluster: ottla_model::ClusterId::from_random(12),
             version: MetadataOffset(2),
             nonce: 3,
         },

@@ -16,7 +16,8 @@ pub trait ObjectStore: Debug + Send + Sync + 'static {
     /// Stores the parts as one object, durably.
     fn put<'a>(&'a self, key: &'a str, parts: Vec<Bytes>) -> StoreFuture<'a, ()>;
 
-    /// Fails with [`io::ErrorKind::NotFound`] if there is no such object.
+    /// Fails with [`io::ErrorKind::NotFound`] if there is no such object. The range may reach
+    /// beyond its end.
     fn get<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes>;
 
     /// The keys that begin with this path and a `/`, in any order.

@@ -1,5 +1,8 @@
 //! Groups as people see them.
 
+use ottla_model::mirror::MirroredGroup;
+use ottla_model::{Offset, PartitionIndex, TopicIdPartition};
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::classic::Phase;
@@ -76,6 +79,29 @@ impl Groups {
                 committed.map(move |(partition, value)| (group, topic, *partition, value.offset))
             })
         })
+    }
+
+    /// The committed offsets in topics that exist, for a restore point.
+    pub fn backup(&self, topics: &dyn super::Topics) -> Vec<MirroredGroup> {
+        let groups = self.offsets.groups().map(|(group, committed)| {
+            let known = committed
+                .iter()
+                .filter_map(|(name, it)| Some((topics.by_name(name)?.0, it)));
+            let offsets = known.flat_map(|(topic, partitions)| {
+                let current = partitions
+                    .iter()
+                    .filter(move |(_, it)| it.topic_id.is_none_or(|id| id == topic));
+                current.map(move |(index, it)| {
+                    let id = TopicIdPartition::new(topic, PartitionIndex(*index));
+                    (id, Offset(it.offset), it.metadata.to_string())
+                })
+            });
+            MirroredGroup {
+                group: group.to_string(),
+                offsets: offsets.collect(),
+            }
+        });
+        groups.collect()
     }
 
     /// The partitions that members have and for which their group has not committed an offset: the

@@ -1,9 +1,9 @@
 //! A leader's side of a mirror: it appends the source's batches as they are, and completes the
 //! barrier that makes the partition writable (`docs/adr/0036`).
 
-use ottla_model::batch::{BatchHeader, Ending, Marker, stamp};
+use ottla_model::batch::each_batch;
 use ottla_model::mirror::PROMOTED_EPOCH;
-use ottla_model::{Instant, LeaderEpoch, Offset, TimestampMs};
+use ottla_model::{Instant, LeaderEpoch, Offset};
 
 use super::effect::{Effect, ProduceFault, Stamp};
 use super::input::{Mirrored, Writes};
@@ -60,23 +60,9 @@ impl Partition {
         let Some(producers) = producers.filter(|_| may_write && epoch >= PROMOTED_EPOCH) else {
             return;
         };
-        let (mut headers, mut batches) = (Vec::new(), Vec::new());
-        for (producer_id, offset) in producers.in_transaction().zip(self.log.end().0..) {
-            let marker = Marker {
-                producer_id,
-                producer_epoch: producers.epoch_of(producer_id).unwrap_or_default(),
-                ending: Ending::Aborted,
-                coordinator_epoch: 0,
-            };
-            let time = producers.last_timestamp_of(producer_id);
-            let batch = marker.batch(time.unwrap_or(TimestampMs(0)).max(TimestampMs(0)));
-            let mut batch = batch.expect("a marker fits into a batch").to_vec();
-            stamp(&mut batch, Offset(offset), epoch, None);
-            headers.extend(BatchHeader::decode(&batch));
-            batches.extend(batch);
-        }
+        let batches = producers.abort_markers(self.log.end(), epoch);
+        let headers = Vec::from_iter(each_batch(&batches).map(|(header, _)| header));
         if !headers.is_empty() {
-            let batches = batches.into();
             self.append_stamped(now, Mirrored { headers, batches }, effects);
         }
         self.log.pass_barrier();

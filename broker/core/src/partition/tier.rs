@@ -11,6 +11,7 @@ use ottla_model::{LeaderEpoch, Offset, ProducerId};
 
 use super::{Effect, Partition, ProduceFault, Role};
 use crate::producers::Producers;
+use crate::tier::Cut;
 
 /// Producers that wait for the state from the store. Their later batches must not overtake.
 #[derive(Debug, Default)]
@@ -84,6 +85,15 @@ impl Partition {
                 .filter(|_| self.unread_manifest().is_none())?
                 .below(end),
         )
+    }
+
+    /// A leader's log as it is now; `None` while its transactions are being read.
+    pub fn cut(&self) -> Option<Cut> {
+        let producers = self
+            .log
+            .producers()
+            .filter(|_| self.role() == Role::Leader)?;
+        Some(producers.cut(self.log.end(), self.leader_epoch()))
     }
 
     /// After an unclean election the store wins: a log that lacks uploaded records, or has others

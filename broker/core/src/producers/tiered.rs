@@ -1,10 +1,27 @@
 //! The producers of batches that are only in the object store.
 
-use ottla_model::Offset;
+use ottla_model::{LeaderEpoch, Offset};
 
+use super::Aborted;
 use super::{PRODUCER_BATCHES, PRODUCERS_PER_PARTITION_MAX, Producers};
+use crate::tier::Cut;
 
 impl Producers {
+    /// Cuts a log that ends at `end`.
+    pub(crate) fn cut(&self, end: Offset, leader_epoch: LeaderEpoch) -> Cut {
+        let stable = self.stable_end(end);
+        let mut aborted = self.aborted_in(stable, end);
+        let open = self.transactions.open.iter().zip(end.0..);
+        aborted.extend(open.map(|((id, first), marker)| Aborted::new(*id, *first, Offset(marker))));
+        Cut {
+            leader_epoch,
+            stable,
+            end,
+            aborted,
+            markers: self.abort_markers(end, leader_epoch),
+        }
+    }
+
     /// The remembered batches below an offset, at which no transaction is open.
     pub(crate) fn below(&self, end: Offset) -> Producers {
         let mut earlier = Producers {

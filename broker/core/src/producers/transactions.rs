@@ -23,6 +23,13 @@ pub struct Aborted {
 }
 
 impl Aborted {
+    /// Whether the batch has records of it.
+    pub(crate) fn contains(&self, batch: &BatchHeader) -> bool {
+        batch.attributes.is_transactional()
+            && batch.producer_id == self.producer
+            && (self.first..self.last).contains(&batch.base_offset)
+    }
+
     pub(crate) fn new(producer: ProducerId, first: Offset, last: Offset) -> Aborted {
         Aborted {
             producer,

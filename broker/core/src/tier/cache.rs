@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_model::tier::Tier;
 use ottla_model::{Instant, MetadataOffset, Offset, TopicIdPartition};
 
 /// A chunk counts as at least so large, for its bookkeeping.
@@ -12,8 +13,14 @@ const CHUNK_BYTES_MIN: usize = 4096;
 /// A chunk leaves after this time even if there is room.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A partition, the generation of its tier, and the last offset of a chunk.
-pub type ChunkKey = (TopicIdPartition, MetadataOffset, Offset);
+/// A partition, the generation and compactions of its tier, and the last offset of a chunk. A pass
+/// removes no tombstone together with its older values, so chunks from within one may be mixed.
+pub type ChunkKey = (TopicIdPartition, (MetadataOffset, u64), Offset);
+
+pub fn chunk_key(id: TopicIdPartition, tier: &Tier, offset: Offset) -> ChunkKey {
+    let compactions = tier.manifest.map_or(0, |it| it.compactions);
+    (id, (tier.generation, compactions), offset)
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Need {
@@ -95,7 +102,7 @@ impl<V: Clone> ChunkCache<V> {
         let mut later = self
             .slots
             .range(wanted..=(id, generation, Offset(i64::MAX)));
-        let found = later.next().filter(|(_, slot)| slot.base <= offset);
+        let found = later.find(|(_, slot)| slot.base <= offset);
         match found.map(|(key, slot)| (*key, &slot.value)) {
             Some((key, Some((_, value)))) => Lookup::Ready(key, value.clone()),
             Some((_, None)) => Lookup::Loading,
@@ -112,8 +119,11 @@ impl<V: Clone> ChunkCache<V> {
         need: Need,
         capacity: usize,
     ) -> Reserved {
-        if self.slots.contains_key(&key) {
-            return Reserved::Already;
+        match self.slots.get(&key) {
+            // Compaction has merged it with earlier ones.
+            Some(slot) if slot.base > base && slot.value.is_some() => self.remove(key),
+            Some(_) => return Reserved::Already,
+            None => {}
         }
         let bytes = bytes.max(CHUNK_BYTES_MIN).min(capacity / 4);
         let unread_max = match need {

@@ -1,12 +1,15 @@
 //! The list of a partition's segments in the object store. Each upload writes a new one, so older
 //! entries move to pages, which are written once.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use ottla_model::config::Retention;
 use ottla_model::tier::ObjectId;
 use ottla_model::{Offset, TimestampMs};
 use serde::{Deserialize, Serialize};
 
+use super::LastPass;
 use super::object::encode;
 
 /// A manifest has at least so many entries of segments before they move to a page.
@@ -20,7 +23,8 @@ pub struct Entry {
     pub end: Offset,
     /// The size of its batches.
     pub bytes: u64,
-    /// The size of these batches and of all that the manifest has listed before them.
+    /// The size of these batches and of all that the manifest lists before them. In a page it is
+    /// outdated: see [`Entry::segments_of_page`].
     pub total_bytes: u64,
     /// The size of a segment's index, or of the page.
     pub section_bytes: u64,
@@ -30,6 +34,17 @@ pub struct Entry {
 }
 
 impl Entry {
+    pub fn overlaps(&self, offsets: &Range<Offset>) -> bool {
+        self.end > offsets.start && self.base < offsets.end
+    }
+
+    /// The content of this page, with current totals.
+    pub fn segments_of_page(&self, stored: &[Entry]) -> Vec<Entry> {
+        let mut segments = stored.to_vec();
+        recount(self.total_bytes - self.bytes, &mut segments);
+        segments
+    }
+
     /// Whether retention keeps it in a log that ends at `total_bytes`. It keeps the page of each
     /// segment that it keeps.
     pub fn is_retained(&self, limits: Retention, now: TimestampMs, total_bytes: u64) -> bool {
@@ -49,6 +64,7 @@ pub struct Manifest {
     pub segments: Vec<Entry>,
     /// The size of the next section.
     pub producers_bytes: u64,
+    pub last_pass: Option<LastPass>,
 }
 
 impl Manifest {
@@ -59,36 +75,81 @@ impl Manifest {
 
     /// Adds segments, and forgets what lies below `start`.
     pub fn extend(&mut self, start: Offset, segments: impl IntoIterator<Item = Entry>) {
-        for segment in segments {
-            let total_bytes = self.total_bytes() + segment.bytes;
-            self.segments.push(Entry {
-                total_bytes,
-                ..segment
-            });
-        }
+        self.segments.extend(segments);
         self.pages.retain(|it| it.end > start);
         self.segments.retain(|it| it.end > start);
+        recount(0, self.pages.iter_mut().chain(&mut self.segments));
     }
 
-    /// Moves the segments to a page if there are enough, and returns that. Pages grow with their
-    /// number, so that a manifest grows with the square root of the partition's size.
+    /// Pages grow with their number, so that a manifest grows with the square root of the
+    /// partition's size.
+    fn page_entries(&self) -> usize {
+        PAGE_ENTRIES_MIN.max(2 * self.pages.len())
+    }
+
+    /// Moves the segments to a page if there are enough, and returns that.
     pub fn maybe_fill_page(&mut self, id: ObjectId) -> Option<Bytes> {
-        if self.segments.len() < PAGE_ENTRIES_MIN.max(2 * self.pages.len()) {
+        if self.segments.len() < self.page_entries() {
             return None;
         }
-        let page = encode(id, &self.segments);
-        let sum = self.segments.drain(..).reduce(|sum, next| Entry {
-            base: sum.base,
-            bytes: sum.bytes + next.bytes,
-            max_timestamp: sum.max_timestamp.max(next.max_timestamp),
-            dated: sum.dated.max(next.dated),
-            ..next
-        })?;
-        self.pages.push(Entry {
+        let (entry, page) = page(id, &std::mem::take(&mut self.segments))?;
+        self.pages.push(entry);
+        Some(page)
+    }
+
+    /// Replaces the segments with these offsets, and returns the new pages. `listed` is the content
+    /// of the pages that overlap them.
+    pub fn replace(
+        &mut self,
+        offsets: &Range<Offset>,
+        mut listed: Vec<Entry>,
+        new: &[Entry],
+        mut new_id: impl FnMut() -> ObjectId,
+    ) -> Vec<(ObjectId, Bytes)> {
+        let (most, mut written) = (self.page_entries(), Vec::new());
+        let is_at_end = self.segments.iter().any(|it| it.overlaps(offsets));
+        if is_at_end {
+            listed.append(&mut self.segments);
+        }
+        listed.retain(|it| !it.overlaps(offsets));
+        listed.extend(new);
+        listed.sort_by_key(|it| it.base);
+        if is_at_end {
+            self.segments = listed.split_off(listed.len() / most * most);
+        }
+        self.pages.retain(|it| !it.overlaps(offsets));
+        for (entry, page) in listed.chunks(most).filter_map(|it| page(new_id(), it)) {
+            self.pages.push(entry);
+            written.push((entry.id, page));
+        }
+        self.pages.sort_by_key(|it| it.base);
+        recount(0, self.pages.iter_mut().chain(&mut self.segments));
+        written
+    }
+}
+
+fn recount<'a>(mut total: u64, entries: impl IntoIterator<Item = &'a mut Entry>) {
+    for entry in entries {
+        total += entry.bytes;
+        entry.total_bytes = total;
+    }
+}
+
+fn page(id: ObjectId, segments: &[Entry]) -> Option<(Entry, Bytes)> {
+    let page = encode(id, &segments);
+    let sum = segments.iter().copied().reduce(|sum, next| Entry {
+        base: sum.base,
+        bytes: sum.bytes + next.bytes,
+        max_timestamp: sum.max_timestamp.max(next.max_timestamp),
+        dated: sum.dated.max(next.dated),
+        ..next
+    })?;
+    Some((
+        Entry {
             id,
             section_bytes: page.len() as u64,
             ..sum
-        });
-        Some(page)
-    }
+        },
+        page,
+    ))
 }

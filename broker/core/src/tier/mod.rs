@@ -2,15 +2,19 @@
 //! when they are uploaded, which of them retention keeps, and what stays in memory.
 
 mod cache;
+mod compaction;
 mod manifest;
 mod object;
 mod plan;
+mod points;
 mod segment;
 #[cfg(test)]
 mod tests;
 
-pub use cache::{ChunkCache, ChunkKey, Lookup, Need, Reserved};
+pub use cache::{ChunkCache, ChunkKey, Lookup, Need, Reserved, chunk_key};
+pub use compaction::{Dirty, LastPass, Rewriter};
 pub use manifest::{Entry, Manifest};
-pub use object::{Corruption, Kind, decode, encode, parse_key, seal, unseal};
-pub use plan::{Backlog, Growth, UploadPlan};
-pub use segment::{CHUNK_BYTES, Chunk, ChunkEntry, Index, Segment, SegmentBuilder};
+pub use object::{Corruption, Kind, decode, encode, is_garbage, parse_key, seal, unseal};
+pub use plan::{Backlog, Growth, UploadPlan, upload_limit};
+pub use points::{Cut, choose_point, point_age, retained_points};
+pub use segment::{CHUNK_BYTES, Chunk, ChunkEntry, Index, Segment, SegmentBuilder, chunk_bytes};

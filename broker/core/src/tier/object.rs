@@ -4,9 +4,12 @@
 //! and the magic `OTT1`. Numbers have four bytes, big endian. So an object can be read from its end
 //! without a manifest, and one under a wrong name is corrupt.
 
+use std::collections::BTreeSet;
+use std::fmt::Display;
+
 use bytes::Bytes;
 use ottla_model::checksum::crc32c_of;
-use ottla_model::tier::ObjectId;
+use ottla_model::tier::{ObjectId, Tier};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -36,16 +39,25 @@ impl Kind {
 /// `None` for a key that no broker has written.
 pub fn parse_key(key: &str) -> Option<ObjectId> {
     let name = key.rsplit('/').next()?;
-    let id = ObjectId::parse(name.split_once('.')?.0)?;
+    let id = ObjectId::parse(
+        key.split('/').next()?.parse().ok()?,
+        name.split_once('.')?.0,
+    )?;
     let kinds = [Kind::Segment, Kind::Manifest, Kind::Page];
     kinds.iter().any(|it| it.name(id) == name).then_some(id)
+}
+
+/// An object can be committed only on top of the version in its name. So an older one that a tier
+/// does not list is in no later state either, whoever leads and whatever the clocks say.
+pub fn is_garbage(id: ObjectId, tier: &Tier, listed: &BTreeSet<ObjectId>) -> bool {
+    id.version < tier.version && !listed.contains(&id)
 }
 
 /// The bytes are not those that were uploaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Corruption;
 
-fn trailer(id: ObjectId, content: &[u8]) -> [[u8; 4]; 3] {
+fn trailer(id: impl Display, content: &[u8]) -> [[u8; 4]; 3] {
     let crc = crc32c_of([id.to_string().as_bytes(), content]);
     [
         (content.len() as u32).to_be_bytes(),
@@ -54,12 +66,12 @@ fn trailer(id: ObjectId, content: &[u8]) -> [[u8; 4]; 3] {
     ]
 }
 
-pub fn seal(id: ObjectId, mut content: Vec<u8>) -> Bytes {
+pub fn seal(id: impl Display, mut content: Vec<u8>) -> Bytes {
     content.extend(trailer(id, &content).as_flattened());
     content.into()
 }
 
-pub fn unseal(id: ObjectId, section: &[u8]) -> Result<&[u8], Corruption> {
+pub fn unseal(id: impl Display, section: &[u8]) -> Result<&[u8], Corruption> {
     let (content, found) = section
         .split_last_chunk::<TRAILER_BYTES>()
         .ok_or(Corruption)?;

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
+use ottla_model::config::{Retention, TopicConfig};
 use ottla_model::{Instant, Offset};
 
 /// The time over which the growth of a backlog is averaged.
@@ -56,6 +57,21 @@ impl UploadPlan {
             false => self.limit.min(self.urgent.max(sealed)),
         };
         (end > from).then_some(end)
+    }
+}
+
+/// Up to where a topic's settings let a leader upload. `expired` is where a log would start under
+/// some limits. A full disk ends the delay.
+pub fn upload_limit(
+    config: &TopicConfig,
+    stable: Offset,
+    is_full: bool,
+    expired: impl FnOnce(Retention, Offset) -> Offset,
+) -> Offset {
+    match config.upload_delay() {
+        _ if config.is_copy_disabled => Offset::ZERO,
+        Some(delay) if !is_full => expired(delay, stable),
+        _ => stable,
     }
 }
 

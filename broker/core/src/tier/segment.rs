@@ -2,11 +2,13 @@
 //! of it. The index has each chunk's checksum, which also covers offsets and leader epochs, and the
 //! aborted transactions with records in it, so that no reader searches for markers.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_model::batch::{BatchHeader, each_batch, find_record};
+use ottla_model::batch::{BatchHeader, decode_records, each_batch, empty_batches, find_record};
 use ottla_model::checksum::crc32c_of;
+use ottla_model::limits::DECOMPRESSED_BYTES_MAX;
 use ottla_model::tier::ObjectId;
 use ottla_model::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 use serde::{Deserialize, Serialize};
@@ -17,6 +19,10 @@ use crate::producers::Aborted;
 
 /// The size of a chunk, unless it is one larger batch.
 pub const CHUNK_BYTES: usize = 1 << 20;
+
+pub fn chunk_bytes(object_bytes: usize) -> usize {
+    CHUNK_BYTES.min(object_bytes / 4)
+}
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Index {
@@ -58,7 +64,7 @@ impl ChunkEntry {
 pub struct Chunk {
     pub end: Offset,
     pub aborted: Vec<Aborted>,
-    batches: Bytes,
+    pub batches: Bytes,
 }
 
 impl Chunk {
@@ -70,6 +76,11 @@ impl Chunk {
             if is_full || header.base_offset >= offsets.end {
                 break;
             }
+            // The tiers compact by themselves, so the rest of a gap may have local records.
+            if header.is_filler() && header.next_offset() > offsets.end {
+                let filler = empty_batches(next, offsets.end, header.leader_epoch);
+                return ([&self.batches[taken], &filler].concat().into(), offsets.end);
+            }
             taken.end += header.size;
             match header.next_offset() <= offsets.start {
                 true => taken.start = taken.end,
@@ -77,6 +88,25 @@ impl Chunk {
             }
         }
         (self.batches.slice(taken), next)
+    }
+
+    /// The largest timestamp of the records from `from` on.
+    pub fn max_timestamp(&self, from: Offset) -> TimestampMs {
+        let batches = each_batch(&self.batches)
+            .filter(|(it, _)| it.next_offset() > from && it.record_count > 0);
+        let largest = batches.filter_map(|(header, batch)| {
+            if header.base_offset >= from {
+                return Some(header.max_timestamp);
+            }
+            let records =
+                decode_records(&self.batches.slice_ref(batch), DECOMPRESSED_BYTES_MAX).ok()?;
+            records
+                .iter()
+                .filter(|it| it.offset >= from)
+                .map(|it| it.timestamp)
+                .max()
+        });
+        largest.max().unwrap_or(TimestampMs::NONE)
     }
 
     /// See [`find_record`].
@@ -139,10 +169,18 @@ impl SegmentBuilder {
         self.segment.entry.bytes as usize
     }
 
-    /// Adds batches that continue the earlier ones, as one chunk.
+    /// Adds batches that continue the earlier ones, as one chunk. It lists only aborted
+    /// transactions with records in it: compaction removes the markers of others.
     pub fn push(&mut self, batches: Vec<Bytes>, aborted: &[Aborted]) {
         let (before, mut max_timestamp) = (self.segment.entry, TimestampMs::NONE);
+        let by_first = BTreeMap::from_iter(aborted.iter().map(|it| ((it.producer, it.first), it)));
+        let mut aborted = BTreeSet::new();
         for (header, _) in batches.iter().flat_map(|it| each_batch(it)) {
+            let found = by_first
+                .range(..=(header.producer_id, header.base_offset))
+                .next_back();
+            let found = found.map(|(_, it)| it).filter(|it| it.contains(&header));
+            aborted.extend(found.map(|it| (it.producer, it.first, it.last)));
             self.observe(&header);
             if header.record_count > 0 {
                 max_timestamp = max_timestamp.max(header.max_timestamp);
@@ -161,7 +199,7 @@ impl SegmentBuilder {
             bytes: before.bytes..entry.bytes,
             max_timestamp,
             crc: crc32c_of(batches.iter().map(|it| &it[..])),
-            aborted: Vec::from_iter(aborted.iter().map(|it| (it.producer, it.first, it.last))),
+            aborted: Vec::from_iter(aborted),
         });
         self.parts.extend(batches);
     }

@@ -1,19 +1,22 @@
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_model::batch::{BatchBuilder, NewRecord, stamp};
+use ottla_model::backup::{KeptPoints, PointId};
+use ottla_model::batch::{BatchBuilder, NewRecord, each_batch, stamp};
 use ottla_model::compression::Compression;
 use ottla_model::config::Retention;
 use ottla_model::tier::ObjectId;
 use ottla_model::{
-    Instant, LeaderEpoch, MetadataOffset, Offset, PartitionIndex, ProducerId, TimestampMs, TopicId,
-    TopicIdPartition,
+    ClusterId, Instant, LeaderEpoch, MetadataOffset, Offset, PartitionIndex, ProducerId,
+    TimestampMs, TopicId, TopicIdPartition,
 };
 
 use super::*;
 use crate::producers::Aborted;
 
 const ID: ObjectId = ObjectId {
+    cluster: ClusterId::ZERO,
     version: MetadataOffset(7),
     nonce: 255,
 };
@@ -25,6 +28,8 @@ fn at(seconds: u64) -> Instant {
 /// Two records, whose timestamps are their offsets.
 fn batch(base: i64) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
+    builder.set_producer(ProducerId(3), Default::default(), 0);
+    builder.set_transactional();
     for timestamp in [base, base + 1].map(TimestampMs) {
         builder
             .push(&NewRecord {
@@ -67,7 +72,7 @@ fn the_format_of_objects_is_stable() {
     let expected = [
         "00000000000000000007-00000000000000ff.segment",
         r#"{"chunks":[{"offsets":{"start":0,"end":6},"bytes":{"start":0,"end":225},"max_timestamp":5,"crc":2436859779,"aborted":[[3,2,99]]}]}"#,
-        r#"{"topic":"","pages":[],"segments":[{"id":{"version":7,"nonce":255},"base":0,"end":6,"bytes":225,"total_bytes":225,"section_bytes":142,"max_timestamp":5,"dated":5}],"producers_bytes":0}"#,
+        r#"{"topic":"","pages":[],"segments":[{"id":{"cluster":"AAAAAAAAAAAAAAAAAAAAAA","version":7,"nonce":255},"base":0,"end":6,"bytes":225,"total_bytes":225,"section_bytes":142,"max_timestamp":5,"dated":5}],"producers_bytes":0,"last_pass":null}"#,
         r"x\x00\x00\x00\x01\xf4z\x0c2OTT1",
     ];
     assert_eq!(found, expected);
@@ -88,10 +93,11 @@ fn any_changed_byte_and_a_wrong_name_are_corruption() {
 
 #[test]
 fn only_keys_of_brokers_are_recognized() {
-    assert_eq!(parse_key(&format!("a/b/{ID}.page")), Some(ID));
+    let a = ID.cluster;
+    assert_eq!(parse_key(&format!("{a}/b/{ID}.page")), Some(ID));
     for key in [
-        format!("a/{ID}.page.bak"),
-        "a/7-ff.page".into(),
+        format!("{a}/{ID}.page.bak"),
+        format!("{a}/7-ff.page"),
         "a/".into(),
     ] {
         assert_eq!(parse_key(&key), None);
@@ -179,7 +185,7 @@ fn the_time_left_follows_the_growth_since_uploads_stopped() {
 #[test]
 fn unread_chunks_are_evicted_last_and_downloads_never() {
     let id = TopicIdPartition::new(TopicId::ZERO, PartitionIndex(0));
-    let key = |offset| (id, MetadataOffset(0), Offset(offset));
+    let key = |offset| (id, (MetadataOffset(0), 0), Offset(offset));
     let reserve = |cache: &mut ChunkCache<()>, now, offset, need| {
         let place = (Offset(offset), key(offset));
         cache.reserve(at(now), place, 10_000, need, 40_000) == Reserved::Yes
@@ -200,4 +206,124 @@ fn unread_chunks_are_evicted_last_and_downloads_never() {
     assert!(reserve(cache, 102, 5, Need::Now));
     cache.remove_idle(at(200));
     assert_eq!(cache.bytes(), 20_000);
+}
+
+#[test]
+fn a_merged_chunk_is_found_beside_the_ones_that_it_replaces() {
+    let id = TopicIdPartition::new(TopicId::ZERO, PartitionIndex(0));
+    let key = |offset| (id, (MetadataOffset(0), 0), Offset(offset));
+    let mut cache = ChunkCache::default();
+    for (base, last) in [(3, 5), (6, 9), (0, 9)] {
+        assert_eq!(
+            cache.reserve(at(0), (Offset(base), key(last)), 1, Need::Now, 1 << 20),
+            Reserved::Yes
+        );
+        cache.fill(at(0), key(last), base);
+    }
+    assert_eq!(cache.get(key(1)), Lookup::Ready(key(9), 0));
+}
+
+#[test]
+fn a_rewritten_segment_has_no_gap_and_no_aborted_transaction_without_records() {
+    let (entry, object) = segment(0);
+    let chunk = open(entry, &object).unwrap();
+    for (kept, aborted) in [(0, 0), (2, 1)] {
+        let mut rewriter = Rewriter::new(SegmentBuilder::new(ID, Offset(0), TimestampMs(0)), 999);
+        for (header, batch) in each_batch(&chunk.batches) {
+            match header.base_offset.0 == kept {
+                true => rewriter.keep(&header, batch, &chunk.aborted),
+                false => rewriter.remove(&header),
+            }
+        }
+        let (segment, parts) = rewriter.finish().finish();
+        let new = open(segment.entry, &parts.concat()).unwrap();
+        assert_eq!((new.end, new.aborted.len()), (Offset(6), aborted));
+        let (read, _) = new.read(Offset(0)..Offset(5), 999);
+        assert!(
+            each_batch(&read)
+                .flat_map(|(it, _)| it.base_offset.0..it.next_offset().0)
+                .eq(0..5)
+        );
+    }
+}
+
+#[test]
+fn any_run_of_segments_can_be_replaced() {
+    let (mut whole, mut pages, mut nonces) = (Manifest::default(), BTreeMap::new(), 0..);
+    let mut new_id = || ObjectId {
+        nonce: nonces.next().unwrap(),
+        ..ID
+    };
+    for number in 0..40 {
+        whole.extend(Offset(0), [segment(number * 6).0]);
+        let id = new_id();
+        pages.extend(whole.maybe_fill_page(id).map(|it| (id, it)));
+    }
+    let read = |pages: &BTreeMap<ObjectId, Bytes>, it: &Entry| {
+        it.segments_of_page(&decode::<Vec<Entry>>(it.id, &pages[&it.id]).unwrap())
+    };
+    for (from, to) in (0..40).flat_map(|from| (from + 1..=40).map(move |to| (from * 6, to * 6))) {
+        let (mut manifest, offsets) = (whole.clone(), Offset(from)..Offset(to));
+        let merged = Entry {
+            end: offsets.end,
+            ..segment(from).0
+        };
+        let listed = whole.pages.iter().filter(|it| it.overlaps(&offsets));
+        let listed = listed.flat_map(|it| read(&pages, it)).collect();
+        pages.extend(manifest.replace(&offsets, listed, &[merged], &mut new_id));
+        let all = manifest.pages.iter().flat_map(|it| read(&pages, it));
+        let found = all
+            .chain(manifest.segments)
+            .map(|it| (it.base.0, it.total_bytes / it.bytes));
+        let bases = (0..=from).step_by(6).chain((to..240).step_by(6));
+        assert!(found.eq(bases.zip(1..)), "{offsets:?}");
+    }
+}
+
+fn point(cluster: u8, time: i64) -> PointId {
+    PointId {
+        cluster: ClusterId::from_bytes([cluster; 16]),
+        offset: MetadataOffset(time),
+        time: TimestampMs(time),
+    }
+}
+
+#[test]
+fn points_expire_except_the_newest() {
+    let stored = BTreeSet::from([10, 20, 30, 40].map(|it| point(1, it)));
+    let kept = KeptPoints {
+        oldest: point(1, 20),
+        newest: point(1, 40),
+    };
+    let oldest =
+        |now| retained_points(&stored, kept, TimestampMs(now), Duration::from_millis(15)).oldest;
+    assert_eq!(
+        [20, 41, 999].map(oldest),
+        [20, 30, 40].map(|it| point(1, it))
+    );
+}
+
+#[test]
+fn a_restore_never_guesses_between_clusters() {
+    let stored = BTreeSet::from([point(1, 10), point(1, 20), point(2, 30)]);
+    let choose = |own, from: &str, before: Option<i64>| {
+        choose_point(
+            &stored,
+            point(own, 0).cluster,
+            from,
+            before.map(TimestampMs),
+        )
+        .ok()
+    };
+    assert_eq!(choose(3, "", None), None);
+    assert_eq!(choose(2, "", None), Some(point(1, 20)));
+    assert_eq!(choose(2, "", Some(9)), None);
+    assert_eq!(
+        choose(3, &point(1, 0).cluster.to_string(), Some(19)),
+        Some(point(1, 10))
+    );
+    assert_eq!(
+        choose(3, &point(1, 10).to_string(), None),
+        Some(point(1, 10))
+    );
 }

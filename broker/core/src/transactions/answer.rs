@@ -104,6 +104,7 @@ impl Transactions {
     pub fn end(&mut self, context: &Context, reply: ReplyId, end: &End, effects: &mut Effects) {
         let result = match (self.ids.get(&end.id), end.version) {
             (Some(known), _) if known.confirms(end) => Ok(known.owner()),
+            _ if end.commits && self.paused_for.is_some() => Err(Refusal::Unfinished),
             (_, Version::One) => self.end_one(context, end, effects),
             (_, Version::Two) => self.end_two(context, end, effects),
         };

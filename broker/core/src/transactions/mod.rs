@@ -14,6 +14,7 @@ mod answer;
 mod effects;
 mod markers;
 mod mirrored;
+mod pause;
 mod record;
 mod refusal;
 mod request;
@@ -78,6 +79,8 @@ pub struct Transactions {
     /// earlier state, which was given up, are lower and mean nothing.
     written: u64,
     committed: u64,
+    /// The attempt of a restore point that commits wait for.
+    paused_for: Option<u64>,
 }
 
 impl Transactions {

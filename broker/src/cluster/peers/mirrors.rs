@@ -17,7 +17,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Peer {
-    fn replica_service(&self) -> ReplicaServiceClient<Channel> {
+    pub(super) fn replica_service(&self) -> ReplicaServiceClient<Channel> {
         ReplicaServiceClient::new(self.channel.clone())
             .max_decoding_message_size(INTERNAL_MESSAGE_BYTES_MAX)
     }

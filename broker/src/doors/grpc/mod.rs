@@ -3,6 +3,7 @@
 
 mod access;
 mod admin;
+mod backup;
 mod call;
 mod cluster;
 mod connections;

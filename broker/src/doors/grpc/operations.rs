@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 
 use super::admin::{deadline, refusal, unexpected};
 use super::call::caller;
-use super::{named, timeseries};
+use super::{backup, named, timeseries};
 use crate::base::Listener;
 use crate::service::lookup::find;
 use crate::service::reassignments::{Moving, moving};
@@ -43,6 +43,27 @@ impl OperationsService for OperationsRpc {
         checked
             .map(Response::new)
             .map_err(|error| to_status(&error))
+    }
+
+    async fn describe_backup(
+        &self,
+        request: Request<v1::DescribeBackupRequest>,
+    ) -> Result<Response<v1::DescribeBackupResponse>, Status> {
+        backup::answer(backup::describe(self.broker()?, request).await)
+    }
+
+    async fn create_restore_point(
+        &self,
+        request: Request<v1::CreateRestorePointRequest>,
+    ) -> Result<Response<v1::CreateRestorePointResponse>, Status> {
+        backup::answer(backup::create(self.broker()?, request).await)
+    }
+
+    async fn restore_cluster(
+        &self,
+        request: Request<v1::RestoreClusterRequest>,
+    ) -> Result<Response<v1::RestoreClusterResponse>, Status> {
+        backup::answer(backup::restore(self.broker()?, request).await)
     }
 
     async fn plan_reassignment(

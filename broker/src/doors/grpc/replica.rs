@@ -24,6 +24,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::backup;
 use super::call::caller;
 use super::held_body::Encoded;
 use super::transactions;
@@ -211,6 +212,20 @@ impl ReplicaService for ReplicaRpc {
         Ok(Response::new(v1::SyncMirrorOffsetsResponse {
             groups: groups.collect(),
         }))
+    }
+
+    async fn capture(
+        &self,
+        request: Request<v1::CaptureRequest>,
+    ) -> Result<Response<v1::CaptureResponse>, Status> {
+        backup::answer(backup::capture(&self.cell, request.into_inner()).await)
+    }
+
+    async fn forward_restore_point(
+        &self,
+        request: Request<v1::CreateRestorePointRequest>,
+    ) -> Result<Response<v1::CreateRestorePointResponse>, Status> {
+        backup::answer(backup::create_here(&self.cell, request).await)
     }
 
     async fn probe(

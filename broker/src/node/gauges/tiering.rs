@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use ottla_shell::metrics::{Family, Sheet};
 
-use crate::service::Broker;
+use crate::service::{Broker, backup};
 
 const CACHED: Family = Family::gauge(
     "ottla_tiered_cache_bytes",
@@ -36,6 +36,16 @@ const REMOTE: Family = Family::gauge(
     "Bytes of batches that the object store has of the partitions led here.",
     &[],
 );
+const POINT_AGE: Family = Family::gauge(
+    "ottla_tiered_restore_point_age_seconds",
+    "The age of the newest restore point, or since when there is none; 0 if none is due.",
+    &[],
+);
+const POINT_AGE_MAX: Family = Family::gauge(
+    "ottla_tiered_restore_point_max_age_seconds",
+    "The configured limit of that age; 0 if no restore point is due.",
+    &[],
+);
 const BACKLOG: Family = Family::gauge(
     "ottla_tiered_upload_lag_bytes",
     "Estimated bytes of the tiered replicas here that are not uploaded yet.",
@@ -57,6 +67,7 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
         return;
     };
     let (bucket, cached) = (&tiering.bucket, tiering.cached_bytes());
+    let (age, age_max) = backup::age(broker, tiering).unwrap_or_default();
     let status = tiering.status.lock();
     for (family, value) in [
         (&CACHED, cached as u64),
@@ -65,6 +76,8 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
         (&DOWNLOADED, bucket.downloaded_bytes.load(Relaxed)),
         (&ERRORS, bucket.errors.load(Relaxed)),
         (&REMOTE, status.remote_bytes),
+        (&POINT_AGE, age.as_secs()),
+        (&POINT_AGE_MAX, age_max.as_secs()),
         (&BACKLOG, status.backlog_bytes),
         (&LAG, status.lag.as_secs()),
         (&UPLOADED, bucket.uploaded_bytes.load(Relaxed)),

@@ -79,24 +79,11 @@ pub(super) async fn sync(
             return synced;
         }
     };
-    let caller = Caller::this_broker("mirror");
-    let mut by_coordinator: BTreeMap<Option<NodeId>, Vec<MirroredGroup>> = BTreeMap::new();
-    for commit in commits {
-        let partition = coordinator::state_of(broker, &caller, Groups::TOPIC, &commit.group).await;
-        if let Err(error) = &partition {
-            synced.errors.push(error.message.clone());
-            return synced;
-        }
-        let leader = partition
-            .ok()
-            .and_then(|id| broker.image.current().partition(id)?.leader);
-        by_coordinator.entry(leader).or_default().push(commit);
-    }
-    let sends = by_coordinator.iter();
-    let sends = sends.map(|(to, all)| send(broker, *to, (request.mode, image.offset), all));
-    let outcomes = join_all(Vec::from_iter(sends)).await.into_iter().flatten();
-    for (commit, outcome) in by_coordinator.values().flatten().zip(outcomes) {
-        let group = commit.group.clone();
+    let outcomes = commit(broker, (request.mode, image.offset), &commits).await;
+    for (group, outcome) in outcomes
+        .map_err(|it| synced.errors.push(it.message))
+        .unwrap_or_default()
+    {
         match outcome {
             GroupOutcome::Synced => {}
             GroupOutcome::Ahead => _ = synced.ahead_here.insert(group),
@@ -106,6 +93,39 @@ pub(super) async fn sync(
         }
     }
     synced
+}
+
+/// Sends offsets to their coordinators. A group with many has several outcomes.
+pub async fn commit(
+    broker: &Broker,
+    mode: (OffsetSync, MetadataOffset),
+    groups: &[MirroredGroup],
+) -> Result<Vec<(String, GroupOutcome)>, ApiError> {
+    let caller = Caller::this_broker("mirror");
+    let mut by_coordinator: BTreeMap<Option<NodeId>, Vec<MirroredGroup>> = BTreeMap::new();
+    for MirroredGroup { group, offsets } in groups {
+        let id = coordinator::state_of(broker, &caller, Groups::TOPIC, group).await?;
+        let leader = broker
+            .image
+            .current()
+            .partition(id)
+            .and_then(|it| it.leader);
+        let commits = offsets.chunks(OFFSETS_PER_COMMIT).map(|it| MirroredGroup {
+            group: group.clone(),
+            offsets: it.to_vec(),
+        });
+        by_coordinator.entry(leader).or_default().extend(commits);
+    }
+    let sends = by_coordinator
+        .iter()
+        .map(|(to, all)| send(broker, *to, mode, all));
+    let outcomes = join_all(Vec::from_iter(sends)).await.into_iter().flatten();
+    Ok(by_coordinator
+        .into_values()
+        .flatten()
+        .map(|it| it.group)
+        .zip(outcomes)
+        .collect())
 }
 
 /// The offsets in the request's topics, none beyond its copy: a consumer would be out of range.
@@ -124,12 +144,13 @@ fn limited(read: SourceGroups, request: &Request<'_>, synced: &mut Synced) -> Ve
                 let end = request.progress.partitions.get(&id)?.end?;
                 Some((id, offset.min(end), metadata))
             });
-        for offsets in offsets.collect::<Vec<_>>().chunks(OFFSETS_PER_COMMIT) {
+        let offsets = Vec::from_iter(offsets);
+        if !offsets.is_empty() {
             synced.groups.insert(group.name.clone());
             if group.has_members {
                 synced.active_at_source.insert(group.name.clone());
             }
-            let (group, offsets) = (group.name.clone(), offsets.to_vec());
+            let group = group.name;
             commits.push(MirroredGroup { group, offsets });
         }
     }
@@ -209,6 +230,7 @@ fn due(image: &MetadataImage, mode: OffsetSync, group: &MirroredGroup) -> Vec<Ne
             OffsetSync::Periodic => state_of(topic) == Some(MirrorState::Mirroring),
             OffsetSync::Final => state_of(topic) == Some(MirrorState::Promoting),
             OffsetSync::Compare => true,
+            OffsetSync::Restore => image.backup.is_restoring(),
         };
         is_due.then(|| NewOffset {
             topic: Name::from(topic.name.as_str()),

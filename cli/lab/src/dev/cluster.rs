@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use futures::future::{BoxFuture, FutureExt as _, join_all, select_all};
 use ottla_client::ClientConfig;
+use ottla_node::config::TieredStorageSection;
 use ottla_node::config::{Endpoint, NodeConfig, Overrides};
 use ottla_node::{Departure, Hooks, Node, directory};
 use ottla_views::observe::Expected;
@@ -39,6 +40,8 @@ pub struct DevOptions {
     /// The addresses at which the nodes of a new cluster reach each other, by node id, if these are
     /// not the ones on which they listen.
     pub relays: BTreeMap<i32, Endpoint>,
+    /// The object store of a new cluster, instead of a folder in its directory.
+    pub store: Option<TieredStorageSection>,
     /// For nodes that run in this process.
     pub hooks: Hooks,
     pub callbacks: Callbacks,
@@ -338,7 +341,9 @@ fn prepare(options: &DevOptions, directory: &Path) -> anyhow::Result<(Manifest, 
             continue;
         }
         let home = node.config.parent().unwrap_or(directory);
-        let text = toml::to_string(&config_file(&manifest, node)).context("cannot write TOML")?;
+        let mut file = config_file(&manifest, node);
+        file.tiered_storage = options.store.clone().or(file.tiered_storage);
+        let text = toml::to_string(&file).context("cannot write TOML")?;
         directory::make_private(&home.join(DATA))
             .and_then(|()| fs::write(&node.config, text))
             .with_context(|| format!("cannot write {}", node.config.display()))?;
@@ -409,6 +414,7 @@ mod tests {
 
     fn options(shape: Option<Shape>, directory: &Path) -> DevOptions {
         DevOptions {
+            store: None,
             shape,
             base_port: None,
             place: Place::Directory(directory.to_owned()),

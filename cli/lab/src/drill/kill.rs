@@ -116,6 +116,7 @@ impl Victims {
             place: Place::Temporary,
             processes: true,
             secure: false,
+            store: None,
             relays: addresses.context("cannot open relays")?.unwrap_or_default(),
             hooks: Hooks::default(),
             callbacks,

@@ -19,6 +19,7 @@ mod plan;
 mod readback;
 mod relay;
 mod report;
+pub mod restore;
 mod rounds;
 mod run;
 mod scene;

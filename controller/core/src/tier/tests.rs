@@ -18,7 +18,10 @@ fn change(id: TopicIdPartition, start: i64, upload: Option<(ManifestRef, Offset)
 
 fn upload(fixture: &Fixture, id: TopicIdPartition, end: i64) -> AdminRequest {
     let manifest = ManifestRef {
+        compactions: 11,
+        is_inherited: false,
         id: ObjectId {
+            cluster: ottla_model::ClusterId::from_random(12),
             version: fixture.image().tiers[&id].version,
             nonce: end as u64,
         },

@@ -74,6 +74,7 @@ fn defaults() -> BTreeMap<String, serde_json::Value> {
         config_dir: "/etc/ottla/mirrors".into(),
     });
     file.tiered_storage = Some(crate::config::TieredStorageSection {
+        read_only: false,
         url: "none".into(),
         options_file: Some("none".into()),
         instance_metadata: false,

@@ -7,7 +7,13 @@ use super::*;
 fn elected(epochs: &[(i32, i64)], log_end: i64, newest_batch: i64) -> Replica {
     let version = MetadataOffset(1);
     let manifest = Some(ManifestRef {
-        id: ObjectId { version, nonce: 0 },
+        compactions: 11,
+        is_inherited: false,
+        id: ObjectId {
+            cluster: ottla_model::ClusterId::from_random(12),
+            version,
+            nonce: 0,
+        },
         bytes: 0,
         last_epoch: LeaderEpoch(3),
         newest_batch: TimestampMs(newest_batch),

@@ -108,3 +108,19 @@ fn a_producer_may_change_the_version_between_transactions() {
     assert_eq!(coordinator.describe().version, Version::One);
     assert_eq!(coordinator.end_one(next, false), Ok(next));
 }
+
+#[test]
+fn a_pause_holds_commits_back_and_ends_with_its_coordinator() {
+    let (mut coordinator, producer) = coordinator_in(State::Ongoing);
+    coordinator.state.pause_commits(1);
+    assert_eq!(coordinator.end(producer, true), Err(Refusal::Unfinished));
+    assert!(!coordinator.state.resume_commits(2));
+    assert!(coordinator.state.resume_commits(1));
+    coordinator.end(producer, true).unwrap();
+    coordinator.state.pause_commits(3);
+    assert!(!coordinator.state.are_commits_complete());
+    coordinator.mark_all();
+    assert!(coordinator.state.are_commits_complete());
+    coordinator.fail_over();
+    assert!(!coordinator.state.resume_commits(3));
+}

@@ -136,6 +136,22 @@ fn operations_rows() -> Vec<(&'static str, Row)> {
             row(IsRefused, &describe, &v1::ListReassignmentsRequest {}),
         ),
         (
+            "OperationsService/DescribeBackup",
+            row(IsRefused, &describe, &()),
+        ),
+        (
+            "OperationsService/CreateRestorePoint",
+            row(IsRefused, &alter, &()),
+        ),
+        (
+            "OperationsService/RestoreCluster",
+            row(
+                IsRefused,
+                &[alter[0], cluster(Operation::AlterConfigs)],
+                &(),
+            ),
+        ),
+        (
             "OperationsService/UpgradeCluster",
             row(IsRefused, &alter, &v1::UpgradeClusterRequest::default()),
         ),

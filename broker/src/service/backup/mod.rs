@@ -1,0 +1,171 @@
+//! Backups in the object store (`docs/adr/0038-restore-points.md`): the first active broker makes
+//! restore points, and the broker that a client calls restores one.
+
+pub mod capture;
+pub mod points;
+pub mod restore;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_access::{Operation, Resource};
+use ottla_broker_core::tier::point_age;
+use ottla_metadata::{MetadataImage, TopicImage};
+use ottla_model::admin::AdminRequest;
+use ottla_model::backup::{PointId, RESTORING};
+use ottla_model::error::ApiError;
+use ottla_model::tier::{Tier, TierChange};
+use ottla_model::units::show_duration;
+use ottla_model::{ClusterId, ErrorCode, Offset};
+use tokio::time::Instant;
+
+use super::Broker;
+use crate::base::Caller;
+use crate::cluster::decisions::decide;
+use crate::tier::Tiering;
+
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// An error that clients do not retry.
+fn refusal(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::PolicyViolation, message.into())
+}
+
+fn tiering(broker: &Broker) -> Result<&Arc<Tiering>, ApiError> {
+    broker.tiering().map_err(|it| refusal(it.message))
+}
+
+async fn commit(
+    broker: &Broker,
+    caller: Option<&Caller>,
+    request: AdminRequest,
+) -> Result<(), ApiError> {
+    let (deadline, author) = (
+        Instant::now() + COMMIT_TIMEOUT,
+        caller.and_then(|it| it.principal.as_ref()),
+    );
+    let decided = decide(
+        &broker.controllers,
+        &broker.image,
+        deadline,
+        author,
+        request,
+    );
+    Box::pin(decided).await.map(drop).map_err(|it| it.error)
+}
+
+/// What the object store has of a topic.
+pub struct StoredTopic {
+    pub topic: TopicImage,
+    pub partitions: Vec<TierChange>,
+}
+
+fn stored_topics(image: &MetadataImage) -> Vec<StoredTopic> {
+    let stored = image
+        .topics
+        .iter()
+        .filter(|it| !it.name.is_internal())
+        .map(|topic| {
+            let partitions = topic.iter().map(|(id, partition)| {
+                let tier = image.tiers.get(&id);
+                TierChange {
+                    id,
+                    leader_epoch: partition.leader_epoch,
+                    start: tier.map_or(Offset::ZERO, |it| it.start),
+                    upload: tier.and_then(|it| Some((it.manifest?, it.end))),
+                }
+            });
+            StoredTopic {
+                partitions: partitions.collect(),
+                topic: topic.clone(),
+            }
+        });
+    let mut stored = Vec::from_iter(stored);
+    stored.sort_by(|a, b| a.topic.name.cmp(&b.topic.name));
+    stored
+}
+
+pub struct Described {
+    pub cluster: ClusterId,
+    pub points: Vec<PointId>,
+    pub topics: Vec<StoredTopic>,
+    pub restored_from: Option<PointId>,
+    pub inherited_partitions: usize,
+}
+
+pub async fn describe(broker: &Broker, caller: &Caller) -> Result<Described, ApiError> {
+    broker.permit(caller, Operation::Describe, Resource::cluster())?;
+    let (tiering, image) = (tiering(broker)?, broker.image.current());
+    let points = tiering
+        .list_points(None)
+        .await
+        .map_err(|it| refusal(it.message))?;
+    let mut points = Vec::from_iter(points);
+    points.sort_by_key(|it| it.time);
+    let mut topics = stored_topics(&image);
+    topics.retain(|it| {
+        broker.permits(
+            caller,
+            Operation::Describe,
+            Resource::topic(it.topic.name.as_str()),
+        )
+    });
+    // Partitions inherit only at the restore, so no later state needs more than the oldest.
+    let mut tiers = image.tiers.clone();
+    if let Some((restore, kept)) = image.backup.restore.zip(image.backup.kept)
+        && restore.is_complete
+    {
+        tiers.extend(tiering.get_point(kept.oldest).await?.image.tiers);
+    }
+    let inherits = |it: &Tier| it.manifest.is_some_and(|it| it.is_inherited);
+    Ok(Described {
+        cluster: tiering.bucket.cluster(),
+        points,
+        topics,
+        restored_from: image.backup.restore.map(|it| it.source),
+        inherited_partitions: tiers.values().filter(|it| inherits(it)).count(),
+    })
+}
+
+/// The age of the newest restore point, or for how long there should have been one, and its limit.
+/// `None` if no points are due.
+pub fn age(broker: &Broker, tiering: &Tiering) -> Option<(Duration, Duration)> {
+    let (image, now) = (broker.image.current(), broker.clock.now());
+    let is_needed =
+        !image.tiers.is_empty() && !image.backup.is_restoring() && !tiering.is_read_only;
+    let limit = image.cluster_config().point_age_max.filter(|_| is_needed);
+    let since = &mut tiering.status.lock().needs_points_since;
+    *since = limit.and(since.or(Some(now)));
+    let age = image
+        .backup
+        .kept
+        .map(|it| point_age(it.newest, broker.clock.wall()));
+    Some((age.unwrap_or(now.since((*since)?)), limit?))
+}
+
+fn makes_points(broker: &Broker) -> bool {
+    broker
+        .image
+        .current()
+        .first_active_broker()
+        .is_some_and(|it| it.broker == broker.config.node_id)
+}
+
+/// For people. One broker reports it.
+pub(super) fn problem(broker: &Broker, tiering: &Tiering) -> Option<String> {
+    if !makes_points(broker) {
+        return None;
+    }
+    if broker.image.current().backup.is_restoring() {
+        return Some(RESTORING.to_owned());
+    }
+    let (age, limit) = age(broker, tiering).filter(|(age, limit)| age > limit)?;
+    let [age, limit] = [Duration::from_secs(age.as_secs() + 1), limit].map(show_duration);
+    let reason = tiering.status.lock().point_error.clone();
+    let reason = reason
+        .as_deref()
+        .unwrap_or("the next one waits for its uploads");
+    Some(format!(
+        "no restore point for {age}, above the limit of {limit}: {reason}"
+    ))
+}
