@@ -72,10 +72,19 @@ def replace_broker(cluster: Cluster) -> float:
     return float(cluster.healthy(300))
 
 
-def measure(cluster: Cluster, s3: S3, gigabytes: float) -> None:
+def create(cluster: Cluster, s3: S3) -> None:
     s3.attach(cluster, s3.direct_port)
     tiers.create(cluster, "tiered", PARTITIONS, local_retention_ms=-2, local_retention_bytes=LOCAL_BYTES,
                  segment_bytes=SEGMENT_BYTES)
+
+
+def delete(cluster: Cluster, s3: S3) -> None:
+    cluster.run("topic", "delete", "tiered")
+    wait_for("an empty bucket", lambda: not s3.paths(), 300, 1)
+
+
+def measure(cluster: Cluster, s3: S3, gigabytes: float) -> None:
+    create(cluster, s3)
     print(f"{gigabytes:g} GB, tiered: {produce(cluster, s3, 'tiered', gigabytes)}")
     print(f"  a broker is replaced in {replace_broker(cluster):.1f} s")
     cluster.run("topic", "alter", "tiered", "--config=local.retention.ms=0")
@@ -85,8 +94,7 @@ def measure(cluster: Cluster, s3: S3, gigabytes: float) -> None:
     rate = gigabytes * 1e3 / timed(cluster, "bench", "consume", "tiered")
     print(f"  first record after {first * 1e3:.0f} ms; cold read {rate:.0f} MB/s, {memory(cluster)}; "
           f"plain GETs {plain_gets(s3):.0f} MB/s", flush=True)
-    cluster.run("topic", "delete", "tiered")
-    wait_for("an empty bucket", lambda: not s3.paths(), 300, 1)
+    delete(cluster, s3)
 
 
 def main() -> None:
@@ -99,12 +107,18 @@ def main() -> None:
         s3.start()
         cluster.reconfigure_brokers({"retention_check_interval_ms": 1_000})
         cluster.run("cluster", "alter", "--config=remote.log.delete.delay.ms=5000",
-                    "--config=auto.leader.rebalance.delay.ms=0")
+                    "--config=auto.leader.rebalance.delay.ms=0", "--config=remote.restore.point.retention.ms=0")
         cluster.run("topic", "create", "local", "--partitions", PARTITIONS,
                     *tiers.options({"retention.bytes": LOCAL_BYTES, "segment.bytes": SEGMENT_BYTES}))
         produce(cluster, s3, "local", 1)
         print(f"without tiering: {produce(cluster, s3, 'local', 2)}", flush=True)
         cluster.run("topic", "delete", "local")
+        with S3(cluster.data_dir / "tls") as tls:
+            os.environ["SSL_CERT_FILE"] = str(tls.with_tls().start().ca)
+            create(cluster, tls)
+            produce(cluster, tls, "tiered", 1)
+            print(f"tiered over HTTPS: {produce(cluster, tls, 'tiered', 2)}", flush=True)
+            delete(cluster, tls)
         for gigabytes in options.gigabytes:
             measure(cluster, s3, gigabytes)
 

@@ -44,6 +44,7 @@ services:
       - ./broker-4.toml:/etc/ottla/ottla.toml:ro
       - ./certs/node-4:/etc/ottla/certs:ro
       - broker-4:/var/lib/ottla
+      - objects:/var/lib/ottla-objects
     ports:
       - "127.0.0.1:19094:19094"
   broker-5:
@@ -53,6 +54,7 @@ services:
       - ./broker-5.toml:/etc/ottla/ottla.toml:ro
       - ./certs/node-5:/etc/ottla/certs:ro
       - broker-5:/var/lib/ottla
+      - objects:/var/lib/ottla-objects
     ports:
       - "127.0.0.1:19095:19095"
   broker-6:
@@ -62,6 +64,7 @@ services:
       - ./broker-6.toml:/etc/ottla/ottla.toml:ro
       - ./certs/node-6:/etc/ottla/certs:ro
       - broker-6:/var/lib/ottla
+      - objects:/var/lib/ottla-objects
     ports:
       - "127.0.0.1:19096:19096"
 
@@ -72,3 +75,4 @@ volumes:
   broker-4:
   broker-5:
   broker-6:
+  objects:

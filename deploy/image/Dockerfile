@@ -14,6 +14,7 @@ FROM scratch AS minimal
 COPY --from=files /files/rootfs/ /
 # A new volume takes over the owner of the directory that it is mounted on.
 COPY --from=files --chown=65532:65532 /files/data/ /var/lib/ottla/
+COPY --from=files --chown=65532:65532 /files/data/ /var/lib/ottla-objects/
 USER 65532:65532
 VOLUME /var/lib/ottla
 EXPOSE 9092 9093

@@ -151,6 +151,14 @@ groups:
           summary: "Uploads of {{ $labels.instance }} are behind; its disk lasts {{ $value | humanizeDuration }}"
           runbook: docs/alerts.md#ottlatiereduploadsbehind
 
+      - alert: OttlaRestorePointTooOld
+        expr: max without (instance) (ottla_tiered_restore_point_age_seconds > ottla_tiered_restore_point_max_age_seconds)
+        labels:
+          severity: warning
+        annotations:
+          summary: "A restore would lose the last {{ $value | humanizeDuration }}"
+          runbook: docs/alerts.md#ottlarestorepointtooold
+
       - alert: OttlaTieredObjectCorrupt
         expr: increase(ottla_tiered_corruptions_total[15m]) > 0
         labels:

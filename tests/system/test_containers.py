@@ -114,7 +114,7 @@ def story(engine, directory, ottla):
     print(f"six containers are healthy after {time.monotonic() - began:.1f} s")
     # Object stores and token issuers are verified against the public CAs.
     compose("cp", "broker-4:/etc/ssl/certs/ca-certificates.crt", directory / "bundle")
-    engine.inside(ottla, "topic", "create", "t", "--partitions", "3")
+    engine.inside(ottla, "topic", "create", "t", "--partitions", "3", "--config=remote.storage.enable=true")
     engine.inside(ottla, "produce", "t", input="".join(f"{n}\n" for n in range(RECORDS)))
     compose("kill", "broker-5")
     if count() != RECORDS:
@@ -124,6 +124,13 @@ def story(engine, directory, ottla):
     if count() != RECORDS:
         fail("records are missing after the containers were made anew")
     print("the records are there while a broker is down, and in new containers")
+    engine.inside(ottla, "cluster", "backup", "--now")
+    compose("down")
+    engine.call("docker", "volume", "rm", *(f"compose_{it.stem}" for it in files.glob("*.toml")))
+    compose("up", "--detach", "--wait")
+    engine.inside(ottla, "cluster", "restore")
+    if count() != RECORDS:
+        fail("records are missing after a restore")
     compose("down", "--volumes")
 
 

@@ -362,6 +362,9 @@ def test_object_store(cluster, prometheus):
     tiers.create(cluster, "tiered")
     produce(cluster, "tiered", 1)
     prometheus.fires("OttlaTieredUploadsBehind")
+    cluster.run("cluster", "alter", "--config=remote.restore.point.max.age.ms=1000")
+    prometheus.fires("OttlaRestorePointTooOld")
+    assert "no restore point for" in cluster.attempt("cluster", "health").stdout
     store.unlink()
     tiers.await_remote(cluster, "tiered")
     for segment in store.rglob("*.segment"):

@@ -4,7 +4,7 @@ use crate::faults::Fault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 56] = [
+const RARE_PATHS: [&str; 59] = [
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",
@@ -28,6 +28,9 @@ const RARE_PATHS: [&str; 56] = [
     "mirror: a recreated topic is copied again",
     "mirror: an offset was copied",
     "tiering disabled",
+    "cluster restored",
+    "restore repeated",
+    "store: point deleted",
     "store: page read",
     "store: page deleted",
     "store: segment corrupted",

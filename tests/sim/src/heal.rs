@@ -212,7 +212,7 @@ async fn have_transactions_ended(client: &mut Client) -> Check {
     Ok(())
 }
 
-async fn takes_records(client: &mut Client, partition: Partition) -> Check {
+pub async fn takes_records(client: &mut Client, partition: Partition) -> Check {
     let appended = async {
         produce::begin(client)
             .await?
@@ -274,7 +274,7 @@ pub async fn read_whole(client: &mut Client, partition: Partition) -> Check {
 }
 
 /// Reads a whole log, and returns the offsets of the delivered records.
-async fn scan(
+pub async fn scan(
     client: &mut Client,
     partition: Partition,
     is_committed: bool,

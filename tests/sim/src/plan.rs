@@ -47,10 +47,12 @@ pub enum Workload {
     Mirror,
     /// Topics keep little on the disks, and the rest in an unreliable object store.
     Tiering,
+    /// All topics are tiered. At the end all disks are lost, and the cluster is restored.
+    Restore,
 }
 
 /// With the share of the seeds that have it, in percent.
-pub const WORKLOADS: [(Workload, u32); 17] = [
+pub const WORKLOADS: [(Workload, u32); 18] = [
     (Workload::IdempotentProducer, 70),
     (Workload::TransactionalProducer, 70),
     (Workload::UncommittedReader, 50),
@@ -68,6 +70,7 @@ pub const WORKLOADS: [(Workload, u32); 17] = [
     (Workload::Drills, 20),
     (Workload::Mirror, 15),
     (Workload::Tiering, 25),
+    (Workload::Restore, 90),
 ];
 
 #[derive(Debug)]
@@ -117,7 +120,7 @@ pub struct Settings {
     internal_partitions: u32,
     leader_rebalance_delay_ms: u64,
     balances: bool,
-    tiering: [(&'static str, u64); 4],
+    tiering: [(&'static str, u64); 6],
     pub segment_bytes: u64,
     pub delete_retention_ms: u64,
 }
@@ -125,7 +128,12 @@ pub struct Settings {
 impl Plan {
     pub fn draw() -> Plan {
         let workloads = WORKLOADS.iter().filter(|(_, share)| percent(*share));
-        let workloads: Vec<_> = workloads.map(|(workload, _)| *workload).collect();
+        let mut workloads: Vec<_> = workloads.map(|(workload, _)| *workload).collect();
+        // The new cluster starts from the same configuration.
+        let others = [Workload::Mirror, Workload::Upgrade, Workload::QuorumChanges];
+        let can_restore = workloads.contains(&Workload::Tiering)
+            && !others.iter().any(|it| workloads.contains(it));
+        workloads.retain(|it| *it != Workload::Restore || can_restore);
         let (controllers, brokers) = pick(&[
             (1..=3, 1..=3),
             (1..=3, 1..=3),
@@ -247,6 +255,13 @@ impl Plan {
         self.settings.apply(&mut config);
         config.allows_drills = self.has(Workload::Drills);
         config.tiered_storage = self.has(Workload::Tiering).then(Default::default);
+        let setting = match self.has(Workload::Restore) {
+            true => ("default.remote.storage.enable", "true"),
+            false => ("remote.restore.point.max.age.ms", "0"),
+        };
+        config
+            .cluster
+            .insert(setting.0.to_owned(), setting.1.to_owned());
         if host == self.unreliable && self.has_log_dirs() {
             let dirs = [DATA_DIR].into_iter().chain(LOG_DIRS);
             config.log.dirs = dirs.map(Into::into).collect();
@@ -288,6 +303,8 @@ impl Settings {
             tiering: [
                 ("remote.log.object.bytes", pick(&[1 << 10, 16 << 10])),
                 ("remote.log.upload.interval.ms", pick(&[0, 3_000])),
+                ("remote.restore.point.max.age.ms", pick(&[1_000, 6_000])),
+                ("remote.restore.point.retention.ms", pick(&[0, 5_000])),
                 ("remote.log.delete.delay.ms", pick(&[0, 2_000])),
                 ("remote.log.reader.cache.bytes", pick(&[64 << 10, 1 << 20])),
             ],

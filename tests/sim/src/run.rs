@@ -9,8 +9,8 @@ use tracing_subscriber::filter::Targets;
 
 use crate::check::{Commits, Copies, Leaders, Records, TopicKind, Topics};
 use crate::clients::{
-    Burst, Client, admin, commits, drills, grpc, members, metadata, mirror, produce, read, tiering,
-    transactions,
+    Burst, Client, admin, commits, drills, grpc, members, metadata, mirror, produce, read, restore,
+    tiering, transactions,
 };
 use crate::plan::{Plan, Workload};
 use crate::world::machine::Machine;
@@ -113,6 +113,7 @@ async fn scenario(run: Rc<Run>) {
     }
     join_all(tasks.into_iter().map(spawn_local).collect::<Vec<_>>()).await;
     heal::check(&run).await;
+    restore::check(client()).await;
 }
 
 fn copies(workload: Workload) -> usize {
@@ -144,6 +145,7 @@ fn start(workload: Workload, number: usize, client: Client) -> LocalBoxFuture<'s
         Workload::Drills => drills::run(client).boxed_local(),
         Workload::Mirror => mirror::run(client).boxed_local(),
         Workload::Tiering => tiering::run(client).boxed_local(),
+        Workload::Restore => restore::copy_bucket(client).boxed_local(),
         Workload::Upgrade => grpc::upgrade(client).boxed_local(),
     }
 }

@@ -8,6 +8,7 @@ import http.server
 import os
 import random
 import shutil
+import ssl
 import subprocess
 import threading
 import time
@@ -28,7 +29,13 @@ def install():
     return folder / "bin/minio"
 
 
-def request(port, method, path, **headers):
+def connect(port, ca):
+    if ca:
+        return http.client.HTTPSConnection("127.0.0.1", port, timeout=60, context=ssl.create_default_context(cafile=ca))
+    return http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+
+
+def request(port, method, path, ca=None, **headers):
     """The body of the response to a request with Signature Version 4."""
     now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     signed = {"host": f"127.0.0.1:{port}", "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": now}
@@ -39,7 +46,7 @@ def request(port, method, path, **headers):
         signature = hmac.digest(signature, it.encode(), "sha256")
     signed["authorization"] = (f"AWS4-HMAC-SHA256 Credential={KEY}/{scope}, SignedHeaders={names}, "
                                f"Signature={signature.hex()}")
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
+    with contextlib.closing(connect(port, ca)) as connection:
         connection.request(method, path, headers=signed | headers)
         response = connection.getresponse()
         if response.status >= 300:
@@ -61,7 +68,7 @@ class Forward(http.server.BaseHTTPRequestHandler):
         time.sleep(s3.delay)
         status, headers, content = 503, [], b"<Error><Code>SlowDown</Code></Error>"
         if fault != "503":
-            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", s3.direct_port, timeout=60)) as server:
+            with contextlib.closing(connect(s3.direct_port, s3.ca)) as server:
                 server.request(self.command, self.path, body, dict(self.headers))
                 response = server.getresponse()
                 status, headers, content = response.status, response.getheaders(), response.read()
@@ -97,6 +104,17 @@ class S3(contextlib.ExitStack):
         self.delay, self.failing, self.answers = 0.05, 0.0, threading.Event()
         self.port, self.direct_port = free_ports(2)
         self.answers.set()
+        self.ca = None
+
+    def with_tls(self):
+        """On `direct_port`. Nodes need `ca` in SSL_CERT_FILE."""
+        certs = self.directory / ".minio/certs"
+        certs.mkdir(parents=True)
+        self.ca = certs / "public.crt"
+        run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+            "-subj", "/CN=minio", "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE",
+            "-keyout", certs / "private.key", "-out", self.ca)
+        return self
 
     def start(self):
         settings = {"MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_UPDATE": "off",
@@ -113,7 +131,7 @@ class S3(contextlib.ExitStack):
             if self.process.poll() is not None:
                 fail(f"MinIO did not start:\n{log.read_text()}")
             with contextlib.suppress(OSError):
-                return request(self.direct_port, "PUT", f"/{BUCKET}") == b""
+                return request(self.direct_port, "PUT", f"/{BUCKET}", self.ca) == b""
 
         wait_for("MinIO", has_bucket)
         proxy = self.enter_context(Proxy(("127.0.0.1", self.port), Forward))
@@ -123,10 +141,14 @@ class S3(contextlib.ExitStack):
         self.callback(self.answers.set)
         return self
 
+    def options(self, port=None):
+        scheme = "https" if self.ca and port == self.direct_port else "http"
+        return (f"AWS_ENDPOINT={scheme}://127.0.0.1:{port or self.port}\n"
+                f"AWS_ACCESS_KEY_ID={KEY}\nAWS_SECRET_ACCESS_KEY={SECRET}\n")
+
     def attach(self, cluster, port=None):
         options = self.directory / "s3.properties"
-        options.write_text(f"AWS_ENDPOINT=http://127.0.0.1:{port or self.port}\n"
-                           f"AWS_ACCESS_KEY_ID={KEY}\nAWS_SECRET_ACCESS_KEY={SECRET}\n")
+        options.write_text(self.options(port))
         cluster.set_object_store(url=f"s3://{BUCKET}/prefix", options_file=options)
 
     def paths(self):

@@ -13,6 +13,7 @@ import time
 
 import pytest
 from harness import ROOT, Cluster, Writer, audit, releases, wait_for
+from harness.s3 import BUCKET, S3
 
 from kubernetes.control_plane import ControlPlane
 from kubernetes.kubelet import ZONE, Kubelet
@@ -533,6 +534,35 @@ def delete(story):
     say("a deleted cluster leaves its volumes, and a new one finds its records there")
 
 
+def backup(story):
+    s3 = story.enter_context(S3(story.directory)).start()
+    story.kubectl("create", "secret", "generic", "bucket", f"--from-literal=s3.properties={s3.options()}")
+    cluster = json.loads(json.dumps(CLUSTER))
+    cluster["spec"] |= {"volumesOnDeletion": "delete", "clusterConfig": {"default.remote.storage.enable": "true"},
+                        "volumes": [{"name": "bucket", "secret": {"secretName": "bucket"}}],
+                        "volumeMounts": [{"name": "bucket", "mountPath": "/mnt/bucket"}]}
+    cluster["spec"]["config"]["tiered_storage"] = {"url": f"s3://{BUCKET}", "options_file": "/mnt/bucket/s3.properties"}
+
+    @contextlib.contextmanager
+    def running():
+        story.apply(cluster)
+        story.settled()
+        yield
+        story.kubectl("delete", "ottlacluster", "demo")
+        story.wait("the end of everything", lambda: not story.names(
+            "pods,pvc,secret,service,statefulset,pdb,networkpolicy", "-l", "ottla.io/cluster=demo"))
+
+    with running():
+        story.run("topic", "create", "kept")
+        story.run("produce", "kept", text="record\n")
+        story.run("cluster", "backup", "--now")
+    with running():
+        story.run("cluster", "restore")
+        if story.run("consume", "kept", "--from-beginning", "--until-end") != "record\n":
+            raise Failed("the record is not restored")
+    say("a cluster that was deleted with its volumes is restored from its bucket")
+
+
 def released(story):
     for release in story.releases:
         finish_upgrade(story, restore_release(story, release))
@@ -607,7 +637,7 @@ def plain(story):
 
 
 STEPS = [manifests, first_record, topics_and_users, setting, drills, mirror, ipv6, scale, controllers,
-         rename, rotate, upgrade, grow, drift, broken, listeners, outside, delete, released, plain]
+         rename, rotate, upgrade, grow, drift, broken, listeners, outside, delete, backup, released, plain]
 
 
 @pytest.mark.long

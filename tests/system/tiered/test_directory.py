@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import TopicPartition
+from confluent_kafka.admin import OffsetSpec
 from harness import free_ports, tiers, wait_for
 from mirror.source import TIMEOUT, Side
 
@@ -17,7 +18,7 @@ def cluster(start_module_cluster):
     cluster = start_module_cluster("--controllers", "1", "--brokers", "2")
     cluster.run("cluster", "alter", *tiers.options({
         "remote.log.delete.delay.ms": 0, "remote.log.object.bytes": "4KiB", "min.insync.replicas": 1,
-        "remote.log.reader.cache.bytes": 65536, "balancer.enable": "false"}))
+        "remote.log.reader.cache.bytes": 65536, "balancer.enable": "false", "remote.restore.point.max.age.ms": 0}))
     return cluster
 
 
@@ -74,6 +75,40 @@ def test_a_time_is_found_in_either_tier(cluster, side):
         found = [consumer.offsets_for_times([TopicPartition("times", 0, it)], TIMEOUT)[0].offset
                  for it in (0, 2_000, 3_001, 4_001, now + 1)]
     assert found == [0, 100, 300, 400, -1]
+
+
+def test_the_largest_timestamp_is_not_that_of_a_trimmed_record(cluster, side):
+    tiers.create(cluster, "largest", retention_ms=-1)
+    producer = side.producer(**{"linger.ms": 1_000})
+    for timestamp in (9_000, 1_000, 3_000, 2_000):
+        producer.produce("largest", "x", timestamp=timestamp)
+    assert producer.flush(TIMEOUT) == 0
+    tiers.await_remote(cluster, "largest")
+    side.trim("largest", 1)
+    assert side.call("list_offsets", {TopicPartition("largest", 0): OffsetSpec.max_timestamp()})[0].offset == 2
+
+
+def test_objects_are_compacted_and_a_tombstone_outlasts_its_values(cluster, side):
+    cluster.run("cluster", "alter", "--config=remote.log.upload.interval.ms=0")
+    tiers.create(cluster, "table", cleanup_policy="compact", delete_retention_ms=0, min_cleanable_dirty_ratio=0)
+    producer = side.producer("table", **{"batch.num.messages": 10})
+    for turn in "old", "new", "aborted":
+        producer.begin_transaction()
+        side.write("table", [(f"{key:0100}", turn) for key in range(500)], producer)
+        (producer.abort_transaction if turn == "aborted" else producer.commit_transaction)(TIMEOUT)
+    cluster.transactions_end()
+    tiers.await_remote(cluster, "table")
+    wait_for("compaction", lambda: side.values("table") == ["new"] * 500)
+
+    alter(cluster, "table", {"local.retention.ms": "1h"})
+    side.write("table", [(f"{key:0100}", None) for key in range(499)])
+    wait_for("the values to go", lambda: side.values("table", True) == ["new"] + [None] * 499)
+    alter(cluster, "table", {"local.retention.ms": 0})
+    wait_for("the tombstones to go", lambda: side.values("table", True) == ["new"])
+    assert consume(cluster, "table", "--read-committed") == ["new"]
+    objects = folder(cluster, "table")
+    wait_for("few objects", lambda: len(list(objects.iterdir())) <= 8, detail=lambda: list(objects.iterdir()))
+    cluster.run("cluster", "alter", "--delete-config=remote.log.upload.interval.ms")
 
 
 def test_more_partitions_than_the_cache_holds_are_read_together(cluster, side):

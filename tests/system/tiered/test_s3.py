@@ -42,7 +42,7 @@ def local_bytes(cluster):
 def test_every_record_is_read_once(cluster, s3, seed, total, kills):
     """Brokers keep a twentieth. Every second node that is killed loses its broker's data."""
     dice, count, kept, errors = random.Random(seed), total // RECORD_BYTES, total // 20 // PARTITIONS, []
-    cluster.run("cluster", "alter", "--config=remote.log.delete.delay.ms=2000",
+    cluster.run("cluster", "alter", "--config=remote.log.delete.delay.ms=2000", "--config=remote.restore.point.retention.ms=0",
                 f"--config=remote.log.object.bytes={min(8 << 20, kept // 2)}")
     tiers.create(cluster, "t", PARTITIONS, local_retention_ms=-2, local_retention_bytes=kept, segment_bytes=kept // 4)
     s3.failing, side = 0.15, Side(cluster.bootstrap)
@@ -129,3 +129,16 @@ def test_a_download_outlives_the_fetch_that_began_it(cluster, s3):
     assert s3.counts["GET"] - before == 2
     with urllib.request.urlopen(f"http://{cluster.bootstrap}/topics/console/messages", timeout=TIMEOUT) as page:
         assert b"archived" in page.read()
+
+
+@pytest.mark.shape("--nodes", "1")
+def test_a_store_with_a_private_ca(cluster, directory, monkeypatch):
+    with S3(directory) as s3:
+        s3.with_tls().start().attach(cluster, s3.direct_port)
+        assert "certificate" in cluster.attempt("cluster", "backup").stderr
+        monkeypatch.setenv("SSL_CERT_FILE", str(s3.ca))
+        s3.attach(cluster, s3.direct_port)
+        tiers.create(cluster, "t")
+        cluster.produce("t", ["x"])
+        tiers.await_remote(cluster, "t")
+        assert cluster.run("consume", "t", "--from-beginning", "--until-end") == "x\n"

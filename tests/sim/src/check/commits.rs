@@ -3,7 +3,7 @@
 //! Every attempt to commit has an offset of its own, so a fetched offset names its attempt. The
 //! offsets of a group and a partition must behave as one register.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::{Partition, Records, TransactionId};
@@ -169,6 +169,32 @@ impl Commits {
             "I10",
             later.is_none(),
             "{key:?} has the offset {offset}, but {later:?} was committed later"
+        );
+    }
+
+    pub fn transaction_of(&self, offset: i64) -> Option<TransactionId> {
+        self.commits.get(usize::try_from(offset).ok()?)?.transaction
+    }
+
+    /// A restored cluster has this offset, and at least these transactions.
+    pub fn check_restored(
+        &self,
+        key: (&'static str, Partition),
+        offset: i64,
+        point_ms: u64,
+        visible: &BTreeSet<TransactionId>,
+    ) {
+        let written =
+            usize::try_from(offset).map_or(Some(Moment::default()), |at| self.commits[at].written);
+        let later = self.commits.iter().find(|it| {
+            let is_due = it.effective.is_some_and(|at| at.ms < point_ms)
+                || it.written.is_some() && it.transaction.is_some_and(|id| visible.contains(&id));
+            (it.group, it.partition) == key && is_due && written.is_some_and(|at| at < it.sent)
+        });
+        require!(
+            "I10",
+            later.is_none(),
+            "{key:?} is restored with {offset}, before {later:?}"
         );
     }
 

@@ -4,6 +4,8 @@
 //! replica, must agree with everything else that does. Offsets that a reader passes without getting
 //! a record are a *gap*; at the end, every record in a gap needs a reason to be missing.
 
+mod restored;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -17,7 +19,7 @@ const RECORDS_PER_KEY: usize = 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordId(pub usize);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TransactionId(usize);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +40,8 @@ pub struct Record {
     value_bytes: Option<usize>,
     transaction: Option<TransactionId>,
     offset: Option<i64>,
+    /// When it was first acknowledged or read.
+    known_at: u64,
 }
 
 impl Record {
@@ -73,6 +77,8 @@ pub struct Records {
     transactions: Vec<Transaction>,
     logs: BTreeMap<Partition, Log>,
     producers: BTreeSet<(i64, i16)>,
+    /// When commits were acknowledged.
+    committed_at: BTreeMap<TransactionId, u64>,
 }
 
 impl Records {
@@ -96,6 +102,7 @@ impl Records {
             value_bytes,
             transaction,
             offset: None,
+            known_at: u64::MAX,
         });
         RecordId(self.records.len() - 1)
     }
@@ -120,6 +127,9 @@ impl Records {
     }
 
     pub fn advance(&mut self, id: TransactionId, to: Transaction) {
+        if to == Transaction::Committed {
+            self.committed_at.insert(id, os::now());
+        }
         if self.transactions[id.0] != Transaction::Committed {
             self.transactions[id.0] = to;
         }
@@ -138,6 +148,7 @@ impl Records {
     /// An acknowledgement or a read says where a record is.
     pub fn place(&mut self, id: RecordId, offset: i64) {
         let record = &mut self.records[id.0];
+        record.known_at = record.known_at.min(os::now());
         let (partition, first) = (record.partition, *record.offset.get_or_insert(offset));
         let log = self.logs.entry(partition).or_default();
         // A replica that begins behind a record does not know its producer, as in Kafka.

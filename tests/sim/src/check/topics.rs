@@ -74,6 +74,8 @@ pub struct Topics {
     /// The partitions of the topics that nobody has asked to delete.
     live: Vec<Partition>,
     ids: Vec<Id>,
+    /// Also those of deleted topics.
+    pub all: Vec<Partition>,
 }
 
 impl Topics {
@@ -83,11 +85,13 @@ impl Topics {
             return false;
         }
         self.ids.push(id);
-        self.live.extend((0..partitions).map(|index| Partition {
+        let added = (0..partitions).map(|index| Partition {
             kind,
             topic: id.0,
             index,
-        }));
+        });
+        self.all.extend(added.clone());
+        self.live.extend(added);
         true
     }
 

@@ -12,6 +12,7 @@ pub mod metadata;
 pub mod mirror;
 pub mod produce;
 pub mod read;
+pub mod restore;
 pub mod tiering;
 pub mod transactions;
 

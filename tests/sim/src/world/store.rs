@@ -35,6 +35,8 @@ pub const HEALTHY: Conditions = Conditions {
 pub struct State {
     pub conditions: Conditions,
     pub objects: BTreeMap<String, Bytes>,
+    /// The objects at some earlier moment.
+    pub copy: BTreeMap<String, Bytes>,
     /// Writes and deletions, each with the time at which it takes effect.
     under_way: Vec<(u64, String, Option<Bytes>)>,
 }
@@ -43,6 +45,7 @@ pub struct State {
 static STATE: Mutex<State> = Mutex::new(State {
     conditions: HEALTHY,
     objects: BTreeMap::new(),
+    copy: BTreeMap::new(),
     under_way: Vec::new(),
 });
 
@@ -61,6 +64,13 @@ pub fn state() -> MutexGuard<'static, State> {
         }
     }
     state
+}
+
+/// As if all nodes had been lost when the copy was made.
+pub fn return_to_copy() {
+    let state = &mut *state();
+    state.under_way.clear();
+    state.objects = state.copy.clone();
 }
 
 async fn call(changes: Vec<(String, Option<Bytes>)>) -> io::Result<()> {
@@ -97,7 +107,8 @@ impl ObjectStore for Store {
             count(key, "read");
             let state = state();
             let object = state.objects.get(key).ok_or(io::ErrorKind::NotFound)?;
-            let mut bytes = object[range.start as usize..range.end as usize].to_vec();
+            let mut bytes =
+                object[range.start as usize..object.len().min(range.end as usize)].to_vec();
             if dice::percent(state.conditions.failing / 2) {
                 count(key, "corrupted");
                 let at = dice::range(0..bytes.len());

@@ -1,0 +1,174 @@
+"""A cluster loses all of its disks, and is restored from the bucket."""
+
+import contextlib
+import json
+import shutil
+import subprocess
+import threading
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from confluent_kafka import KafkaException, TopicPartition
+from harness import tiers, wait_for
+from harness.s3 import BUCKET, S3
+from mirror.source import TIMEOUT, Side
+
+PARTITIONS, WORKERS, MAX_AGE_S = 3, 3, 10
+
+
+def wipe(cluster):
+    for node in [cluster.kill(it["id"]) for it in cluster.nodes]:
+        shutil.rmtree(node["data_dir"])
+
+
+def start_empty(cluster):
+    for node in cluster.nodes:
+        cluster.restart(node)
+    cluster.healthy()
+    wait_for("all brokers", lambda: len(report(cluster, "broker", "list")) == len(cluster.nodes))
+
+
+def report(cluster, *command):
+    return json.loads(cluster.run(*command, "-o", "json"))
+
+
+def drill(cluster, *options):
+    command = [cluster.ottla, "drill", "restore", *map(str, options)]
+    return subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+
+
+def work(side, name, acknowledged, stop):
+    """Transaction n writes to every partition of `out` and to `table`, and commits the offset n."""
+    producer, plain = side.producer(name), side.producer()
+    with side.consumer(name) as consumer, contextlib.suppress(KafkaException):
+        while not stop.is_set():
+            number = len(acknowledged) + 1
+            plain.produce("in", f"{name} {number}")
+            if plain.flush(10):
+                return
+            for commits in [False] * (number % 5 == 0) + [True]:
+                value = f"{name} {number if commits else -1}"
+                producer.begin_transaction()
+                producer.produce("table", value, name)
+                for partition in range(PARTITIONS):
+                    producer.produce("out", value, partition=partition)
+                producer.flush(10)
+                producer.send_offsets_to_transaction(
+                    [TopicPartition("in", 0, number)], consumer.consumer_group_metadata(), 10)
+                (producer.commit_transaction if commits else producer.abort_transaction)(10)
+            acknowledged.append(time.time())
+
+
+def audit(side, acknowledged, point):
+    out, inputs = side.read("out", True), Counter(side.values("in"))
+    table = dict(it.split() for it in side.values("table", True))
+    assert {it[4].split()[0].decode() for it in out} == set(acknowledged)
+    for name, times in acknowledged.items():
+        last = side.committed(name, "in").offset
+        assert 0 < sum(it < point for it in times) <= last == int(table[name])
+        expected = [f"{name} {it}" for it in range(1, last + 1)]
+        assert all(inputs[it] == 1 for it in expected)
+        for partition in range(PARTITIONS):
+            assert [it[4].decode() for it in out if it[0] == partition and it[4].startswith(name.encode())] == expected
+    return len(out)
+
+
+@pytest.mark.shape("--nodes", "3")
+def test_all_disks_are_wiped_under_transactional_load(cluster, directory, seed):
+    s3 = cluster.enter_context(S3(directory, seed)).start()
+    s3.attach(cluster)
+    cluster.run("cluster", "alter", *tiers.options({
+        "default.remote.storage.enable": "true", "remote.restore.point.max.age.ms": MAX_AGE_S * 1000,
+        "remote.restore.point.retention.ms": 0, "remote.log.delete.delay.ms": 0, "log.local.retention.ms": 1000,
+        "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}))
+    side, stop = Side(cluster.bootstrap), threading.Event()
+    for topic, partitions, policy in ("in", 1, "delete"), ("out", PARTITIONS, "delete"), ("table", 1, "compact"):
+        side.create(topic, partitions, 3, {"cleanup.policy": policy})
+    hanging = side.producer("hanging", **{"transaction.timeout.ms": 600_000})
+    hanging.begin_transaction()
+    side.write("out", ["hanging 0"], hanging, partition=0)
+    acknowledged, points = {f"worker-{it}": [] for it in range(WORKERS)}, []
+
+    def has_point_after(moment):
+        points[:] = [it["time_ms"] / 1000 for it in report(cluster, "cluster", "backup")["points"]]
+        return points and points[-1] > moment
+
+    with ThreadPoolExecutor(WORKERS) as pool, contextlib.ExitStack() as stack:
+        stack.callback(stop.set)
+        workers = [pool.submit(work, side, name, times, stop) for name, times in acknowledged.items()]
+        wait_for("transactions", lambda: all(len(it) > 10 for it in acknowledged.values()))
+        for _ in range(2):
+            moment = time.time()
+            wait_for("a restore point", lambda moment=moment: has_point_after(moment), interval=0.5)
+        assert not any(it.done() for it in workers)
+        wipe(cluster)
+        stop.set()
+        drilled = drill(cluster, "--store", f"s3://{BUCKET}/prefix", "--options-file", directory / "s3.properties")
+        assert drilled.returncode == 0, drilled
+    assert not any(it.exception() for it in workers)
+    del hanging
+
+    start_empty(cluster)
+    restored, side = report(cluster, "cluster", "restore"), Side(cluster.bootstrap)
+    point = restored["point"]["time_ms"] / 1000
+    assert point >= points[-1]
+    count = audit(side, acknowledged, point)
+    print(f"{count // PARTITIONS} of {sum(map(len, acknowledged.values()))} transactions are restored")
+    producer = side.producer("worker-0")
+    producer.begin_transaction()
+    [ends] = [it["partitions"] for it in restored["topics"] if it["name"] == "out"]
+    assert side.write("out", ["next"], producer, partition=0) == [ends[0]["end_offset"]]
+    producer.commit_transaction(TIMEOUT)
+    wait_for("the commit", lambda: len(side.read("out", True)) == count + 1)
+
+
+@pytest.mark.shape("--nodes", "1", "--secure")
+def test_a_deleted_topic_returns_with_users_and_acls_and_outlives_its_source(cluster):
+    objects = cluster.data_dir / "objects"
+
+    def files():
+        return {it: it.read_bytes() for it in objects.rglob("*") if it.is_file()}
+
+    def access():
+        return [report(cluster, it, "list") for it in ("acl", "user")]
+
+    cluster.run("cluster", "alter", "--config=remote.log.delete.delay.ms=0", "--config=num.partitions=7")
+    cluster.run("user", "add", "billing", input="an-example")
+    cluster.run("acl", "add", "--allow", "User:billing", "--operation", "read", "--topic", "orders")
+    tiers.create(cluster, "orders")
+    cluster.run("topic", "create", "local")
+    cluster.produce("orders", ["first"])
+    early, expected = report(cluster, "cluster", "backup", "--now"), access()
+    cluster.run("topic", "delete", "orders")
+    assert "local: not tiered" in cluster.attempt("cluster", "backup", "--now").stderr
+    assert "new, empty cluster" in cluster.attempt("cluster", "restore", "--from", early["id"]).stderr
+    wipe(cluster)
+
+    before, options = files(), ["--store", f"file://{objects}", "--from", early["id"]]
+    assert "read 1 committed record " in drill(cluster, *options).stdout
+    assert files() == before
+    [segment] = objects.rglob("*.segment")
+    segment.write_bytes(before[segment].replace(b"first", b"FIRST"))
+    failed = drill(cluster, *options, "--read-timeout", "3s")
+    assert failed.returncode == 3 and f"{segment.name} is corrupt" in failed.stdout, failed
+    segment.write_bytes(before[segment])
+
+    start_empty(cluster)
+    assert [it["name"] for it in report(cluster, "cluster", "restore", "--dry-run")["topics"]] == ["local"]
+    restored = report(cluster, "cluster", "restore", "--before", early["time_ms"])
+    assert restored["point"] == early and report(cluster, "cluster", "restore") == restored
+    assert access() == expected and "7 partitions" in cluster.run("topic", "create", "new")
+    assert f"the restore from {early['id']} is complete" in cluster.run("metadata", "history")
+    cluster.produce("orders", ["second"])
+    wait_for("the copy", lambda: report(cluster, "cluster", "backup")["inherited_partitions"] == 0)
+    later = report(cluster, "cluster", "backup", "--now")
+    wipe(cluster)
+    assert before.items() <= files().items()
+
+    shutil.rmtree(objects / early["cluster_id"])
+    start_empty(cluster)
+    assert "several clusters" in cluster.attempt("cluster", "restore").stderr
+    cluster.run("cluster", "restore", "--from", later["cluster_id"])
+    assert cluster.run("consume", "orders", "--from-beginning", "--until-end").split() == ["first", "second"]
