@@ -84,12 +84,16 @@ impl Round<'_> {
         Checked::Failed(Instant::now() + ATTEMPTS * RETRY_BACKOFF + began.elapsed())
     }
 
+    /// Between looks at a partition without uploads, and between passes for its tombstones.
     fn interval(&self) -> Duration {
-        self.tiering
-            .image
-            .current()
-            .cluster_config()
-            .upload_interval
+        let lag_max = Duration::from_millis(self.led.config.max_compaction_lag_ms.unsigned_abs());
+        lag_max.min(
+            self.tiering
+                .image
+                .current()
+                .cluster_config()
+                .upload_interval,
+        )
     }
 
     /// The current state, while the topic's settings are those of the pass.
@@ -133,6 +137,11 @@ impl Round<'_> {
             if let Some((cleaner, before)) = pass.cleaner.as_ref().zip(before) {
                 cleaner.lock().in_transaction = before;
             }
+        }
+        let (partition, to) = (self.replica.id, pass.end);
+        match pass.cleaner {
+            Some(_) => tracing::info!(%partition, %to, "compacted the objects"),
+            None => tracing::info!(%partition, "copied the inherited objects"),
         }
         Ok(())
     }

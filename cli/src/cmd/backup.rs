@@ -5,15 +5,16 @@ use std::path::{PathBuf, absolute};
 use std::time::Duration;
 
 use clap::Args;
-use ottla_client::v1;
+use ottla_client::{ClientError, v1};
 use ottla_lab::drill::restore::{self as drill, Report};
+use ottla_model::ErrorCode;
 use ottla_model::units::{show_bytes_about, show_duration, show_measured};
 use ottla_node::config::TieredStorageSection;
 use ottla_views::clock::now_ms;
 use ottla_views::timestamp::{self, PointInTime};
 
 use crate::args::{OutputArgs, RequestArgs, at_least_one};
-use crate::exit::{CommandError, CommandResult};
+use crate::exit::{CommandError, CommandResult, Exit};
 use crate::output::{self, Table, counted};
 use crate::{duration, session, signals};
 
@@ -92,11 +93,16 @@ fn age(point: &v1::RestorePoint, now_ms: i64) -> Duration {
     Duration::from_secs(now_ms.saturating_sub(point.time_ms).max(0) as u64 / 1_000)
 }
 
+/// With milliseconds, so that `--before` with this time takes this point.
 fn when(point: &v1::RestorePoint) -> String {
-    format!(
-        "{} ({} ago)",
+    let (time, age) = (
         timestamp::show(point.time_ms),
-        show_duration(age(point, now_ms()))
+        show_duration(age(point, now_ms())),
+    );
+    format!(
+        "{}.{:03}Z ({age} ago)",
+        time.trim_end_matches('Z'),
+        point.time_ms.rem_euclid(1_000)
     )
 }
 
@@ -125,25 +131,24 @@ fn backup_text(backup: &v1::DescribeBackupResponse, lists_all: bool) -> String {
     let own = backup
         .points
         .iter()
-        .filter(|it| it.cluster_id == backup.cluster_id);
+        .filter(|it| it.cluster_id == backup.cluster_id)
+        .count();
     let mut text = format!(
         "this cluster, {}, has {}\n",
         backup.cluster_id,
-        counted(own.count(), "restore point")
+        counted(own, "restore point")
     );
     if let Some(source) = &backup.restored_from {
-        let _ = match backup.inherited_partitions {
-            0 => writeln!(
-                text,
-                "it was restored from {}, and needs no object of its source any more",
-                source.id
-            ),
-            count => writeln!(
-                text,
-                "it was restored from {}; keep the source's objects for {}",
-                source.id,
-                counted(count, "partition")
-            ),
+        let reason = match backup.inherited_partitions {
+            _ if backup.is_restoring => "the restore is not complete".to_owned(),
+            0 if own == 0 => "this cluster has no restore point yet".to_owned(),
+            0 => "they are copied, but older restore points list them until they expire".to_owned(),
+            count => format!("copying goes on in {}", counted(count, "partition")),
+        };
+        let _ = writeln!(text, "its source is the restore point {}", source.id);
+        let _ = match backup.needs_source {
+            true => writeln!(text, "keep the source's objects: {reason}"),
+            false => writeln!(text, "it needs no object of its source any more"),
         };
     }
     let mut table = Table::new(["RESTORE POINT", "TIME"]);
@@ -159,10 +164,17 @@ fn backup_text(backup: &v1::DescribeBackupResponse, lists_all: bool) -> String {
     if !backup.points.is_empty() {
         text = text + "\n" + &table.render();
     }
-    text + &topics_text(&backup.topics)
+    text + &topics_text(
+        &backup.topics,
+        if own == 0 {
+            "with the next point"
+        } else {
+            "yes"
+        },
+    )
 }
 
-fn topics_text(topics: &[v1::BackupTopic]) -> String {
+fn topics_text(topics: &[v1::BackupTopic], covered: &str) -> String {
     if topics.is_empty() {
         return String::new();
     }
@@ -174,7 +186,7 @@ fn topics_text(topics: &[v1::BackupTopic]) -> String {
             .map(|it| it.end_offset - it.start_offset)
             .sum();
         let state = match &*topic.incomplete {
-            "" => "yes".to_owned(),
+            "" => covered.to_owned(),
             reason => format!("no: {reason}"),
         };
         table.row([
@@ -190,9 +202,12 @@ fn topics_text(topics: &[v1::BackupTopic]) -> String {
 fn warn_of_gaps(topics: &[v1::BackupTopic]) {
     let incomplete = Vec::from_iter(topics.iter().filter(|it| !it.incomplete.is_empty()));
     if let Some(first) = incomplete.first() {
-        let count = counted(incomplete.len(), "topic");
+        let more = match incomplete.len() - 1 {
+            0 => String::new(),
+            count => format!("; and of {}", counted(count, "other topic")),
+        };
         output::note(format_args!(
-            "warning: the point lacks records of {count}, such as {}: {}",
+            "warning: the point lacks records of {}: {}{more}",
             first.name, first.incomplete
         ));
     }
@@ -212,7 +227,14 @@ fn restored_text(verb: &str, it: &v1::RestoreClusterResponse) -> String {
         point.id,
         counts.join(", ")
     );
-    text += &topics_text(&it.topics);
+    text += &topics_text(
+        &it.topics,
+        if it.problems.is_empty() {
+            "yes"
+        } else {
+            "unless named below"
+        },
+    );
     text.extend(it.notes.iter().map(|it| format!("note: {it}\n")));
     text.extend(it.problems.iter().map(|it| format!("problem: {it}\n")));
     text
@@ -273,7 +295,7 @@ pub async fn drill(args: DrillArgs) -> CommandResult {
     };
     let (mut stop, began) = (signals::stop_or_quit()?, now_ms());
     let mut report = tokio::select! {
-        report = Box::pin(drill::run(options)) => report?,
+        report = Box::pin(drill::run(options)) => report.map_err(drill_error)?,
         signal = stop.wait() => return Err(anyhow::anyhow!("stopped by {signal}").into()),
     };
     if let Some((point, most)) = report.restored.point.as_ref().zip(args.max_age)
@@ -286,6 +308,14 @@ pub async fn drill(args: DrillArgs) -> CommandResult {
     }
     output::print(args.output.output, &report, drill_text)?;
     outcome(&report.restored)
+}
+
+/// A restore point that is missing or corrupt fails the drill.
+fn drill_error(error: anyhow::Error) -> CommandError {
+    match error.downcast_ref().and_then(ClientError::code) {
+        Some(ErrorCode::PolicyViolation) => CommandError::new(Exit::Condition, error),
+        _ => error.into(),
+    }
 }
 
 fn drill_text(it: &Report) -> String {

@@ -77,11 +77,12 @@ impl TopicConfig {
             return Ok(());
         }
         let (total, local) = (self.stated_retention(), self.local_retention());
+        let has_total = self.cleanup.delete || !self.cleanup.compact;
         Err(if !self.is_tiered {
             "remote.storage.enable=false deletes the uploaded records; confirm that with \
              remote.log.delete.on.disable=true, or keep them with remote.log.copy.disable=true"
                 .to_owned()
-        } else if let Some(unit) = local.exceeds(total) {
+        } else if let Some(unit) = local.exceeds(total).filter(|_| has_total) {
             format!("local.retention.{unit} must not be above retention.{unit}")
         } else if let Some(unit) = total.exceeds(local).filter(|_| self.is_copy_disabled) {
             format!(

@@ -124,7 +124,7 @@ pub(crate) fn open(scheme: &str, bucket: &str, access: &Access) -> Result<AnySto
         }
         _ => return Err("the URL must begin with s3://, gs://, az:// or file://".to_owned()),
     };
-    store.map_err(|error| error.to_string())
+    store.map_err(|error| crate::io_error(error).to_string())
 }
 
 /// TLS protects the body, so its SHA-256 is not signed then: that is most of an upload's CPU time.

@@ -4,7 +4,7 @@ use crate::faults::Fault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 59] = [
+const RARE_PATHS: [&str; 61] = [
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",
@@ -29,6 +29,8 @@ const RARE_PATHS: [&str; 59] = [
     "mirror: an offset was copied",
     "tiering disabled",
     "cluster restored",
+    "open transaction aborted by a restore",
+    "log: compacted the objects",
     "restore repeated",
     "store: point deleted",
     "store: page read",

@@ -145,7 +145,7 @@ class Container:
         if binary is None:
             raise LookupError(f"there is no image {self.spec['image']}")
         command = [self.kubelet.bwrap, "--die-with-parent", "--clearenv"]
-        for folder in ["/usr", "/lib", "/lib64", "/bin"]:
+        for folder in ["/usr", "/lib", "/lib64", "/bin", "/etc/ssl/certs"]:
             command += ["--ro-bind", folder, folder]
         command += ["--dev", "/dev", "--proc", "/proc", "--tmpfs", "/tmp",
                     "--ro-bind", str(self.kubelet.hosts), "/etc/hosts",

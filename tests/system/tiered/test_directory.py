@@ -89,8 +89,7 @@ def test_the_largest_timestamp_is_not_that_of_a_trimmed_record(cluster, side):
 
 
 def test_objects_are_compacted_and_a_tombstone_outlasts_its_values(cluster, side):
-    cluster.run("cluster", "alter", "--config=remote.log.upload.interval.ms=0")
-    tiers.create(cluster, "table", cleanup_policy="compact", delete_retention_ms=0, min_cleanable_dirty_ratio=0)
+    tiers.create(cluster, "table", cleanup_policy="compact", delete_retention_ms=0, max_compaction_lag_ms=1)
     producer = side.producer("table", **{"batch.num.messages": 10})
     for turn in "old", "new", "aborted":
         producer.begin_transaction()
@@ -100,15 +99,16 @@ def test_objects_are_compacted_and_a_tombstone_outlasts_its_values(cluster, side
     tiers.await_remote(cluster, "table")
     wait_for("compaction", lambda: side.values("table") == ["new"] * 500)
 
-    alter(cluster, "table", {"local.retention.ms": "1h"})
+    cluster.run("cluster", "alter", "--config=remote.log.upload.interval.ms=0")
+    alter(cluster, "table", {"local.retention.ms": -1})
     side.write("table", [(f"{key:0100}", None) for key in range(499)])
     wait_for("the values to go", lambda: side.values("table", True) == ["new"] + [None] * 499)
+    cluster.run("cluster", "alter", "--delete-config=remote.log.upload.interval.ms")
     alter(cluster, "table", {"local.retention.ms": 0})
     wait_for("the tombstones to go", lambda: side.values("table", True) == ["new"])
     assert consume(cluster, "table", "--read-committed") == ["new"]
     objects = folder(cluster, "table")
     wait_for("few objects", lambda: len(list(objects.iterdir())) <= 8, detail=lambda: list(objects.iterdir()))
-    cluster.run("cluster", "alter", "--delete-config=remote.log.upload.interval.ms")
 
 
 def test_more_partitions_than_the_cache_holds_are_read_together(cluster, side):

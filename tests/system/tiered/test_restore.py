@@ -1,16 +1,14 @@
 """A cluster loses all of its disks, and is restored from the bucket."""
 
-import contextlib
 import json
 import shutil
 import subprocess
-import threading
+import sys
 import time
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
-from confluent_kafka import KafkaException, TopicPartition
 from harness import tiers, wait_for
 from harness.s3 import BUCKET, S3
 from mirror.source import TIMEOUT, Side
@@ -39,28 +37,6 @@ def drill(cluster, *options):
     return subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
 
 
-def work(side, name, acknowledged, stop):
-    """Transaction n writes to every partition of `out` and to `table`, and commits the offset n."""
-    producer, plain = side.producer(name), side.producer()
-    with side.consumer(name) as consumer, contextlib.suppress(KafkaException):
-        while not stop.is_set():
-            number = len(acknowledged) + 1
-            plain.produce("in", f"{name} {number}")
-            if plain.flush(10):
-                return
-            for commits in [False] * (number % 5 == 0) + [True]:
-                value = f"{name} {number if commits else -1}"
-                producer.begin_transaction()
-                producer.produce("table", value, name)
-                for partition in range(PARTITIONS):
-                    producer.produce("out", value, partition=partition)
-                producer.flush(10)
-                producer.send_offsets_to_transaction(
-                    [TopicPartition("in", 0, number)], consumer.consumer_group_metadata(), 10)
-                (producer.commit_transaction if commits else producer.abort_transaction)(10)
-            acknowledged.append(time.time())
-
-
 def audit(side, acknowledged, point):
     out, inputs = side.read("out", True), Counter(side.values("in"))
     table = dict(it.split() for it in side.values("table", True))
@@ -83,39 +59,47 @@ def test_all_disks_are_wiped_under_transactional_load(cluster, directory, seed):
         "default.remote.storage.enable": "true", "remote.restore.point.max.age.ms": MAX_AGE_S * 1000,
         "remote.restore.point.retention.ms": 0, "remote.log.delete.delay.ms": 0, "log.local.retention.ms": 1000,
         "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}))
-    side, stop = Side(cluster.bootstrap), threading.Event()
+    side = Side(cluster.bootstrap)
     for topic, partitions, policy in ("in", 1, "delete"), ("out", PARTITIONS, "delete"), ("table", 1, "compact"):
         side.create(topic, partitions, 3, {"cleanup.policy": policy})
     hanging = side.producer("hanging", **{"transaction.timeout.ms": 600_000})
     hanging.begin_transaction()
     side.write("out", ["hanging 0"], hanging, partition=0)
-    acknowledged, points = {f"worker-{it}": [] for it in range(WORKERS)}, []
+    del hanging
+    names, workers, points = [f"worker-{it}" for it in range(WORKERS)], [], []
+    for name in names:
+        with (directory / name).open("w") as output:
+            command = [sys.executable, Path(__file__).with_name("worker.py"), cluster.bootstrap, name, str(PARTITIONS)]
+            workers.append(cluster.spawn(command, stdout=output))
+
+    def commits():
+        return {name: [float(it) for it in (directory / name).read_text().split()] for name in names}
 
     def has_point_after(moment):
         points[:] = [it["time_ms"] / 1000 for it in report(cluster, "cluster", "backup")["points"]]
         return points and points[-1] > moment
 
-    with ThreadPoolExecutor(WORKERS) as pool, contextlib.ExitStack() as stack:
-        stack.callback(stop.set)
-        workers = [pool.submit(work, side, name, times, stop) for name, times in acknowledged.items()]
-        wait_for("transactions", lambda: all(len(it) > 10 for it in acknowledged.values()))
-        for _ in range(2):
-            moment = time.time()
-            wait_for("a restore point", lambda moment=moment: has_point_after(moment), interval=0.5)
-        assert not any(it.done() for it in workers)
-        wipe(cluster)
-        stop.set()
-        drilled = drill(cluster, "--store", f"s3://{BUCKET}/prefix", "--options-file", directory / "s3.properties")
-        assert drilled.returncode == 0, drilled
-    assert not any(it.exception() for it in workers)
-    del hanging
+    wait_for("transactions", lambda: all(len(it) > 10 for it in commits().values()))
+    for _ in range(2):
+        moment = time.time()
+        wait_for("a restore point", lambda moment=moment: has_point_after(moment), interval=0.5)
+    assert all(it.poll() is None for it in workers)
+    wiped = time.time()
+    wipe(cluster)
+    for worker in workers:
+        worker.kill()
+        worker.wait()
+    acknowledged = commits()
+    drilled = drill(cluster, "--store", f"s3://{BUCKET}/prefix", "--options-file", directory / "s3.properties")
+    assert drilled.returncode == 0, drilled
 
     start_empty(cluster)
     restored, side = report(cluster, "cluster", "restore"), Side(cluster.bootstrap)
     point = restored["point"]["time_ms"] / 1000
     assert point >= points[-1]
     count = audit(side, acknowledged, point)
-    print(f"{count // PARTITIONS} of {sum(map(len, acknowledged.values()))} transactions are restored")
+    print(f"{count // PARTITIONS} of {sum(map(len, acknowledged.values()))} transactions are restored, "
+          f"up to {wiped - point:.1f} s before the loss")
     producer = side.producer("worker-0")
     producer.begin_transaction()
     [ends] = [it["partitions"] for it in restored["topics"] if it["name"] == "out"]
@@ -138,6 +122,7 @@ def test_a_deleted_topic_returns_with_users_and_acls_and_outlives_its_source(clu
     cluster.run("user", "add", "billing", input="an-example")
     cluster.run("acl", "add", "--allow", "User:billing", "--operation", "read", "--topic", "orders")
     tiers.create(cluster, "orders")
+    tiers.create(cluster, "brief", retention_ms=1)
     cluster.run("topic", "create", "local")
     cluster.produce("orders", ["first"])
     early, expected = report(cluster, "cluster", "backup", "--now"), access()
@@ -154,15 +139,22 @@ def test_a_deleted_topic_returns_with_users_and_acls_and_outlives_its_source(clu
     failed = drill(cluster, *options, "--read-timeout", "3s")
     assert failed.returncode == 3 and f"{segment.name} is corrupt" in failed.stdout, failed
     segment.write_bytes(before[segment])
+    point = objects / f"restore-points/{early['id']}.point"
+    point.write_bytes(before[point][:-1])
+    assert drill(cluster, *options).returncode == 3
+    point.write_bytes(before[point])
 
     start_empty(cluster)
-    assert [it["name"] for it in report(cluster, "cluster", "restore", "--dry-run")["topics"]] == ["local"]
-    restored = report(cluster, "cluster", "restore", "--before", early["time_ms"])
+    assert [it["name"] for it in report(cluster, "cluster", "restore", "--dry-run")["topics"]] == ["brief", "local"]
+    shown = cluster.run("cluster", "backup").partition(early["id"])[2].split()[0]
+    restored = report(cluster, "cluster", "restore", "--before", shown)
+    assert "the retention.ms of brief" in restored["notes"][0]
     assert restored["point"] == early and report(cluster, "cluster", "restore") == restored
     assert access() == expected and "7 partitions" in cluster.run("topic", "create", "new")
     assert f"the restore from {early['id']} is complete" in cluster.run("metadata", "history")
     cluster.produce("orders", ["second"])
-    wait_for("the copy", lambda: report(cluster, "cluster", "backup")["inherited_partitions"] == 0)
+    wait_for("the copy", lambda: not report(cluster, "cluster", "backup")["needs_source"])
+    assert "has 1 restore point" in cluster.run("cluster", "backup")
     later = report(cluster, "cluster", "backup", "--now")
     wipe(cluster)
     assert before.items() <= files().items()

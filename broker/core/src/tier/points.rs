@@ -64,7 +64,7 @@ pub fn choose_point(
     let missing = match (clusters.len(), early.max_by_key(|it| it.time)) {
         (1, Some(point)) => return Ok(*point),
         (1, None) => "that is so old".to_owned(),
-        (0, _) if from.is_empty() => "of another cluster; check its URL".to_owned(),
+        (0, _) if from.is_empty() => "to restore from; check its URL".to_owned(),
         (0, _) => format!("of '{from}'"),
         _ => {
             let clusters = Vec::from_iter(clusters).join(", ");

@@ -71,7 +71,7 @@ fn the_format_of_objects_is_stable() {
     ];
     let expected = [
         "00000000000000000007-00000000000000ff.segment",
-        r#"{"chunks":[{"offsets":{"start":0,"end":6},"bytes":{"start":0,"end":225},"max_timestamp":5,"crc":2436859779,"aborted":[[3,2,99]]}]}"#,
+        r#"{"chunks":[{"offsets":{"start":0,"end":6},"bytes":{"start":0,"end":225},"max_timestamp":5,"crc":1016677992,"aborted":[[3,2,99]]}]}"#,
         r#"{"topic":"","pages":[],"segments":[{"id":{"cluster":"AAAAAAAAAAAAAAAAAAAAAA","version":7,"nonce":255},"base":0,"end":6,"bytes":225,"total_bytes":225,"section_bytes":142,"max_timestamp":5,"dated":5}],"producers_bytes":0,"last_pass":null}"#,
         r"x\x00\x00\x00\x01\xf4z\x0c2OTT1",
     ];

@@ -76,7 +76,9 @@ pub(super) async fn describe(
         cluster_id: it.cluster.to_string(),
         points: it.points.into_iter().map(point_wire).collect(),
         topics: it.topics.iter().map(topic_wire).collect(),
-        restored_from: it.restored_from.map(point_wire),
+        restored_from: it.restore.map(|it| point_wire(it.source)),
+        needs_source: it.needs_source,
+        is_restoring: it.restore.is_some_and(|it| !it.is_complete),
         inherited_partitions: count(it.inherited_partitions),
     })
 }

@@ -12,9 +12,9 @@ use ottla_access::{Operation, Resource};
 use ottla_broker_core::tier::point_age;
 use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_model::admin::AdminRequest;
-use ottla_model::backup::{PointId, RESTORING};
+use ottla_model::backup::{PointId, RESTORING, Restore};
 use ottla_model::error::ApiError;
-use ottla_model::tier::{Tier, TierChange};
+use ottla_model::tier::TierChange;
 use ottla_model::units::show_duration;
 use ottla_model::{ClusterId, ErrorCode, Offset};
 use tokio::time::Instant;
@@ -89,7 +89,8 @@ pub struct Described {
     pub cluster: ClusterId,
     pub points: Vec<PointId>,
     pub topics: Vec<StoredTopic>,
-    pub restored_from: Option<PointId>,
+    pub restore: Option<Restore>,
+    pub needs_source: bool,
     pub inherited_partitions: usize,
 }
 
@@ -111,20 +112,29 @@ pub async fn describe(broker: &Broker, caller: &Caller) -> Result<Described, Api
         )
     });
     // Partitions inherit only at the restore, so no later state needs more than the oldest.
-    let mut tiers = image.tiers.clone();
-    if let Some((restore, kept)) = image.backup.restore.zip(image.backup.kept)
-        && restore.is_complete
-    {
-        tiers.extend(tiering.get_point(kept.oldest).await?.image.tiers);
+    let mut needs_source = image.backup.restore.is_some();
+    if let Some(kept) = image.backup.kept.filter(|_| needs_source) {
+        let oldest = tiering.get_point(kept.oldest).await;
+        needs_source = !oldest.is_ok_and(|it| is_independent(&it.image));
     }
-    let inherits = |it: &Tier| it.manifest.is_some_and(|it| it.is_inherited);
     Ok(Described {
         cluster: tiering.bucket.cluster(),
         points,
         topics,
-        restored_from: image.backup.restore.map(|it| it.source),
-        inherited_partitions: tiers.values().filter(|it| inherits(it)).count(),
+        restore: image.backup.restore,
+        needs_source,
+        inherited_partitions: inherited_partitions(&image),
     })
+}
+
+fn inherited_partitions(image: &MetadataImage) -> usize {
+    let manifests = image.tiers.values().filter_map(|it| it.manifest);
+    manifests.filter(|it| it.is_inherited).count()
+}
+
+/// Whether the cluster is restored, and has copied its source's objects.
+fn is_independent(image: &MetadataImage) -> bool {
+    image.backup.restore.is_some_and(|it| it.is_complete) && inherited_partitions(image) == 0
 }
 
 /// The age of the newest restore point, or for how long there should have been one, and its limit.

@@ -16,7 +16,7 @@ use ottla_model::error::ApiError;
 use ottla_shell::env;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{age, capture, commit, makes_points, refusal, tiering};
+use super::{age, capture, commit, is_independent, makes_points, refusal, tiering};
 use crate::base::Caller;
 use crate::cluster::peers::Peer;
 use crate::service::Broker;
@@ -38,9 +38,13 @@ pub async fn run(broker: Arc<Broker>) {
         sleep(pause).await;
         let _turn = tiering.making_point.lock().await;
         let due = age(&broker, tiering);
+        let releases_source = || {
+            let image = broker.image.current();
+            image.backup.kept.is_none() && is_independent(&image)
+        };
         let result = match due {
             _ if !makes_points(&broker) => Ok(()),
-            Some((age, limit)) if age < limit / 2 => Ok(()),
+            Some((age, limit)) if age < limit / 2 && !releases_source() => Ok(()),
             Some((_, limit)) => {
                 let made = timeout(
                     limit.max(ATTEMPT_TIMEOUT_MIN),

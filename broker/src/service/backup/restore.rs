@@ -106,6 +106,20 @@ async fn read(broker: &Broker, request: &Request) -> Result<Plan, ApiError> {
     let point =
         point.map_err(|it| refusal(format!("{}; --before takes an earlier point", it.message)))?;
     let mut plan = Plan::new(point, &image);
+    let age_ms = broker.clock.wall().0.saturating_sub(id.time.0);
+    let tiered = plan
+        .topics
+        .iter()
+        .map(|it| &it.topic)
+        .filter(|it| it.config.is_tiered);
+    let expired = tiered.filter(|it| it.config.retention().ms.is_some_and(|ms| ms < age_ms));
+    plan.notes.extend(expired.map(|it| {
+        format!(
+            "the point is older than the retention.ms of {}: its records are deleted at once, \
+             unless the brokers have tiered_storage.read_only",
+            it.name
+        )
+    }));
     let partitions = Vec::from_iter(plan.topics.iter().flat_map(|it| it.partitions.clone()));
     let checks =
         stream::iter(partitions).map(|it| async move { (it.id, tiering.check_manifest(it).await) });
@@ -228,21 +242,32 @@ impl Plan {
     ) -> Result<Vec<Vec<AdminRequest>>, ApiError> {
         let brokers = here.brokers.len();
         let requests = self.topics.iter().map(|StoredTopic { topic, partitions }| {
-            let factor = topic.iter().map(|(_, it)| it.replica_count()).max().unwrap_or(1);
+            let factor = topic
+                .iter()
+                .map(|(_, it)| it.replica_count())
+                .max()
+                .unwrap_or(1);
             let factor = factor.min(factor_max.unwrap_or(factor));
             if factor > brokers {
                 return Err(refusal(format!(
-                    "topic {} needs {factor} brokers, and this cluster has {brokers}; start more, or \
-                     use --max-replication-factor", topic.name)));
+                    "topic {} needs {factor} brokers, and this cluster has {brokers}; start more, \
+                     or use --max-replication-factor",
+                    topic.name
+                )));
             }
-            let restored = partitions.chunks(CHANGES_PER_REQUEST).map(|it| RestoredTopic {
-                id: topic.id,
-                name: topic.name.clone(),
-                configs: pairs(&topic.configs),
-                replication_factor: factor,
-                partitions: it.to_vec(),
-            });
-            Ok(restored.map(BackupRequest::RestoreTopic).map(AdminRequest::Backup).collect())
+            let restored = partitions
+                .chunks(CHANGES_PER_REQUEST)
+                .map(|it| RestoredTopic {
+                    id: topic.id,
+                    name: topic.name.clone(),
+                    configs: pairs(&topic.configs),
+                    replication_factor: factor,
+                    partitions: it.to_vec(),
+                });
+            Ok(restored
+                .map(BackupRequest::RestoreTopic)
+                .map(AdminRequest::Backup)
+                .collect())
         });
         requests.collect()
     }

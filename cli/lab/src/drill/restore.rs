@@ -65,7 +65,9 @@ pub async fn run(options: Options) -> anyhow::Result<Report> {
     };
     let report = tokio::select! {
         report = check(config, options) => report,
-        ended = cluster.wait_ended() => Err(anyhow::anyhow!("the scratch node ended ({})", ended.reason)),
+        ended = cluster.wait_ended() => {
+            Err(anyhow::anyhow!("the scratch node ended ({})", ended.reason))
+        }
     };
     cluster.stop().await;
     report

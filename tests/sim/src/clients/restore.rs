@@ -64,7 +64,7 @@ async fn is_independent(client: &Client) -> heal::Check {
     .await
     .map(|it| it.map(tonic::Response::into_inner))
     {
-        Ok(Ok(it)) if it.inherited_partitions == 0 && it.restored_from.is_some() => Ok(()),
+        Ok(Ok(it)) if !it.needs_source && it.restored_from.is_some() => Ok(()),
         other => Err(format!("the source's objects are still needed: {other:?}")),
     }
 }
@@ -110,7 +110,8 @@ pub async fn check(mut client: Client) {
     } else {
         point.time.0.cast_unsigned() - os::EPOCH_MS
     };
-    if dice::percent(50) {
+    // Without a tiered topic, no point of its own replaces the source's.
+    if !ends.is_empty() && dice::percent(50) {
         until(async || is_independent(&client).await).await;
         let is_of_source = |key: &String| key.contains(&point.cluster.to_string());
         let state = &mut *store::state();
