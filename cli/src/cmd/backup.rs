@@ -79,10 +79,10 @@ pub struct DrillArgs {
     instance_metadata: bool,
     #[command(flatten)]
     point: PointArgs,
-    /// Fail if the restore point is older, such as 30m
+    /// Fail if the restore point is older, such as 30m; a bare number means seconds
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     max_age: Option<Duration>,
-    /// Fail if reading a topic makes no progress for so long
+    /// Fail if reading a topic makes no progress for so long; a bare number means seconds
     #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = duration::parse)]
     read_timeout: Duration,
     #[command(flatten)]
