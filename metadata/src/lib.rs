@@ -6,6 +6,7 @@ pub mod batch;
 pub mod delta;
 pub mod image;
 pub mod record;
+pub mod restore;
 pub mod snapshot;
 
 #[cfg(test)]

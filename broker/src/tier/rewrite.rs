@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use ottla_broker_core::tier::{
-    Chunk, Dirty, Entry, Kind, LastPass, Manifest, Rewriter, chunk_bytes,
+    Chunk, Dirty, Entry, Kind, LastPass, Manifest, Rewriter, can_merge, chunk_bytes,
 };
 use ottla_log::{Cleaner, Compacted, Fate};
 use ottla_model::batch::each_batch;
@@ -27,8 +27,6 @@ use crate::base::blocking::read_blocking;
 /// Each has a table of keys and an object in memory.
 pub const REWRITES_MAX: usize = 2;
 const DOWNLOADS_AT_ONCE: usize = 4;
-/// The most segments that become one, so that uploads do not wait long for their turn.
-const MERGED_MAX: usize = 32;
 /// A pass is given up after so many failures in a row.
 const ATTEMPTS: u32 = 5;
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
@@ -249,14 +247,10 @@ impl Round<'_> {
         let (mut next, mut new) = (segments.try_next().await?, Vec::new());
         while let Some(first) = next.filter(|_| new.is_empty() || began.elapsed() < COMMIT_INTERVAL)
         {
-            let (mut group, most) = (vec![first], pass.cleaner.as_ref().map_or(1, |_| MERGED_MAX));
-            let fits = |it: &Entry| {
-                it.total_bytes - first.total_bytes + first.bytes
-                    <= self.led.plan.object_bytes as u64
-            };
+            let (mut group, size) = (vec![first], self.led.plan.object_bytes);
             loop {
                 next = segments.try_next().await?;
-                match next.filter(|it| fits(it) && group.len() < most) {
+                match next.filter(|it| pass.cleaner.is_some() && can_merge(&group, it, size)) {
                     Some(segment) => group.push(segment),
                     None => break,
                 }

@@ -5,6 +5,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use ottla_broker_core::tier::Sharing;
 use ottla_model::NodeId;
 use ottla_model::error::ApiError;
 use tokio::time::{Instant, sleep};
@@ -44,17 +45,9 @@ impl Tiering {
     async fn compare_markers(&self, local: NodeId) -> Result<(), ApiError> {
         let (found, image) = (self.bucket.markers().await?, self.image.current());
         let active = image.brokers.values().filter(|it| !it.fenced);
-        let others: Vec<_> = active
-            .map(|it| it.broker)
-            .filter(|it| *it != local)
-            .collect();
-        let missing = Vec::from_iter(
-            others
-                .iter()
-                .filter(|it| !found.contains(it))
-                .map(|it| it.0),
-        );
-        let is_shared = 2 * missing.len() <= others.len();
+        let others = active.map(|it| it.broker).filter(|it| *it != local);
+        let Sharing { missing, is_shared } = Sharing::of(others, |it| found.contains(it));
+        let missing = Vec::from_iter(missing.iter().map(|it| it.0));
         self.is_shared.store(is_shared, Relaxed);
         if !found.contains(&local) {
             self.bucket.put_marker(local).await?;

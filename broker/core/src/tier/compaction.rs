@@ -12,6 +12,15 @@ use serde::{Deserialize, Serialize};
 use super::{Entry, SegmentBuilder};
 use crate::producers::Aborted;
 
+/// The most segments that become one, so that uploads do not wait long for their turn.
+const MERGED_MAX: usize = 32;
+
+/// Whether compaction makes one object of the neighbours in `group` and `next`, which follows them.
+pub fn can_merge(group: &[Entry], next: &Entry, object_bytes: usize) -> bool {
+    let bytes = group.iter().chain([next]).map(|it| it.bytes).sum::<u64>();
+    group.len() < MERGED_MAX && bytes <= object_bytes as u64
+}
+
 /// The last complete pass over a partition's objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastPass {

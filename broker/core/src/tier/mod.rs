@@ -12,9 +12,9 @@ mod segment;
 mod tests;
 
 pub use cache::{ChunkCache, ChunkKey, Lookup, Need, Reserved, chunk_key};
-pub use compaction::{Dirty, LastPass, Rewriter};
+pub use compaction::{Dirty, LastPass, Rewriter, can_merge};
 pub use manifest::{Entry, Manifest};
 pub use object::{Corruption, Kind, decode, encode, is_garbage, parse_key, seal, unseal};
-pub use plan::{Backlog, Growth, UploadPlan, upload_limit};
+pub use plan::{Backlog, Growth, Sharing, UploadPlan, upload_limit};
 pub use points::{Cut, choose_point, point_age, retained_points};
 pub use segment::{CHUNK_BYTES, Chunk, ChunkEntry, Index, Segment, SegmentBuilder, chunk_bytes};

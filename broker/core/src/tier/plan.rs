@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use ottla_model::config::{Retention, TopicConfig};
-use ottla_model::{Instant, Offset};
+use ottla_model::{Instant, NodeId, Offset};
 
 /// The time over which the growth of a backlog is averaged.
 const GROWTH_WINDOW: Duration = Duration::from_secs(300);
@@ -72,6 +72,28 @@ pub fn upload_limit(
         _ if config.is_copy_disabled => Offset::ZERO,
         Some(delay) if !is_full => expired(delay, stable),
         _ => stable,
+    }
+}
+
+/// Whether a broker has the same object store as the other active brokers.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Sharing {
+    /// Those whose marker is not in its store.
+    pub missing: Vec<NodeId>,
+    /// It uploads only if these are at most half of the others.
+    pub is_shared: bool,
+}
+
+impl Sharing {
+    pub fn of(
+        others: impl Iterator<Item = NodeId>,
+        has_marker: impl Fn(&NodeId) -> bool,
+    ) -> Sharing {
+        let (found, missing): (Vec<_>, Vec<_>) = others.partition(has_marker);
+        Sharing {
+            is_shared: missing.len() <= found.len(),
+            missing,
+        }
     }
 }
 

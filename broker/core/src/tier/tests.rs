@@ -327,3 +327,22 @@ fn a_restore_never_guesses_between_clusters() {
         Some(point(1, 10))
     );
 }
+
+#[test]
+fn a_broker_uploads_while_it_finds_the_markers_of_half_of_the_others() {
+    let sharing =
+        |others, found| Sharing::of((1..=others).map(ottla_model::NodeId), |it| it.0 <= found);
+    let shared = [(0, 0), (1, 0), (2, 1), (3, 1), (3, 2)]
+        .map(|(others, found)| sharing(others, found).is_shared);
+    assert_eq!(shared, [true, false, true, false, true]);
+    assert_eq!(sharing(3, 2).missing, [ottla_model::NodeId(3)]);
+}
+
+#[test]
+fn merged_objects_are_bounded_in_size_and_in_number() {
+    let (entry, _) = segment(0);
+    let size = 2 * entry.bytes as usize;
+    assert!(can_merge(&[entry], &entry, size));
+    assert!(!can_merge(&[entry], &entry, size - 1));
+    assert!(!can_merge(&[entry; 32], &entry, usize::MAX));
+}

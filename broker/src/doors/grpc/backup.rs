@@ -1,5 +1,6 @@
 //! The calls about restore points, of clients and of other brokers.
 
+use ottla_metadata::restore::StoredTopic;
 use ottla_model::backup::PointId;
 use ottla_model::error::ApiError;
 use ottla_model::{MetadataOffset, TimestampMs};
@@ -12,7 +13,7 @@ use super::admin::deadline;
 use super::call::caller;
 use super::mirrors::count;
 use crate::base::Listener;
-use crate::service::backup::{self, StoredTopic, capture, points, restore};
+use crate::service::backup::{self, capture, points, restore};
 use crate::service::{Broker, BrokerCell};
 
 type Create = Request<v1::CreateRestorePointRequest>;

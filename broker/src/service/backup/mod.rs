@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use ottla_access::{Operation, Resource};
 use ottla_broker_core::tier::point_age;
-use ottla_metadata::{MetadataImage, TopicImage};
+use ottla_metadata::MetadataImage;
+use ottla_metadata::restore::{StoredTopic, stored_topics};
 use ottla_model::admin::AdminRequest;
 use ottla_model::backup::{PointId, RESTORING, Restore};
 use ottla_model::error::ApiError;
-use ottla_model::tier::TierChange;
 use ottla_model::units::show_duration;
-use ottla_model::{ClusterId, ErrorCode, Offset};
+use ottla_model::{ClusterId, ErrorCode};
 use tokio::time::Instant;
 
 use super::Broker;
@@ -52,37 +52,6 @@ async fn commit(
         request,
     );
     Box::pin(decided).await.map(drop).map_err(|it| it.error)
-}
-
-/// What the object store has of a topic.
-pub struct StoredTopic {
-    pub topic: TopicImage,
-    pub partitions: Vec<TierChange>,
-}
-
-fn stored_topics(image: &MetadataImage) -> Vec<StoredTopic> {
-    let stored = image
-        .topics
-        .iter()
-        .filter(|it| !it.name.is_internal())
-        .map(|topic| {
-            let partitions = topic.iter().map(|(id, partition)| {
-                let tier = image.tiers.get(&id);
-                TierChange {
-                    id,
-                    leader_epoch: partition.leader_epoch,
-                    start: tier.map_or(Offset::ZERO, |it| it.start),
-                    upload: tier.and_then(|it| Some((it.manifest?, it.end))),
-                }
-            });
-            StoredTopic {
-                partitions: partitions.collect(),
-                topic: topic.clone(),
-            }
-        });
-    let mut stored = Vec::from_iter(stored);
-    stored.sort_by(|a, b| a.topic.name.cmp(&b.topic.name));
-    stored
 }
 
 pub struct Described {
