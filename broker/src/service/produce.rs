@@ -7,6 +7,7 @@ use bytes::Bytes;
 use ottla_access::{LimitKey, Operation};
 use ottla_broker_core::partition::{Acks, ProduceAck};
 use ottla_metadata::MetadataImage;
+use ottla_model::backup::RESTORING;
 use ottla_model::batch::BatchHeader;
 use ottla_model::config::TopicConfig;
 use ottla_model::error::ApiError;
@@ -282,14 +283,19 @@ fn find(
         let message = "clients cannot write to an internal topic";
         return Err(ApiError::new(ErrorCode::InvalidTopic, message).into());
     }
+    // A topic may lack partitions yet, and whoever takes another point wipes the cluster.
+    if image.backup.is_restoring() {
+        return Err(ApiError::new(ErrorCode::NotEnoughReplicas, RESTORING).into());
+    }
     Ok((replica, Arc::clone(&topic.config)))
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_model::backup::{PointId, Restore};
     use ottla_model::batch::{BatchBuilder, NewRecord};
     use ottla_model::compression::Compression;
-    use ottla_model::{PartitionIndex, TimestampMs};
+    use ottla_model::{ClusterId, MetadataOffset, PartitionIndex, ProducerId, TimestampMs};
 
     use super::super::lookup::TopicRef;
     use super::*;
@@ -334,5 +340,32 @@ mod tests {
         assert_eq!(refused.error.code, ErrorCode::InvalidTimestamp);
         let indexes: Vec<i32> = refused.records.iter().map(|record| record.index).collect();
         assert_eq!(indexes, [1]);
+    }
+
+    #[tokio::test]
+    async fn nothing_is_written_until_a_restore_is_complete() {
+        let lone = LoneBroker::start().await;
+        let at = PartitionRef {
+            topic: TopicRef::Name("t"),
+            partition: PartitionIndex(0),
+        };
+        let refusal = |is_complete| {
+            let mut image = MetadataImage::clone(&lone.broker.image.current());
+            let source = PointId {
+                cluster: ClusterId::ZERO,
+                offset: MetadataOffset(1),
+                time: TimestampMs(1),
+            };
+            image.backup.restore = Some(Restore {
+                source,
+                first_producer_id: ProducerId(1),
+                is_complete,
+            });
+            find(&lone.broker, &caller(), &image, at)
+                .err()
+                .map(|it| it.error.code)
+        };
+        assert!(refusal(false).is_some_and(ErrorCode::is_retriable));
+        assert_eq!(refusal(true), None);
     }
 }
