@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 import time
+import tomllib
 from collections import Counter
 from pathlib import Path
 
@@ -164,3 +165,26 @@ def test_a_deleted_topic_returns_with_users_and_acls_and_outlives_its_source(clu
     assert "several clusters" in cluster.attempt("cluster", "restore").stderr
     cluster.run("cluster", "restore", "--from", later["cluster_id"])
     assert cluster.run("consume", "orders", "--from-beginning", "--until-end").split() == ["first", "second"]
+
+
+@pytest.mark.shape("--nodes", "1", "--secure")
+def test_two_acls_suffice_to_restore_a_cluster(cluster, directory, monkeypatch):
+    tiers.create(cluster, "orders")
+    cluster.produce("orders", ["first"])
+    cluster.run("cluster", "backup", "--now")
+    wipe(cluster)
+    start_empty(cluster)
+    cluster.run("user", "add", "operator", input="an-example")
+    admin = Path(cluster.client_config)
+    ca = admin.parent / tomllib.loads(admin.read_text())["authorities"]
+    config = directory / "operator.toml"
+    config.write_text(f'authorities = "{ca}"\nuser = "operator"\n')
+    monkeypatch.setenv("OTTLA_PASSWORD", "an-example")
+    command = [cluster.ottla, "cluster", "restore", "--bootstrap", cluster.bootstrap, "--client-config", config]
+    for operation in "alter", "alter-configs":
+        refused = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+        assert refused.returncode != 0 and "User:operator may not" in refused.stderr, refused
+        assert not report(cluster, "topic", "list")
+        cluster.run("acl", "add", "--allow", "User:operator", "--operation", operation, "--cluster")
+    subprocess.run(command, timeout=TIMEOUT, check=True)
+    assert cluster.run("consume", "orders", "--from-beginning", "--until-end") == "first\n"

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from confluent_kafka import TopicPartition
-from harness import tiers, wait_for
+from harness import run, tiers, wait_for
 from harness.s3 import FAULTS, S3, install
 from mirror.source import TIMEOUT, Side
 
@@ -142,3 +142,37 @@ def test_a_store_with_a_private_ca(cluster, directory, monkeypatch):
         cluster.produce("t", ["x"])
         tiers.await_remote(cluster, "t")
         assert cluster.run("consume", "t", "--from-beginning", "--until-end") == "x\n"
+
+
+@pytest.fixture
+def small_disk(directory):
+    disk = directory / "disk"
+    disk.mkdir()
+    run("mount", "-t", "tmpfs", "-o", "size=400m", "tmpfs", disk)
+    yield disk
+    run("umount", disk)
+
+
+def test_a_disk_that_fills_during_an_outage_is_freed_after_it(small_disk, start_cluster, directory):
+    """The topic's settings alone would keep every record on the disk."""
+    cluster = start_cluster("--nodes", "1", data_dir=small_disk)
+    with S3(directory) as s3:
+        s3.start().attach(cluster)
+        tiers.create(cluster, "t", local_retention_ms=-2, segment_bytes=1 << 20)
+        s3.failing, written = 1, []
+        producer = Side(cluster.bootstrap).producer(**{
+            "on_delivery": lambda error, it: written.append(error or it.offset()), "message.timeout.ms": 0})
+
+        def is_full():
+            for number in range(len(written) + len(producer), len(written) + 500):
+                producer.produce("t", value(number), partition=0)
+            producer.flush(0.5)
+            return "out of room" in cluster.attempt("cluster", "health").stdout
+
+        wait_for("a full disk", is_full)
+        assert tiers.offsets(cluster, "t", "earliest-local") == [0]
+        s3.failing = 0
+        assert producer.flush(TIMEOUT) == 0
+        wait_for("free space", lambda: tiers.offsets(cluster, "t", "earliest-local") > [0])
+        assert written == list(range(len(written)))
+        assert [it[4] for it in Side(cluster.bootstrap).read("t")] == [value(it) for it in written]
