@@ -7,13 +7,17 @@ import argparse
 import json
 import os
 import shutil
+import statistics
 import time
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor, wait
+from typing import TypeVar
 
 import machine
 from harness import Cluster, running_cluster, tiers, wait_for
 from harness.s3 import S3, request
 
+T = TypeVar("T")
 PARTITIONS = 4
 MIB = 1 << 20
 LOCAL_BYTES, SEGMENT_BYTES = 96 * MIB, 32 * MIB
@@ -26,8 +30,14 @@ def cpu_seconds(cluster: Cluster) -> float:
     return float(sum(machine.cpu_seconds(it["pid"]) for it in cluster.nodes))
 
 
-def memory(cluster: Cluster) -> str:
-    return f"{max(machine.resident_mib(it['pid']) for it in cluster.nodes):.0f} MiB in the largest node"
+def with_memory(cluster: Cluster, work: Callable[[], T]) -> tuple[T, str]:
+    """The result, and the resident memory of the largest node meanwhile, which is sampled every 100 ms."""
+    samples = []
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(work)
+        while wait([running], 0.1).not_done:
+            samples.append(max(machine.resident_mib(it["pid"]) for it in cluster.nodes))
+    return running.result(), f"largest node: {statistics.median(samples):.0f} MiB (median), {max(samples):.0f} (peak)"
 
 
 def await_uploads(cluster: Cluster) -> None:
@@ -38,11 +48,14 @@ def produce(cluster: Cluster, s3: S3, topic: str, gigabytes: float) -> str:
     """CPU time counts until all is uploaded."""
     os.sync()
     before = cpu_seconds(cluster), machine.cpu_seconds(s3.process.pid)
-    report = json.loads(cluster.run("bench", "produce", topic, "--records", int(gigabytes * 1e9 / 1024), "-o", "json"))
+    records = int(gigabytes * 1e9 / 1024)
+    output, memory = with_memory(
+        cluster, lambda: cluster.run("bench", "produce", topic, "--records", records, "-o", "json"))
+    report = json.loads(output)
     await_uploads(cluster)
     nodes, store = cpu_seconds(cluster) - before[0], machine.cpu_seconds(s3.process.pid) - before[1]
     return (f"{report['acknowledged']['mb_per_second']:.0f} MB/s; CPU s/GB: {nodes / gigabytes:.1f} in the nodes, "
-            f"{store / gigabytes:.1f} in the store; {memory(cluster)}")
+            f"{store / gigabytes:.1f} in the store; {memory}")
 
 
 def plain_gets(s3: S3) -> float:
@@ -91,8 +104,9 @@ def measure(cluster: Cluster, s3: S3, gigabytes: float) -> None:
     tiers.await_remote(cluster, "tiered")
     s3.attach(cluster)
     first = timed(cluster, "consume", "tiered", "--from-beginning", "-p", "0", "-n", "1", "-f", "%o")
-    rate = gigabytes * 1e3 / timed(cluster, "bench", "consume", "tiered")
-    print(f"  first record after {first * 1e3:.0f} ms; cold read {rate:.0f} MB/s, {memory(cluster)}; "
+    seconds, memory = with_memory(cluster, lambda: timed(cluster, "bench", "consume", "tiered"))
+    rate = gigabytes * 1e3 / seconds
+    print(f"  first record after {first * 1e3:.0f} ms; cold read {rate:.0f} MB/s, {memory}; "
           f"plain GETs {plain_gets(s3):.0f} MB/s", flush=True)
     delete(cluster, s3)
 
