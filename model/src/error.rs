@@ -171,7 +171,17 @@ error_codes! {
     StaleMemberEpoch = 113, "STALE_MEMBER_EPOCH", Definite, false;
     /// The transaction can only be aborted.
     TransactionAbortable = 120, "TRANSACTION_ABORTABLE", Definite, false;
+    /// The member of a share group does not hold the record.
+    InvalidRecordState = 121, "INVALID_RECORD_STATE", Definite, false;
+    ShareSessionNotFound = 122, "SHARE_SESSION_NOT_FOUND", Definite, true;
+    InvalidShareSessionEpoch = 123, "INVALID_SHARE_SESSION_EPOCH", Definite, true;
+    /// The share group's offsets were altered or deleted since the leader read them.
+    FencedStateEpoch = 124, "FENCED_STATE_EPOCH", Definite, false;
     InvalidRegularExpression = 128, "INVALID_REGULAR_EXPRESSION", Definite, false;
+    StreamsInvalidTopology = 130, "STREAMS_INVALID_TOPOLOGY", Definite, false;
+    StreamsInvalidTopologyEpoch = 131, "STREAMS_INVALID_TOPOLOGY_EPOCH", Definite, false;
+    StreamsTopologyFenced = 132, "STREAMS_TOPOLOGY_FENCED", Definite, false;
+    ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", Definite, true;
     /// No majority of the controllers answers, so the metadata cannot change. Ottla's own code,
     /// outside Kafka's range.
     NoControllerQuorum = 1001, "NO_CONTROLLER_QUORUM", Indefinite, true;

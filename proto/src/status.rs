@@ -47,6 +47,7 @@ pub fn grpc_code(code: ErrorCode) -> Code {
         | E::DuplicateResource
         | E::UnacceptableCredential
         | E::InvalidTransactionTimeout
+        | E::StreamsInvalidTopology
         | E::InvalidRegularExpression => Code::InvalidArgument,
         E::UnknownTopicOrPartition
         | E::UnknownTopicId
@@ -65,9 +66,10 @@ pub fn grpc_code(code: ErrorCode) -> Code {
         E::SaslAuthenticationFailed => Code::Unauthenticated,
         E::UnsupportedVersion => Code::Unimplemented,
         E::RequestTimedOut => Code::DeadlineExceeded,
-        E::ThrottlingQuotaExceeded | E::DiskFull | E::GroupMaxSizeReached => {
-            Code::ResourceExhausted
-        }
+        E::ThrottlingQuotaExceeded
+        | E::DiskFull
+        | E::GroupMaxSizeReached
+        | E::ShareSessionLimitReached => Code::ResourceExhausted,
         E::InvalidUpdateVersion | E::TransactionAbortable => Code::Aborted,
         E::LeaderNotAvailable
         | E::NetworkException
@@ -112,6 +114,12 @@ pub fn grpc_code(code: ErrorCode) -> Code {
         | E::InvalidTxnState
         | E::InvalidProducerIdMapping
         | E::ProducerFenced
+        | E::InvalidRecordState
+        | E::ShareSessionNotFound
+        | E::InvalidShareSessionEpoch
+        | E::FencedStateEpoch
+        | E::StreamsInvalidTopologyEpoch
+        | E::StreamsTopologyFenced
         | E::StaleMemberEpoch => Code::FailedPrecondition,
     }
 }
