@@ -236,6 +236,8 @@ pub struct MirrorReport {
 pub struct MirroredGroup {
     pub group: String,
     pub offsets: Vec<(TopicIdPartition, Offset, String)>,
+    /// They are the start offsets of a share group. Only restore points have those.
+    pub is_share: bool,
 }
 
 /// The last transaction of a transactional id, which the source has committed.

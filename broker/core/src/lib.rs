@@ -10,6 +10,7 @@ pub mod leader_epochs;
 pub mod mirror;
 pub mod partition;
 pub mod producers;
+pub mod share;
 pub mod tier;
 pub mod timeseries;
 pub mod transactions;

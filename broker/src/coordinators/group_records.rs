@@ -13,6 +13,8 @@ use ottla_kafka::group_records::{
 use ottla_kafka::{Id, Nullable, Text};
 use ottla_model::{TimestampMs, TopicId};
 
+use super::share_records;
+
 #[cfg(test)]
 mod tests;
 
@@ -51,23 +53,23 @@ pub fn before_level_3(mut record: Record) -> Option<Record> {
     Some(record)
 }
 
-fn text(name: &Name) -> Text {
+pub(super) fn text(name: &Name) -> Text {
     Text::from(&**name)
 }
 
-fn name(text: &Text) -> Name {
+pub(super) fn name(text: &Text) -> Name {
     Name::from(&**text)
 }
 
-fn texts(name: Option<&Name>) -> Option<Text> {
+pub(super) fn texts(name: Option<&Name>) -> Option<Text> {
     name.map(text)
 }
 
-fn names(text: Option<&Text>) -> Option<Name> {
+pub(super) fn names(text: Option<&Text>) -> Option<Name> {
     text.map(name)
 }
 
-fn recorded(partitions: &Partitions) -> Vec<RecordedPartitions> {
+pub(super) fn recorded(partitions: &Partitions) -> Vec<RecordedPartitions> {
     let recorded = partitions
         .iter()
         .map(|(topic, partitions)| RecordedPartitions {
@@ -78,7 +80,7 @@ fn recorded(partitions: &Partitions) -> Vec<RecordedPartitions> {
     recorded.collect()
 }
 
-fn partitions(recorded: &[RecordedPartitions]) -> Partitions {
+pub(super) fn partitions(recorded: &[RecordedPartitions]) -> Partitions {
     let all = recorded.iter().filter(|it| !it.partitions.is_empty());
     all.map(|it| {
         let partitions = it.partitions.iter().copied().collect();
@@ -109,6 +111,7 @@ pub fn to_wire(record: &Record) -> Option<GroupRecord> {
             ..
         } => offset_record(group, topic, *partition, Some(value)),
         Record::Ended { .. } => return None,
+        Record::Share { group, record } => share_records::to_wire(group, record),
         Record::Classic { group, value } => {
             GroupRecord::Classic(group_key(group), value.as_ref().map(classic_value))
         }
@@ -326,6 +329,9 @@ fn classic_value(value: &ClassicValue) -> ClassicGroupValue {
 
 pub fn from_wire(record: GroupRecord) -> Record {
     match record {
+        GroupRecord::ShareGroup(key, value) => share_records::group(&key, value),
+        GroupRecord::ShareMember(key, value) => share_records::member(&key, value),
+        GroupRecord::ShareState(key, value) => share_records::state(&key, value),
         GroupRecord::Offset(key, value) => Record::Offset {
             group: name(&key.group),
             topic: name(&key.topic),

@@ -88,6 +88,7 @@ impl Machine for Groups {
                 record,
                 Record::Offset { .. }
                     | Record::Event { .. }
+                    | Record::Share { .. }
                     | Record::Unstable { .. }
                     | Record::Ended { .. }
             );

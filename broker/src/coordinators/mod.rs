@@ -7,6 +7,7 @@ mod group_records;
 mod groups;
 mod machine;
 mod shard;
+mod share_records;
 mod topics;
 mod transactions;
 

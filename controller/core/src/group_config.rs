@@ -18,7 +18,7 @@ pub(crate) fn alter_group(draft: &mut Draft, request: AlterGroup) -> Result<Admi
     }
     let changes = Changes::check(image, Scope::Group, &request.set, &request.unset)?;
     for (name, value) in changes.values() {
-        let bounded = GroupConfig::check_bounds(name, value, image.cluster_config());
+        let bounded = GroupConfig::check_bounds(name, value, &image.cluster_overrides());
         bounded.map_err(|message| invalid(name, message))?;
     }
     let before = image.group_overrides(&group);

@@ -55,6 +55,7 @@ pub const LEVELS: &[Level] = &[
             "drills on the running cluster",
             "mirrors of other clusters",
             "tiered storage",
+            "share groups",
         ],
     },
 ];

@@ -72,31 +72,23 @@ registry! {
         deletes_topics: bool = flag,
         key("delete.topic.enable", "true", Kind::Boolean, "Whether topics can be deleted.");
 
+        creates_dead_letter_topics: bool = flag,
+        key("errors.deadletterqueue.auto.create.topics.enable", "false", Kind::Boolean,
+            "Whether the dead-letter topic of a share group is created when it is first needed.");
+
+        dead_letter_prefix: String = |it: &str| it.to_owned(),
+        key("errors.deadletterqueue.topic.name.prefix", "dlq.", Kind::Text,
+            "What the names of dead-letter topics must begin with; may be empty.");
+
         fetch_bytes_max: usize = |value| number::<usize>(value).min(LARGE_FETCH_BYTES_MAX),
         key("fetch.max.bytes", "8388608", int_from(1024),
             "The most bytes of batches in a fetch response; the first batch may exceed it. Above \
              8 MiB it holds for Kafka clients that keep up, while memory is free. A value above \
              64 MiB counts as that.");
 
-        heartbeat_interval_max: Duration = millis,
-        key("group.consumer.max.heartbeat.interval.ms", "15000", int_from(1),
-            "The longest `consumer.heartbeat.interval.ms` that can be set for a group.");
-
-        consumer_session_timeout_max: Duration = millis,
-        key("group.consumer.max.session.timeout.ms", "60000", int_from(1),
-            "The longest `consumer.session.timeout.ms` that can be set for a group.");
-
         consumer_group_size_max: usize = number,
         key("group.consumer.max.size", "10000", int_from(1),
             "The most members of a group with `group.protocol=consumer`.");
-
-        heartbeat_interval_min: Duration = millis,
-        key("group.consumer.min.heartbeat.interval.ms", "3000", int_from(1),
-            "The shortest `consumer.heartbeat.interval.ms` that can be set for a group.");
-
-        consumer_session_timeout_min: Duration = millis,
-        key("group.consumer.min.session.timeout.ms", "45000", int_from(1),
-            "The shortest `consumer.session.timeout.ms` that can be set for a group.");
 
         initial_rebalance_delay: Duration = millis,
         key("group.initial.rebalance.delay.ms", "500", int_from(0),
@@ -113,6 +105,13 @@ registry! {
         session_timeout_min: Duration = millis,
         key("group.min.session.timeout.ms", "6000", int_from(0),
             "The shortest `session.timeout.ms` of a classic member.");
+
+        share_sessions_max: usize = number,
+        key("group.share.max.share.sessions", "2000", int_from(1),
+            "The most share sessions of a broker. A Kafka consumer has one with each of its leaders.");
+
+        share_group_size_max: usize = number,
+        key("group.share.max.size", "200", between(1, 1_000), "The most members of a share group.");
 
         /// `None`: no limit.
         refill_rate: Option<u64> = |value| optional(value).filter(|it| *it < i64::MAX as u64),

@@ -1,13 +1,17 @@
-//! The settings of consumer groups.
+//! The settings of groups, and the bounds that a cluster gives them.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
-use super::key::{Kind, int_from, key};
-use super::registry::{millis, registry};
-use super::{ClusterConfig, Overrides, Scope};
+use super::key::{ConfigKey, Kind, between, int_from, key};
+use super::registry::{flag, millis, number, registry};
+use super::{OffsetReset, Overrides, Scope};
+
+/// Names the dead-letter topic of a share group.
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
 registry! {
-    /// The settings in effect for a group whose partitions the coordinator assigns.
+    /// The settings in effect for a group that does not use the classic protocol.
     GroupConfig in Scope::Group {
         heartbeat_interval: Duration = millis,
         key("consumer.heartbeat.interval.ms", "3000", int_from(1),
@@ -18,8 +22,68 @@ registry! {
         key("consumer.session.timeout.ms", "45000", int_from(1),
             "Such a member is removed after this time without a heartbeat.")
             .inherits(&[("group.consumer.session.timeout.ms", 1)]);
+
+        copies_dead_letters: bool = flag,
+        key("errors.deadletterqueue.copy.record.enable", "false", Kind::Boolean,
+            "Whether a dead letter has the record's key, value and headers, besides its position.");
+
+        dead_letter_topic: Option<String> = |it: &str| (!it.is_empty()).then(|| it.to_owned()),
+        key(DEAD_LETTER_TOPIC, "", Kind::OptionalTopic,
+            "The topic for records that a share group rejects, or that reach the delivery limit.");
+
+        offset_reset: OffsetReset = |it| OffsetReset::parse(it).unwrap_or_default(),
+        key("share.auto.offset.reset", "latest", Kind::OffsetReset,
+            "Where a share group begins in a topic.");
+
+        delivery_limit: i16 = number,
+        key("share.delivery.count.limit", "5", between(2, 25),
+            "How often a record is delivered at most.")
+            .inherits(&[("group.share.delivery.count.limit", 1)]);
+
+        share_heartbeat_interval: Duration = millis,
+        key("share.heartbeat.interval.ms", "5000", int_from(1),
+            "How often the members of a share group send a heartbeat.")
+            .inherits(&[("group.share.heartbeat.interval.ms", 1)]);
+
+        reads_committed: bool = |it| it == "read_committed",
+        key("share.isolation.level", "read_uncommitted",
+            Kind::OneOf(&["read_committed", "read_uncommitted"]),
+            "Whether a share group gets the records of open and aborted transactions.");
+
+        record_locks_max: i64 = number,
+        key("share.partition.max.record.locks", "2000", between(100, 10_000),
+            "The most records of a partition that were delivered and are not finished.")
+            .inherits(&[("group.share.partition.max.record.locks", 1)]);
+
+        lock_duration: Duration = millis,
+        key("share.record.lock.duration.ms", "30000", between(1_000, 3_600_000),
+            "How long a member has to acknowledge a record.")
+            .inherits(&[("group.share.record.lock.duration.ms", 1)]);
+
+        backoff_max: Duration = millis,
+        key("share.redelivery.backoff.max.ms", "300000", int_from(0),
+            "The longest back-off before a redelivery. Kafka has no such setting.")
+            .inherits(&[("group.share.redelivery.backoff.max.ms", 1)]);
+
+        backoff: Duration = millis,
+        key("share.redelivery.backoff.ms", "0", int_from(0),
+            "How long a record waits after its first failed delivery; twice as long after each \
+             further one. Kafka has no such setting.")
+            .inherits(&[("group.share.redelivery.backoff.ms", 1)]);
+
+        renews_locks: bool = flag,
+        key("share.renew.acknowledge.enable", "true", Kind::Boolean,
+            "Whether members may renew their locks.");
+
+        share_session_timeout: Duration = millis,
+        key("share.session.timeout.ms", "45000", int_from(1),
+            "A member of a share group is removed after this time without a heartbeat.")
+            .inherits(&[("group.share.session.timeout.ms", 1)]);
     }
     without effect {
+        key("share.assignment.interval.ms", "1000", int_from(0),
+            "assignments are computed at once.")
+            .inherits(&[("group.share.assignment.interval.ms", 1)]);
         key("consumer.assignment.interval.ms", "1000", int_from(0),
             "assignments are computed at once.")
             .inherits(&[("group.consumer.assignment.interval.ms", 1)]);
@@ -37,41 +101,71 @@ impl GroupConfig {
 
     /// Refuses settings under which healthy members would time out.
     pub fn check(&self) -> Result<(), String> {
-        let (heartbeat, session) = (self.heartbeat_interval, self.session_timeout);
-        match heartbeat < session {
-            true => Ok(()),
-            false => Err(format!(
-                "consumer.heartbeat.interval.ms would be {}, which is not less than \
-                 consumer.session.timeout.ms, {}",
-                heartbeat.as_millis(),
-                session.as_millis()
-            )),
+        for (kind, heartbeat, session) in [
+            ("consumer", self.heartbeat_interval, self.session_timeout),
+            (
+                "share",
+                self.share_heartbeat_interval,
+                self.share_session_timeout,
+            ),
+        ] {
+            if heartbeat >= session {
+                return Err(format!(
+                    "{kind}.heartbeat.interval.ms would be {}, which is not less than \
+                     {kind}.session.timeout.ms, {}",
+                    heartbeat.as_millis(),
+                    session.as_millis()
+                ));
+            }
         }
+        Ok(())
     }
 
     /// Refuses a group's own value outside the bounds that the cluster sets.
-    pub fn check_bounds(name: &str, value: &str, cluster: &ClusterConfig) -> Result<(), String> {
-        let (what, min, max) = match name.strip_prefix("consumer.") {
-            Some(what @ "heartbeat.interval.ms") => (
-                what,
-                cluster.heartbeat_interval_min,
-                cluster.heartbeat_interval_max,
-            ),
-            Some(what @ "session.timeout.ms") => (
-                what,
-                cluster.consumer_session_timeout_min,
-                cluster.consumer_session_timeout_max,
-            ),
-            _ => return Ok(()),
-        };
-        match (min..=max).contains(&millis(value)) {
-            true => Ok(()),
-            false => Err(format!(
-                "the group setting {name} cannot be {value}: the cluster allows {} \
-                 (group.consumer.min.{what}) to {} (group.consumer.max.{what})",
-                min.as_millis(),
-                max.as_millis()
-            )),
+    pub fn check_bounds(name: &str, value: &str, cluster: &Overrides<'_>) -> Result<(), String> {
+        let (kind, what) = name.split_once('.').unwrap_or_default();
+        for (side, word, beyond) in [
+            ("min", "least", Ordering::Less),
+            ("max", "most", Ordering::Greater),
+        ] {
+            let Ok(key) = Scope::Cluster.key(&format!("group.{kind}.{side}.{what}")) else {
+                continue;
+            };
+            let (bound, _) = Scope::Cluster.in_effect(key, cluster, &Overrides::new());
+            if number::<i64>(value).cmp(&number(&bound)) == beyond {
+                return Err(format!(
+                    "the group setting {name} cannot be {value}: the cluster allows at {word} \
+                     {bound} ({})",
+                    key.name
+                ));
+            }
         }
+        Ok(())
     }
 }
+
+/// Declares `group.KIND.min.NAME` and `group.KIND.max.NAME` for the group setting `KIND.NAME`, each
+/// with its default and its permitted values.
+macro_rules! bounds {
+    ($($kind:literal $name:literal: $($side:literal $default:literal $values:expr),+;)*) => {
+        &[$($(key(
+            concat!("group.", $kind, ".", $side, ".", $name),
+            $default,
+            $values,
+            concat!("The ", $side, "imum `", $kind, ".", $name, "` that can be set for a group."),
+        ),)+)*]
+    };
+}
+
+/// Settings of the cluster.
+pub(super) const BOUNDS: &[ConfigKey] = bounds! {
+    "consumer" "heartbeat.interval.ms": "min" "3000" int_from(1), "max" "15000" int_from(1);
+    "consumer" "session.timeout.ms": "min" "45000" int_from(1), "max" "60000" int_from(1);
+    "share" "delivery.count.limit": "min" "2" between(2, 5), "max" "10" between(5, 25);
+    "share" "heartbeat.interval.ms": "min" "5000" int_from(1), "max" "15000" int_from(1);
+    "share" "partition.max.record.locks":
+        "min" "100" between(100, 2_000), "max" "4000" between(2_000, 10_000);
+    "share" "record.lock.duration.ms":
+        "min" "15000" between(1_000, 30_000), "max" "60000" between(30_000, 3_600_000);
+    "share" "session.timeout.ms": "min" "45000" int_from(1), "max" "60000" int_from(1);
+};

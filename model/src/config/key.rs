@@ -3,6 +3,9 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
+use super::OffsetReset;
+use crate::TopicName;
+
 /// A setting and its documentation.
 #[derive(Debug, Clone, Copy)]
 pub struct ConfigKey {
@@ -56,6 +59,10 @@ pub(super) enum Kind {
     Timeout,
     /// `address:count`, separated by commas.
     AddressLimits,
+    /// See [`OffsetReset`].
+    OffsetReset,
+    /// A topic whose name does not begin with `__`, or nothing.
+    OptionalTopic,
 }
 
 pub(super) const fn between(min: i64, max: i64) -> Kind {
@@ -181,7 +188,11 @@ impl ConfigKey {
             Kind::Integer { max, .. } if max <= i64::from(i32::MAX) => ConfigType::Int,
             Kind::Integer { .. } | Kind::Timeout => ConfigType::Long,
             Kind::Boolean => ConfigType::Boolean,
-            Kind::OneOf(_) | Kind::AddressLimits | Kind::Text => ConfigType::Text,
+            Kind::OneOf(_)
+            | Kind::AddressLimits
+            | Kind::Text
+            | Kind::OffsetReset
+            | Kind::OptionalTopic => ConfigType::Text,
             Kind::Ratio => ConfigType::Double,
             Kind::ListOf(_) | Kind::List => ConfigType::List,
         }
@@ -200,6 +211,8 @@ impl ConfigKey {
             Kind::Text => "text".to_owned(),
             Kind::Timeout => "-1, or a whole number from 1000".to_owned(),
             Kind::AddressLimits => "a list of IP:count".to_owned(),
+            Kind::OffsetReset => "latest, earliest, or such as by_duration:PT1H".to_owned(),
+            Kind::OptionalTopic => "a topic name that does not begin with __".to_owned(),
         }
     }
 
@@ -219,6 +232,10 @@ impl ConfigKey {
             Kind::List | Kind::Text => true,
             Kind::Timeout => value.parse().is_ok_and(|it: i64| it == -1 || it >= 1_000),
             Kind::AddressLimits => entries(value).all(|it| address_limit(it).is_some()),
+            Kind::OffsetReset => OffsetReset::parse(value).is_some(),
+            Kind::OptionalTopic => {
+                value.is_empty() || (TopicName::new(value).is_ok() && !value.starts_with("__"))
+            }
         };
         is_permitted.then_some(value)
     }
@@ -227,12 +244,17 @@ impl ConfigKey {
     pub fn printed<'v>(&self, value: &'v str) -> Option<Cow<'v, str>> {
         let printed = match self.kind {
             Kind::ListOf(_) | Kind::List => Some(entries(value).collect::<Vec<_>>().join(",")),
+            Kind::OptionalTopic => None,
             _ if value.is_empty() => return None,
             Kind::Integer { .. } | Kind::Timeout => {
                 value.parse().ok().map(|it: i64| it.to_string())
             }
             Kind::Ratio => value.parse().ok().map(|it: f64| format!("{it:?}")),
-            Kind::Boolean | Kind::OneOf(_) | Kind::AddressLimits | Kind::Text => None,
+            Kind::Boolean
+            | Kind::OneOf(_)
+            | Kind::AddressLimits
+            | Kind::Text
+            | Kind::OffsetReset => None,
         };
         Some(printed.map_or(value.into(), Cow::Owned))
     }

@@ -69,7 +69,13 @@ impl Scope {
         static CLUSTER: Keys = LazyLock::new(|| {
             let heirs = topic::KEYS.iter().chain(group::KEYS);
             let defaults = heirs.flat_map(ConfigKey::cluster_keys);
-            sorted(cluster::KEYS.iter().copied().chain(defaults))
+            sorted(
+                cluster::KEYS
+                    .iter()
+                    .chain(group::BOUNDS)
+                    .copied()
+                    .chain(defaults),
+            )
         });
         match self {
             Scope::Topic => &TOPIC,

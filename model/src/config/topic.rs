@@ -203,12 +203,15 @@ registry! {
             "Whether a replica that is not in sync may lead when no other is left, losing records.")
             .inherits(&[("unclean.leader.election.enable", 1)])
             .at_any_level();
+
+        takes_dead_letters: bool = flag,
+        key("errors.deadletterqueue.group.enable", "false", Kind::Boolean,
+            "Whether share groups may use this topic for their dead letters.")
+            .at_any_level();
     }
     without effect {
         key("compression.lz4.level", "9", between(1, 17), "lz4 has one level here.")
             .inherits(&[("compression.lz4.level", 1)]);
-        key("errors.deadletterqueue.group.enable", "false", Kind::Boolean,
-            "there are no share groups.");
         key("file.delete.delay.ms", "60000", long_from(0),
             "the file of a deleted segment goes with the next checkpoint.")
             .inherits(&[("log.segment.delete.delay.ms", 1)]);

@@ -1,4 +1,4 @@
-//! The records of the topic `__consumer_offsets`, in Kafka's layout, and one kind of our own. Key
+//! The records of the topic `__consumer_offsets`, in Kafka's layout, and some of our own. Key
 //! and value each begin with a number: that of the key says what the record is, that of the value
 //! is its version. Tags from 1000 on are our own, and Kafka's tools pass them over.
 
@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::codec::{Version, Wire};
 use crate::message::parts;
 use crate::reader::{DecodeError, Reader};
+use crate::share_records::{ShareGroupValue, ShareMemberValue, ShareStateKey, ShareStateValue};
 use crate::writer::Writer;
 use crate::{Id, Nullable, Text};
 
@@ -129,10 +130,16 @@ pub enum GroupRecord {
     CurrentAssignment(MemberKey, Option<CurrentAssignmentValue>),
     /// Something that happened to a group. Kafka and older versions pass it over.
     Event(EventKey, Option<EventValue>),
+    ShareGroup(GroupKey, Option<ShareGroupValue>),
+    ShareMember(MemberKey, Option<ShareMemberValue>),
+    ShareState(ShareStateKey, Option<ShareStateValue>),
 }
 
-/// The kind of our own records, far from the numbers that Kafka gives to new ones.
+/// The kinds of our own records, far from the numbers that Kafka gives to new ones.
 const EVENT: i16 = 0x4f54;
+const SHARE_GROUP: i16 = 0x4f55;
+const SHARE_MEMBER: i16 = 0x4f56;
+const SHARE_STATE: i16 = 0x4f57;
 
 /// A version of a key or a value.
 const fn version(number: i16, is_flexible: bool) -> Version {
@@ -198,6 +205,16 @@ impl GroupRecord {
                 (written(8, KEY, key), value(CONSUMER, it.as_ref()))
             }
             GroupRecord::Event(key, it) => (written(EVENT, KEY, key), value(CONSUMER, it.as_ref())),
+            GroupRecord::ShareGroup(key, it) => {
+                (written(SHARE_GROUP, KEY, key), value(CONSUMER, it.as_ref()))
+            }
+            GroupRecord::ShareMember(key, it) => (
+                written(SHARE_MEMBER, KEY, key),
+                value(CONSUMER, it.as_ref()),
+            ),
+            GroupRecord::ShareState(key, it) => {
+                (written(SHARE_STATE, KEY, key), value(CONSUMER, it.as_ref()))
+            }
         }
     }
 
@@ -218,6 +235,9 @@ impl GroupRecord {
             7 => GroupRecord::Target(Wire::read(key, KEY)?, read_value(value, 0)?),
             8 => GroupRecord::CurrentAssignment(Wire::read(key, KEY)?, read_value(value, 0)?),
             EVENT => GroupRecord::Event(Wire::read(key, KEY)?, read_value(value, 0)?),
+            SHARE_GROUP => GroupRecord::ShareGroup(Wire::read(key, KEY)?, read_value(value, 0)?),
+            SHARE_MEMBER => GroupRecord::ShareMember(Wire::read(key, KEY)?, read_value(value, 0)?),
+            SHARE_STATE => GroupRecord::ShareState(Wire::read(key, KEY)?, read_value(value, 0)?),
             _ => return Ok(None),
         }))
     }

@@ -13,6 +13,7 @@ mod header;
 mod message;
 pub mod messages;
 mod reader;
+pub mod share_records;
 pub mod transaction_records;
 mod writer;
 

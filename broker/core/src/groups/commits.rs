@@ -93,6 +93,7 @@ impl Groups {
         limits::check_commit(commit)?;
         let at = &commit.at;
         match self.groups.get_mut(&at.group) {
+            Some(Group::Share(_)) => Err(ErrorCode::GroupIdNotFound),
             // Older producers do not say which member they commit for.
             _ if is_transactional && at.generation < 0 && at.member.is_empty() => Ok(()),
             Some(Group::Classic(group)) => group.check_commit(context.now, at, is_transactional),

@@ -126,6 +126,7 @@ impl ConsumerGroup {
             | Record::Unstable { .. }
             | Record::Ended { .. }
             | Record::Classic { .. }
+            | Record::Share { .. }
             | Record::Event { .. } => {}
         }
     }

@@ -17,6 +17,7 @@ impl Groups {
     /// Deletes the offsets of deleted topics, also of those whose name is in use again. It is
     /// called before any other step with new metadata, which is never older than that of a record.
     pub fn delete_offsets_of_deleted_topics(&mut self, topics: &dyn Topics, effects: &mut Effects) {
+        self.delete_share_states_of_deleted_topics(topics, effects);
         let id_of = |name: &Name| topics.by_name(name).map(|(id, _)| id);
         let before = self.committed_topics.len();
         self.committed_topics
@@ -46,7 +47,7 @@ impl Groups {
         match self.groups.get(group) {
             Some(Group::Classic(group)) => group.subscribed(context.format),
             Some(Group::Consumer(group)) => Some(group.subscribed(context.topics)),
-            None => Some(BTreeSet::new()),
+            Some(Group::Share(_)) | None => Some(BTreeSet::new()),
         }
     }
 
@@ -54,6 +55,7 @@ impl Groups {
         match self.groups.get(group) {
             Some(Group::Classic(group)) => !group.is_empty(),
             Some(Group::Consumer(group)) => !group.is_empty(),
+            Some(Group::Share(group)) => group.member_count() > 0,
             None => false,
         }
     }
@@ -71,6 +73,8 @@ impl Groups {
                 self.expire_unsubscribed(context, &name, kept_from, effects);
             } else if self.last_use(&name) < Some(kept_from)
                 && self.unstable.of(&name).next().is_none()
+                // As in Kafka, the progress of a share group does not expire.
+                && self.share_group(&name).is_none_or(|it| it.states().is_empty())
             {
                 self.delete_group(&name, effects);
             }
@@ -125,7 +129,8 @@ impl Groups {
     ) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
         let subscribed = self.subscribed(context, group);
         let is_used = |topic: &str| subscribed.as_ref().is_none_or(|it| it.contains(topic));
-        if !self.groups.contains_key(group) && self.offsets.of(group).is_none() {
+        let is_known = self.groups.contains_key(group) || self.offsets.of(group).is_some();
+        if !is_known || self.share_group(group).is_some() {
             return Err(ErrorCode::GroupIdNotFound);
         }
         let mut results = Vec::new();

@@ -19,6 +19,7 @@ mod offsets;
 mod partitions;
 mod record;
 mod request;
+mod share;
 mod transactions;
 mod view;
 
@@ -34,7 +35,7 @@ pub use consumer::{LEAVES, LEAVES_FOR_A_WHILE};
 pub use effects::Effects;
 use history::Histories;
 use limits::MEMBER_PREFIX_BYTES_MAX;
-pub use limits::RECORD_BYTES_MAX;
+pub use limits::{RECORD_BYTES_MAX, is_group_id};
 use offsets::Offsets;
 pub use record::{
     ClassicMemberValue, ClassicPhase, ClassicSession, ClassicValue, CommittedOffset, CurrentValue,
@@ -45,6 +46,10 @@ pub use request::{
     GroupState, GroupSummary, HistoryEntry, Join, JoinRefused, Joined, JoinedMember, Leaving,
     MemberDescription, MemberRef, NamedPartitions, NewOffset, Reply, ReplyId, Subscription, Sync,
     Synced, Topics,
+};
+pub use share::{
+    ShareEpoch, ShareGroup, ShareHeartbeat, ShareMember, ShareRecord, ShareState, StateCall,
+    StateReply,
 };
 
 use transactions::Unstable;
@@ -62,6 +67,7 @@ mod tests;
 enum Group {
     Classic(ClassicGroup),
     Consumer(ConsumerGroup),
+    Share(ShareGroup),
 }
 
 /// What a step may look at.
@@ -124,6 +130,7 @@ impl Groups {
                 value,
             } => self.histories.replay(group, *place, value.clone()),
             Record::Unstable { .. } | Record::Ended { .. } => self.replay_transaction(record),
+            Record::Share { group, record } => self.replay_share(group, record),
             Record::Epoch { group, epoch: None } => drop(self.groups.remove(group)),
             // A tombstone creates no group: compaction may have removed everything else of it.
             Record::Member {
@@ -156,7 +163,7 @@ impl Groups {
         }
         match group {
             Group::Consumer(group) => group,
-            Group::Classic(_) => unreachable!("replaced above"),
+            _ => unreachable!("replaced above"),
         }
     }
 
@@ -166,6 +173,7 @@ impl Groups {
             match group {
                 Group::Classic(group) => group.take_over(now),
                 Group::Consumer(group) => group.take_over(now, &settings.group(name)),
+                Group::Share(group) => group.take_over(now, &settings.group(name)),
             }
         }
         self.next_expiry = now + settings.cluster().offsets_retention_check_interval;
@@ -200,6 +208,7 @@ impl Groups {
         let next = match self.groups.get(name) {
             Some(Group::Classic(group)) => group.next_deadline(),
             Some(Group::Consumer(group)) => group.next_deadline(),
+            Some(Group::Share(group)) => group.next_deadline(),
             None => None,
         };
         if let Some(before) = self.of_groups.remove(name) {
@@ -221,6 +230,7 @@ impl Groups {
             match self.groups.get_mut(&name) {
                 Some(Group::Classic(group)) => group.tick(now, effects),
                 Some(Group::Consumer(group)) => group.tick(now, effects),
+                Some(Group::Share(group)) => group.tick(now, effects),
                 None => {}
             }
             self.downgrade(now, &name, effects);
@@ -253,7 +263,10 @@ impl Groups {
             Some(ErrorCode::InvalidRequest)
         } else if !session_timeouts.contains(&join.session_timeout) {
             Some(ErrorCode::InvalidSessionTimeout)
-        } else if join.protocols.is_empty() || join.protocol_type.is_empty() {
+        } else if join.protocols.is_empty()
+            || join.protocol_type.is_empty()
+            || matches!(known, Some(Group::Share(_)))
+        {
             Some(ErrorCode::InconsistentGroupProtocol)
         } else if !is_known && !is_mixed && !join.member.is_empty() {
             Some(ErrorCode::UnknownMemberId)
@@ -277,7 +290,7 @@ impl Groups {
         match self.groups.get_mut(&name) {
             Some(Group::Classic(group)) => group.join(context, id, join, new_id, effects),
             Some(Group::Consumer(group)) => group.join(context, id, join, new_id, effects),
-            None => {}
+            Some(Group::Share(_)) | None => {}
         }
         self.set_deadline(&name);
     }
@@ -293,6 +306,7 @@ impl Groups {
                 });
                 effects.record(Record::Epoch { group, epoch: None });
             }
+            Some(Group::Share(share)) => share.write_end(name, effects),
             None => {}
         }
     }
@@ -304,7 +318,9 @@ impl Groups {
             Some(Group::Consumer(group)) => {
                 effects.reply(id, Reply::Synced(group.sync(context, &sync)));
             }
-            None => effects.reply(id, Reply::Synced(Err(ErrorCode::UnknownMemberId))),
+            Some(Group::Share(_)) | None => {
+                effects.reply(id, Reply::Synced(Err(ErrorCode::UnknownMemberId)))
+            }
         }
         self.set_deadline(&name);
     }
@@ -314,7 +330,7 @@ impl Groups {
             Some(Group::Classic(group)) => group.heartbeat(context.now, at),
             Some(Group::Consumer(group)) => group.heartbeat(context, at),
             None if !limits::is_group_id(&at.group) => Err(ErrorCode::InvalidGroupId),
-            None => Err(ErrorCode::UnknownMemberId),
+            Some(Group::Share(_)) | None => Err(ErrorCode::UnknownMemberId),
         };
         self.set_deadline(&at.group);
         beaten
@@ -331,7 +347,7 @@ impl Groups {
         let results = match self.groups.get_mut(name) {
             Some(Group::Classic(group)) => group.leave(context.now, leaving, effects),
             Some(Group::Consumer(group)) => group.leave_classic(leaving, effects),
-            None => vec![Err(ErrorCode::UnknownMemberId); leaving.len()],
+            Some(Group::Share(_)) | None => vec![Err(ErrorCode::UnknownMemberId); leaving.len()],
         };
         self.set_deadline(name);
         results
@@ -359,6 +375,12 @@ impl Groups {
         }
         match self.groups.get(name) {
             Some(Group::Consumer(_)) => {}
+            Some(Group::Share(_)) => {
+                return Err((
+                    ErrorCode::GroupIdNotFound,
+                    format!("group {name} is a share group"),
+                ));
+            }
             Some(Group::Classic(_)) if beat.epoch == 0 => self.upgrade(context, name, effects)?,
             _ if beat.epoch != 0 => {
                 let message = format!("group {name} has no member {}", beat.member);

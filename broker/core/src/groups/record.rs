@@ -9,6 +9,7 @@ use ottla_model::batch::Ending;
 use ottla_model::{ProducerId, TimestampMs, TopicId};
 
 use super::request::HistoryEntry;
+use super::share::ShareRecord;
 
 /// The name of a group, a member or a topic.
 pub type Name = Arc<str>;
@@ -45,14 +46,20 @@ pub enum Record {
         value: Option<ClassicValue>,
     },
     /// The epoch of a group whose partitions the coordinator assigns.
-    Epoch { group: Name, epoch: Option<i32> },
+    Epoch {
+        group: Name,
+        epoch: Option<i32>,
+    },
     Member {
         group: Name,
         member: Name,
         value: Option<MemberValue>,
     },
     /// The epoch for which the target assignments were computed.
-    TargetEpoch { group: Name, epoch: Option<i32> },
+    TargetEpoch {
+        group: Name,
+        epoch: Option<i32>,
+    },
     /// The partitions that a member is to have.
     Target {
         group: Name,
@@ -70,6 +77,10 @@ pub enum Record {
         group: Name,
         place: i32,
         value: Option<HistoryEntry>,
+    },
+    Share {
+        group: Name,
+        record: ShareRecord,
     },
 }
 

@@ -171,6 +171,18 @@ pub struct GroupSummary {
 pub enum GroupKind {
     Classic,
     Consumer,
+    Share,
+}
+
+impl GroupKind {
+    /// Kafka's name of the type.
+    pub fn name(self) -> &'static str {
+        match self {
+            GroupKind::Classic => "classic",
+            GroupKind::Consumer => "consumer",
+            GroupKind::Share => "share",
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

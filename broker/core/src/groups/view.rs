@@ -38,6 +38,14 @@ impl Groups {
             Some(Group::Consumer(group)) => {
                 (Name::from("consumer"), group.state(), GroupKind::Consumer)
             }
+            Some(Group::Share(group)) => {
+                let state = if group.member_count() == 0 {
+                    GroupState::Empty
+                } else {
+                    GroupState::Stable
+                };
+                (Name::from("share"), state, GroupKind::Share)
+            }
             None => (Name::from(""), GroupState::Empty, GroupKind::Classic),
         };
         GroupSummary {
@@ -53,6 +61,7 @@ impl Groups {
         match self.groups.get(name) {
             Some(Group::Classic(group)) => group.generation,
             Some(Group::Consumer(group)) => group.epoch,
+            Some(Group::Share(group)) => group.epoch(),
             None => 0,
         }
     }
@@ -63,6 +72,7 @@ impl Groups {
             members: match self.groups.get(&summary.group) {
                 Some(Group::Classic(group)) => group.member_count(),
                 Some(Group::Consumer(group)) => group.member_count(),
+                Some(Group::Share(group)) => group.member_count(),
                 None => 0,
             },
             epoch: self.epoch(&summary.group),
@@ -71,14 +81,26 @@ impl Groups {
         })
     }
 
-    /// All committed offsets: the group, the topic, the partition and the offset.
+    /// All committed offsets: the group, the topic, the partition and the offset. A share group
+    /// has the offset that gives its lag.
     pub fn committed(&self) -> impl Iterator<Item = (&Name, &Name, i32, i64)> {
-        self.offsets.groups().flat_map(|(group, topics)| {
+        let shares = self.share_groups().flat_map(|(group, share)| {
+            share.states().iter().filter_map(move |(id, it)| {
+                Some((
+                    group,
+                    &it.topic,
+                    id.partition.0,
+                    it.progress.as_ref()?.position().0,
+                ))
+            })
+        });
+        let committed = self.offsets.groups().flat_map(|(group, topics)| {
             topics.iter().flat_map(move |(topic, partitions)| {
                 let committed = partitions.iter();
                 committed.map(move |(partition, value)| (group, topic, *partition, value.offset))
             })
-        })
+        });
+        committed.chain(shares)
     }
 
     /// The committed offsets in topics that exist, for a restore point.
@@ -99,9 +121,20 @@ impl Groups {
             MirroredGroup {
                 group: group.to_string(),
                 offsets: offsets.collect(),
+                is_share: false,
             }
         });
-        groups.collect()
+        let shares = self.share_groups().map(|(group, share)| {
+            let states = share.states().iter();
+            let starts = states
+                .filter_map(|(id, it)| Some((*id, it.progress.as_ref()?.start(), String::new())));
+            MirroredGroup {
+                group: group.to_string(),
+                offsets: starts.collect(),
+                is_share: true,
+            }
+        });
+        groups.chain(shares).collect()
     }
 
     /// The partitions that members have and for which their group has not committed an offset: the
@@ -115,6 +148,7 @@ impl Groups {
         for (name, group) in &self.groups {
             let held = match group {
                 Group::Consumer(group) => group.held(),
+                Group::Share(_) => continue,
                 Group::Classic(group) => {
                     let members = group.members();
                     let held = members.iter().map(|it| format.assigned(&it.assignment));
@@ -169,6 +203,14 @@ impl Groups {
                     .into_iter()
                     .map(|it| described(it, group.protocol.as_ref()))
                     .collect(),
+                history: self.histories.of(name),
+            },
+            Some(Group::Share(group)) => GroupDescription {
+                summary,
+                epoch: group.epoch(),
+                assignment_epoch: group.epoch(),
+                protocol: Name::from("simple"),
+                members: group.described_members(),
                 history: self.histories.of(name),
             },
             None => GroupDescription {

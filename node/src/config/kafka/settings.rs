@@ -109,9 +109,10 @@ const NO_EFFECT: [(&[&str], &str); 9] = [
     ),
     (&["zookeeper."], "there is no ZooKeeper"),
     (
-        &["share.", "group.share.", "group.streams."],
-        "there are no share groups and streams groups",
+        &["share.coordinator.", "share.fetch."],
+        "the group coordinator stores the state of share groups, in __consumer_offsets",
     ),
+    (&["group.streams."], "there are no streams groups"),
     (
         &[
             "num.",

@@ -28,6 +28,11 @@ fn key(record: &Record) -> Option<((u8, Name, i32), bool)> {
         Record::Target { member, value, .. } => ((5, member.clone(), 0), value.is_none()),
         Record::Current { member, value, .. } => ((6, member.clone(), 0), value.is_none()),
         Record::Event { place, value, .. } => ((7, none(), *place), value.is_none()),
+        Record::Share { record, .. } => match record {
+            ShareRecord::Group(value) => ((8, none(), 0), value.is_none()),
+            ShareRecord::Member(member, value) => ((9, member.clone(), 0), value.is_none()),
+            ShareRecord::State(id, value) => ((10, name(&id.to_string()), 0), value.is_none()),
+        },
     })
 }
 
