@@ -235,15 +235,26 @@ pub(crate) fn group_wire(group: &MirroredGroup) -> offsets::Group {
     offsets::Group {
         group: group.group.clone(),
         offsets: each.collect(),
+        is_share: group.is_share,
     }
 }
 
-pub(crate) fn group(offsets::Group { group, offsets }: offsets::Group) -> Converted<MirroredGroup> {
+pub(crate) fn group(
+    offsets::Group {
+        group,
+        offsets,
+        is_share,
+    }: offsets::Group,
+) -> Converted<MirroredGroup> {
     let offsets = all(offsets, |it| {
         let id = topic_id_partition(&it.topic_id, it.partition, "topic_id")?;
         Ok((id, Offset(it.offset), it.metadata))
     })?;
-    Ok(MirroredGroup { group, offsets })
+    Ok(MirroredGroup {
+        group,
+        offsets,
+        is_share,
+    })
 }
 
 pub fn outcome_wire(outcome: GroupOutcome) -> Outcome {

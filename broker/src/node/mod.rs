@@ -24,6 +24,8 @@ use ottla_proto::v1::log_service_server::LogServiceServer;
 use ottla_proto::v1::mirror_service_server::MirrorServiceServer;
 use ottla_proto::v1::operations_service_server::OperationsServiceServer;
 use ottla_proto::v1::replica_service_server::ReplicaServiceServer;
+use ottla_proto::v1::share_peer_service_server::SharePeerServiceServer;
+use ottla_proto::v1::share_service_server::ShareServiceServer;
 use ottla_proto::v1::transaction_service_server::TransactionServiceServer;
 use ottla_shell::env;
 use ottla_shell::listener::ServeKafka;
@@ -40,8 +42,8 @@ use crate::base::stop::Stop;
 use crate::base::{Caller, Fatal, Listener};
 use crate::doors::grpc::{
     AccessRpc, AdminRpc, ClusterRpc, Counted, DrillRpc, GroupRpc, Health, HoldUntilSent,
-    Identified, LogRpc, MirrorRpc, OperationsRpc, Paced, ProbeIdentity, ReplicaRpc, TransactionRpc,
-    Watches,
+    Identified, LogRpc, MirrorRpc, OperationsRpc, Paced, ProbeIdentity, ReplicaRpc, SharePeerRpc,
+    ShareRpc, TransactionRpc, Watches,
 };
 use crate::doors::kafka;
 use crate::partitions::dirs::LogDirs;
@@ -192,6 +194,7 @@ impl BrokerNode {
             .max_decoding_message_size(SMALL_MESSAGE_BYTES_MAX);
         let mirrors = MirrorServiceServer::new(MirrorRpc(cell.clone()))
             .max_decoding_message_size(ADMIN_MESSAGE_BYTES_MAX);
+        let shares = HoldUntilSent::new(ShareServiceServer::new(ShareRpc(cell.clone())));
         let log = self.log_service(Listener::Client);
         routes
             .add_service(self.for_clients(log))
@@ -201,6 +204,7 @@ impl BrokerNode {
             .add_service(self.for_clients(drills))
             .add_service(self.for_clients(groups))
             .add_service(self.for_clients(mirrors))
+            .add_service(self.for_clients(shares))
             .add_service(self.for_clients(transactions))
             .add_service(self.for_clients(operations));
         add_reflection(&mut routes);
@@ -225,6 +229,10 @@ impl BrokerNode {
             cell: self.cell.clone(),
             listener: Listener::Internal,
         }));
+        routes.add_service(
+            SharePeerServiceServer::new(SharePeerRpc(self.cell.clone()))
+                .max_decoding_message_size(INTERNAL_MESSAGE_BYTES_MAX),
+        );
         routes.add_service(HoldUntilSent::new(
             ReplicaServiceServer::new(service)
                 .max_decoding_message_size(INTERNAL_MESSAGE_BYTES_MAX),

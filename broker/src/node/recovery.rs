@@ -46,6 +46,7 @@ use crate::service::logins::Logins;
 use crate::service::markers;
 use crate::service::mirrors::Links;
 use crate::service::produce::BYTES_IN_FLIGHT;
+use crate::service::share::Shares;
 use crate::service::timeseries::{self, Recorder};
 use crate::service::validation::Validators;
 use crate::service::{Broker, BrokerCell};
@@ -137,6 +138,7 @@ impl Starter {
             answers: Arc::new(UnreadRoom::of_answers()),
             disk_reads,
             mirrors: Links::default(),
+            shares: Shares::default(),
             peers: Peers::new(config.dialer.clone()),
             measures,
             meters: Meters::default(),
@@ -351,6 +353,7 @@ impl Starter {
         let coordinators = Arc::clone(&broker.transactions);
         spawn(background.spawn(coordinators.run()));
         spawn(background.spawn(markers::run(Arc::clone(broker))));
+        spawn(background.spawn(Shares::run(Arc::clone(broker))));
         spawn(background.spawn(backup::points::run(Arc::clone(broker))));
         let fetching = self.runtimes.replication.clone();
         spawn(background.spawn(Links::run(Arc::clone(broker), fetching)));

@@ -4,6 +4,7 @@
 use ottla_access::{Operation, Resource};
 use ottla_model::ErrorCode;
 use ottla_model::admin::{AdminReply, AdminRequest};
+use ottla_model::config::DEAD_LETTER_TOPIC;
 use ottla_model::drill::{DrillRequest, DrillStep};
 use ottla_model::error::ApiError;
 use tokio::time::Instant;
@@ -97,7 +98,16 @@ pub fn permit_change(
             (Operation::Delete, Resource::topic(delete.name.as_str()))
         }
         AdminRequest::AlterCluster(_) => (Operation::AlterConfigs, cluster),
-        AdminRequest::AlterGroup(alter) => (Operation::AlterConfigs, Resource::group(&alter.group)),
+        AdminRequest::AlterGroup(alter) => {
+            let group = Resource::group(&alter.group);
+            // Brokers write the dead letters, on behalf of whoever names their topic.
+            let named = alter.set.iter().filter(|it| it.0 == DEAD_LETTER_TOPIC);
+            for topic in named.map(|it| it.1.trim()).filter(|it| !it.is_empty()) {
+                broker.permit(caller, Operation::AlterConfigs, group)?;
+                broker.permit(caller, Operation::Write, Resource::topic(topic))?;
+            }
+            (Operation::AlterConfigs, group)
+        }
         AdminRequest::UnregisterBroker(_)
         | AdminRequest::DrainBroker(_)
         | AdminRequest::Upgrade { .. }

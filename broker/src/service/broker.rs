@@ -15,6 +15,7 @@ use super::identify::KnownPasswords;
 use super::lag::LogEnds;
 use super::logins::Logins;
 use super::mirrors::Links;
+use super::share::Shares;
 use super::timeseries::Recorder;
 use super::validation::Validators;
 use crate::base::Measures;
@@ -53,6 +54,7 @@ pub struct Broker {
     pub answers: Arc<UnreadRoom>,
     pub disk_reads: Arc<DiskReads>,
     pub mirrors: Links,
+    pub shares: Shares,
     /// `None` without an object store.
     pub tiering: Option<Arc<Tiering>>,
     pub measures: Arc<Measures>,

@@ -3,6 +3,7 @@
 mod reading;
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,10 +18,11 @@ use super::Broker;
 use super::lookup::{PartitionError, PartitionRef};
 use crate::base::memory::{CallBudget, Unread};
 use crate::base::{Caller, Isolation, TraceContext};
+use crate::partitions::replica::Waiter;
 use reading::{Pass, Reading};
 
 /// The longest time that a request may wait for records.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// A request for batches.
 #[derive(Debug)]
@@ -147,4 +149,28 @@ pub async fn fetch(
         // The wait for new records is not the broker's time.
         began += waits_from.elapsed();
     }
+}
+
+/// Reads one partition without waiting. Neither traffic nor quotas count it. `waiter` is notified
+/// of the partition's next change, and the flag is [`Pass::must_tell`].
+pub(super) async fn read_now(
+    broker: &Broker,
+    caller: &Caller,
+    part: FetchPart<'_>,
+    isolation: Isolation,
+    waiter: &Arc<Waiter>,
+) -> (FetchedPart, bool) {
+    let request = Fetch {
+        max_wait: Duration::ZERO,
+        min_bytes: 1,
+        max_bytes: part.max_bytes,
+        isolation,
+        rack: None,
+        parts: vec![part],
+        trace: None,
+    };
+    let mut reading = Reading::new(broker, caller, &request, Instant::now().into_std());
+    reading.waiter = Arc::clone(waiter);
+    let pass = reading.pass(request.max_bytes).await;
+    (reading.parts.swap_remove(0), pass.must_tell)
 }

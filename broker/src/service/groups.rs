@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use ottla_access::{Operation, Resource};
 use ottla_broker_core::groups::{
-    Beat, Beaten, Commit, Context, Effects, GroupDescription, GroupSummary, Groups, Join,
-    JoinRefused, Joined, Leaving, ListedOffset, MemberRef, Name, NamedPartitions, NewOffset, Reply,
-    ReplyId, Sync, Synced, TransactionPart,
+    Beat, Beaten, ClientName, Commit, Context, Effects, GroupDescription, GroupSummary, Groups,
+    Join, JoinRefused, Joined, Leaving, ListedOffset, MemberRef, Name, NamedPartitions, NewOffset,
+    Reply, ReplyId, Sync, Synced, TransactionPart,
 };
 use ottla_broker_core::partition::Confirmed;
 use ottla_broker_core::transactions::Producer;
 use ottla_metadata::MetadataImage;
 use ottla_model::error::ApiError;
-use ottla_model::mirror::GroupOutcome;
+use ottla_model::mirror::{GroupOutcome, MirroredGroup};
 use ottla_model::{ErrorCode, TopicIdPartition};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -38,6 +38,17 @@ pub async fn coordinator(
 ) -> Result<Located, ApiError> {
     broker.permit(caller, Operation::Describe, Resource::group(group))?;
     coordinator_of(broker, caller, Groups::TOPIC, group).await
+}
+
+/// A client as the other members see it, with its address as Kafka writes it.
+pub fn client_name(caller: &Caller) -> ClientName {
+    let host = caller
+        .address
+        .map_or_else(String::new, |it| format!("/{it}"));
+    ClientName {
+        id: Name::from(&*caller.client_id),
+        host: Name::from(host),
+    }
 }
 
 /// Refuses a caller that may not do something with a group.
@@ -122,7 +133,7 @@ pub async fn sync(broker: &Broker, caller: &Caller, sync: Sync) -> Result<Synced
 }
 
 /// A result whose errors the coordinator must see: see [`Reply::is_fatal`].
-trait Errors {
+pub(super) trait Errors {
     fn errors(&self) -> Vec<ErrorCode>;
 }
 
@@ -132,7 +143,7 @@ impl<T> Errors for Result<T, ErrorCode> {
     }
 }
 
-impl Errors for Result<Beaten, (ErrorCode, String)> {
+impl<T> Errors for Result<T, (ErrorCode, String)> {
     fn errors(&self) -> Vec<ErrorCode> {
         self.as_ref().err().into_iter().map(|it| it.0).collect()
     }
@@ -154,20 +165,25 @@ impl Errors for GroupOutcome {
 /// at which the coordinator decides.
 pub(super) async fn take_mirrored(
     broker: &Broker,
-    group: &str,
+    MirroredGroup {
+        group, is_share, ..
+    }: &MirroredGroup,
     only_compares: bool,
     offsets: impl FnOnce(&MetadataImage) -> Vec<NewOffset>,
 ) -> GroupOutcome {
-    let (caller, name) = (Caller::this_broker("mirror"), Name::from(group));
+    let (caller, name) = (Caller::this_broker("mirror"), Name::from(group.as_str()));
     let taken = decided(broker, &caller, group, |groups, context, effects| {
         let offsets = offsets(&broker.image.current());
-        groups.take_mirrored(context, (&name, offsets), only_compares, effects)
+        match is_share {
+            true => groups.restore_share_offsets(context, &name, offsets, effects),
+            false => groups.take_mirrored(context, (&name, offsets), only_compares, effects),
+        }
     });
     taken.await.unwrap_or_else(GroupOutcome::Failed)
 }
 
 /// Asks for something that is decided at once.
-async fn decided<T: Errors + Send + 'static>(
+pub(super) async fn decided<T: Errors + Send + 'static>(
     broker: &Broker,
     caller: &Caller,
     group: &str,
@@ -260,7 +276,10 @@ pub async fn commit(
 }
 
 /// The results of a request, some parts of which were not permitted.
-fn merged(permitted: &[bool], results: Vec<Result<(), ErrorCode>>) -> Vec<Result<(), ErrorCode>> {
+pub(super) fn merged(
+    permitted: &[bool],
+    results: Vec<Result<(), ErrorCode>>,
+) -> Vec<Result<(), ErrorCode>> {
     let mut results = results.into_iter();
     let each = permitted.iter().map(|is_permitted| match is_permitted {
         true => results.next().unwrap_or(Err(ErrorCode::UnknownServerError)),

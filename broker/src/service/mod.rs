@@ -35,6 +35,7 @@ pub mod reassignments;
 pub mod records;
 pub mod router;
 pub mod settings;
+pub mod share;
 pub mod shown;
 pub mod subscribe;
 pub mod tiered;

@@ -91,7 +91,7 @@ fn split<'r, 'a>(
     let partitions = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
     // Records without a key stay together, as in a producer's batch.
     let keyless = PartitionIndex(env::random_range(0..partitions.max(1)));
-    let limit = topic.config.max_message_bytes.saturating_sub(HEADER_BYTES);
+    let limit = room_in_batch(topic);
     let mut shares: BTreeMap<PartitionIndex, Vec<(Share<'_, '_>, usize)>> = BTreeMap::new();
     for (place, record) in request.records.iter().enumerate() {
         let bytes = bytes_at_most(record);
@@ -114,6 +114,15 @@ fn split<'r, 'a>(
         .into_iter()
         .flat_map(|(index, shares)| shares.into_iter().map(move |(share, _)| (index, share)));
     Ok(flat.collect())
+}
+
+fn room_in_batch(topic: &TopicImage) -> usize {
+    topic.config.max_message_bytes.saturating_sub(HEADER_BYTES)
+}
+
+/// Whether a record is small enough for a topic.
+pub(super) fn fits(topic: &TopicImage, record: &PlainRecord<'_>) -> bool {
+    bytes_at_most(record) <= room_in_batch(topic)
 }
 
 fn check(

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::Stream;
 use ottla_broker_core::groups::{
-    Beat, Beaten, ClientName, Commit, GroupDescription, GroupKind, GroupSummary, LEAVES,
-    MemberDescription, MemberRef, Name, NewOffset, Partitions,
+    Beat, Beaten, Commit, GroupDescription, GroupKind, GroupSummary, LEAVES, MemberDescription,
+    MemberRef, Name, NewOffset, Partitions,
 };
 use ottla_broker_core::transactions::Version;
 use ottla_metadata::MetadataImage;
@@ -102,10 +102,6 @@ fn beat(
     caller: &Caller,
     request: &v1::JoinGroupRequest,
 ) -> Result<Beat, ApiError> {
-    // As Kafka writes addresses of members.
-    let host = caller
-        .address
-        .map_or_else(String::new, |address| format!("/{address}"));
     let topics = request
         .topics
         .iter()
@@ -116,10 +112,7 @@ fn beat(
         epoch: request.epoch,
         instance: optional(&request.instance),
         rack: optional(&request.rack),
-        client: ClientName {
-            id: Name::from(&*caller.client_id),
-            host: Name::from(host),
-        },
+        client: groups::client_name(caller),
         rebalance_timeout_ms: i32::try_from(request.rebalance_timeout_ms)
             .ok()
             .filter(|it| *it > 0),
@@ -461,15 +454,15 @@ fn summary(group: GroupSummary) -> v1::GroupSummary {
     v1::GroupSummary {
         group: group.group.to_string(),
         state: group.state.name().to_owned(),
-        protocol: match group.kind {
-            GroupKind::Classic => "classic".to_owned(),
-            GroupKind::Consumer => "consumer".to_owned(),
-        },
+        protocol: group.kind.name().to_owned(),
         purpose: group.protocol_type.to_string(),
     }
 }
 
-fn description(image: &MetadataImage, found: GroupDescription) -> v1::DescribeGroupResponse {
+pub(super) fn description(
+    image: &MetadataImage,
+    found: GroupDescription,
+) -> v1::DescribeGroupResponse {
     let is_classic = found.summary.kind == GroupKind::Classic;
     let member = |member: MemberDescription| v1::GroupMember {
         assignment: match is_classic {

@@ -65,7 +65,7 @@ pub fn subscribe(
     })
 }
 
-fn plain(partition: PartitionIndex, record: Record) -> v1::SubscribedRecord {
+pub(super) fn plain(partition: PartitionIndex, record: Record) -> v1::SubscribedRecord {
     let text = |bytes: &Option<Bytes>| {
         bytes
             .as_ref()

@@ -41,6 +41,11 @@ use ottla_kafka::messages::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest}
 use ottla_kafka::messages::scram::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
 };
+use ottla_kafka::messages::share_groups::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
+    ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
+};
 use ottla_kafka::messages::topics::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, ElectLeadersRequest,
 };
@@ -55,7 +60,7 @@ use super::call::{Answer, Answering, Call, PROTOCOL};
 use super::{
     acls, cluster, config_changes, configs, elections, errors, features, fetch, group_admin,
     group_offsets, groups, log_dirs, login, markers, metadata, offsets, produce, quotas,
-    reassignments, scram, topics, transactions, voters,
+    reassignments, scram, share_admin, share_fetch, topics, transactions, voters,
 };
 
 /// Kafka's number for a client that has reached another broker than it meant to (KIP-1242).
@@ -193,12 +198,22 @@ pub const APIS: &[Api] = apis! {
     ListConfigResourcesRequest "ListConfigResources" 0..=1 from 0: beside configs::list,
     DescribeTopicPartitionsRequest "DescribeTopicPartitions" 0..=0 from 0:
         beside metadata::topic_partitions,
+    ShareGroupHeartbeatRequest "ShareGroupHeartbeat" 1..=1 from 1: beside share_admin::heartbeat,
+    ShareGroupDescribeRequest "ShareGroupDescribe" 1..=1 from 1: beside share_admin::describe,
+    ShareFetchRequest "ShareFetch" 1..=2 from 1: in_order share_fetch::fetch,
+    ShareAcknowledgeRequest "ShareAcknowledge" 1..=2 from 1: in_order share_fetch::acknowledge,
     AddRaftVoterRequest "AddRaftVoter" 0..=1 from 0: in_turn voters::add,
     RemoveRaftVoterRequest "RemoveRaftVoter" 0..=0 from 0: in_turn voters::remove,
+    DescribeShareGroupOffsetsRequest "DescribeShareGroupOffsets" 0..=1 from 0:
+        beside share_admin::describe_offsets,
+    AlterShareGroupOffsetsRequest "AlterShareGroupOffsets" 0..=0 from 0:
+        in_turn share_admin::alter_offsets,
+    DeleteShareGroupOffsetsRequest "DeleteShareGroupOffsets" 0..=0 from 0:
+        in_turn share_admin::delete_offsets,
 };
 
-/// Hands a produce request to the partitions before the next request is read. Its response follows
-/// when it is acknowledged.
+/// Hands records or acknowledgements to the partitions before the next request is read. The response
+/// follows when they are stored.
 fn in_order<M, F>(
     call: Call,
     reader: Reader,

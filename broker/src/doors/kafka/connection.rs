@@ -9,6 +9,7 @@ use futures::stream::FuturesOrdered;
 use ottla_access::Principal;
 use ottla_kafka::messages::api_versions::ApiVersionsRequest;
 use ottla_kafka::messages::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use ottla_kafka::messages::share_groups::{ShareAcknowledgeRequest, ShareFetchRequest};
 use ottla_kafka::{DecodeError, Message as _, RequestHeader};
 use ottla_shell::Connection;
 use ottla_shell::listener::Accepted;
@@ -26,7 +27,7 @@ use super::sessions::FetchSession;
 use crate::base::memory::{CallBudget, UnreadRoom};
 use crate::base::{Caller, Listener, certified};
 use crate::service::login::Login;
-use crate::service::{Broker, BrokerCell};
+use crate::service::{Broker, BrokerCell, share};
 
 /// The most requests of one connection that are served at once. Further requests wait.
 const IN_FLIGHT_MAX: usize = 16;
@@ -111,6 +112,8 @@ async fn converse(
             let _ = queue.send(answering).await;
             client.pause.over().await;
         }
+        // Fetches that still wait must not lock records for a client that is gone.
+        client.end_share_sessions();
         Ok(())
     };
     let writing = answer_all(&mut write, waiting, &connection);
@@ -166,6 +169,12 @@ struct Client {
     served: Vec<(i16, IntCounter)>,
 }
 
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.end_share_sessions();
+    }
+}
+
 impl Client {
     fn new(broker: Arc<Broker>, connection: Connection) -> Client {
         let budget = CallBudget::of_stream(&broker.unread, Some(&connection));
@@ -204,6 +213,13 @@ impl Client {
         {
             let (clients, usage) = (&self.broker.measures.clients, connection.usage());
             connection.introduce(|| clients.enter_listed(PROTOCOL, "", "", usage));
+        }
+    }
+
+    fn end_share_sessions(&self) {
+        let apis = [ShareFetchRequest::KEY, ShareAcknowledgeRequest::KEY];
+        if self.served.iter().any(|(key, _)| apis.contains(key)) {
+            share::sessions::disconnect(&self.broker, &self.caller);
         }
     }
 

@@ -15,13 +15,15 @@ use super::errors::{self, number};
 const INVALID_UPDATE_VERSION: i16 = 95;
 
 /// Each feature with its lowest level and the one in use.
-const FEATURES: [(&str, i16, i16); 5] = [
+const FEATURES: [(&str, i16, i16); 6] = [
     ("eligible.leader.replicas.version", 0, 1),
     ("group.version", 0, 1),
     // Voters can be added and removed (KIP-853).
     ("kraft.version", 0, 1),
     // That of Kafka 4.4, by which tools tell the release.
     ("metadata.version", 7, 33),
+    // Share groups with dead-letter topics (KIP-1191).
+    ("share.version", 0, 2),
     // Each transaction has a producer epoch of its own (KIP-890).
     ("transaction.version", 0, 2),
 ];

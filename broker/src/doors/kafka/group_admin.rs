@@ -27,14 +27,6 @@ use super::groups::{client, name, names, outcome};
 use super::metadata::text;
 use crate::service::groups;
 
-/// Kafka's name of a kind of group.
-fn kind_name(kind: GroupKind) -> &'static str {
-    match kind {
-        GroupKind::Classic => "classic",
-        GroupKind::Consumer => "consumer",
-    }
-}
-
 pub async fn list(call: Call, request: ListGroupsRequest) -> Answer {
     if groups::is_loading(&call.broker) {
         return call.answer(&ListGroupsResponse {
@@ -52,13 +44,13 @@ pub async fn list(call: Call, request: ListGroupsRequest) -> Answer {
         .into_iter()
         .filter(|group| {
             is_wanted(&request.states_filter, group.state.name())
-                && is_wanted(&request.types_filter, kind_name(group.kind))
+                && is_wanted(&request.types_filter, group.kind.name())
         });
     let listed = listed.map(|group| ListedGroup {
         group_id: text(&group.group),
         protocol_type: text(&group.protocol_type),
         group_state: text(group.state.name()),
-        group_type: text(kind_name(group.kind)),
+        group_type: text(group.kind.name()),
     });
     call.answer(&ListGroupsResponse {
         groups: listed.collect(),
@@ -151,7 +143,7 @@ fn partitions(wire: &[TopicPartitions]) -> Partitions {
     .collect()
 }
 
-fn assignment(partitions: &Partitions) -> Assignment {
+pub fn assignment(partitions: &Partitions) -> Assignment {
     let topics = partitions
         .iter()
         .map(|(topic, partitions)| TopicPartitions {
@@ -215,14 +207,7 @@ pub async fn describe_consumers(call: Call, request: ConsumerGroupDescribeReques
         };
         let error_code = match groups::describe(&call.broker, &call.caller, &name(&group_id)) {
             Ok(Some(found)) if found.summary.kind == GroupKind::Consumer => {
-                let assigned = found
-                    .members
-                    .iter()
-                    .flat_map(|it| it.assigned.keys().chain(it.target.keys()));
-                let mut topics = assigned.filter_map(|id| image.topic(*id));
-                if topics.all(|it| {
-                    groups::may_describe_topic(&call.broker, &call.caller, it.name.as_str())
-                }) {
+                if may_see_assignments(&call, &image, &found) {
                     return consumers(&image, group, found);
                 }
                 number(ErrorCode::TopicAuthorizationFailed)
@@ -242,23 +227,32 @@ pub async fn describe_consumers(call: Call, request: ConsumerGroupDescribeReques
     })
 }
 
+pub fn named(image: &MetadataImage, partitions: &Partitions) -> DescribedAssignment {
+    let topics = partitions
+        .iter()
+        .map(|(topic, partitions)| DescribedTopicPartitions {
+            topic_id: Id(*topic.as_bytes()),
+            topic_name: text(image.topic(*topic).map_or("", |topic| topic.name.as_str())),
+            partitions: partitions.iter().copied().collect(),
+        });
+    DescribedAssignment {
+        topic_partitions: topics.collect(),
+    }
+}
+
+/// Whether the caller may describe all topics that the members have.
+pub fn may_see_assignments(call: &Call, image: &MetadataImage, found: &GroupDescription) -> bool {
+    let members = found.members.iter();
+    let assigned = members.flat_map(|it| it.assigned.keys().chain(it.target.keys()));
+    let mut topics = assigned.filter_map(|id| image.topic(*id));
+    topics.all(|it| groups::may_describe_topic(&call.broker, &call.caller, it.name.as_str()))
+}
+
 fn consumers(
     image: &MetadataImage,
     group: DescribedConsumerGroup,
     found: GroupDescription,
 ) -> DescribedConsumerGroup {
-    let named = |partitions: &Partitions| {
-        let topics = partitions
-            .iter()
-            .map(|(topic, partitions)| DescribedTopicPartitions {
-                topic_id: Id(*topic.as_bytes()),
-                topic_name: text(image.topic(*topic).map_or("", |topic| topic.name.as_str())),
-                partitions: partitions.iter().copied().collect(),
-            });
-        DescribedAssignment {
-            topic_partitions: topics.collect(),
-        }
-    };
     let member = |member: MemberDescription| DescribedConsumer {
         member_id: text(&member.id),
         instance_id: member.instance.as_deref().map(text),
@@ -268,8 +262,8 @@ fn consumers(
         client_host: text(&member.client.host),
         subscribed_topic_names: member.topics.iter().map(|topic| text(topic)).collect(),
         subscribed_topic_regex: Some(text(member.regex.as_deref().unwrap_or_default())),
-        assignment: named(&member.assigned),
-        target_assignment: named(&member.target),
+        assignment: named(image, &member.assigned),
+        target_assignment: named(image, &member.target),
         // Kafka's numbers: 0 for the classic protocol, 1 for the consumer protocol.
         member_type: i8::from(!member.is_classic),
     };

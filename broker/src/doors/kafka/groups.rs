@@ -40,14 +40,7 @@ pub fn names(text: Option<&Text>) -> Option<Name> {
 
 /// The client of a call, as other people see it.
 pub fn client(call: &Call) -> ClientName {
-    let host = call
-        .caller
-        .address
-        .map_or_else(String::new, |it| format!("/{it}"));
-    ClientName {
-        id: Name::from(&*call.caller.client_id),
-        host: Name::from(host),
-    }
+    groups::client_name(&call.caller)
 }
 
 /// The number of a result.

@@ -32,6 +32,8 @@ mod reassignments;
 mod retriable;
 mod scram;
 mod sessions;
+mod share_admin;
+mod share_fetch;
 mod throttles;
 mod topics;
 mod transactions;

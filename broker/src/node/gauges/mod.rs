@@ -8,6 +8,7 @@ mod kafka_quotas;
 mod mirrors;
 mod node;
 mod partitions;
+mod share;
 mod tiering;
 mod topics;
 
@@ -39,6 +40,7 @@ pub fn register(metrics: &Metrics, broker: &Arc<Broker>) {
         topics::gather,
         groups::gather,
         mirrors::gather,
+        share::gather,
         tiering::gather,
     ] {
         let broker = Arc::downgrade(broker);

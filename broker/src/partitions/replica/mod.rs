@@ -34,8 +34,7 @@ pub use producers::load_producers;
 pub use read::{FollowerRead, end_of};
 use storage::Durability;
 pub use storage::{Claim, Stored};
-pub use waiters::Waiter;
-use waiters::Waiters;
+pub use waiters::{Waiter, Waiters};
 
 use crate::base::traffic::Traffic;
 use crate::base::{Fatal, Measures};

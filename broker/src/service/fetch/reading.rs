@@ -32,7 +32,7 @@ pub(super) struct Reading<'a> {
     caller: &'a Caller,
     request: &'a Fetch<'a>,
     image: Arc<MetadataImage>,
-    parts: Vec<FetchedPart>,
+    pub parts: Vec<FetchedPart>,
     replicas: Vec<Option<Arc<Replica>>>,
     /// The partitions to look at even if they have not changed.
     due: BTreeSet<usize>,

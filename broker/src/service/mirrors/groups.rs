@@ -103,7 +103,12 @@ pub async fn commit(
 ) -> Result<Vec<(String, GroupOutcome)>, ApiError> {
     let caller = Caller::this_broker("mirror");
     let mut by_coordinator: BTreeMap<Option<NodeId>, Vec<MirroredGroup>> = BTreeMap::new();
-    for MirroredGroup { group, offsets } in groups {
+    for MirroredGroup {
+        group,
+        offsets,
+        is_share,
+    } in groups
+    {
         let id = coordinator::state_of(broker, &caller, Groups::TOPIC, group).await?;
         let leader = broker
             .image
@@ -113,6 +118,7 @@ pub async fn commit(
         let commits = offsets.chunks(OFFSETS_PER_COMMIT).map(|it| MirroredGroup {
             group: group.clone(),
             offsets: it.to_vec(),
+            is_share: *is_share,
         });
         by_coordinator.entry(leader).or_default().extend(commits);
     }
@@ -151,7 +157,11 @@ fn limited(read: SourceGroups, request: &Request<'_>, synced: &mut Synced) -> Ve
                 synced.active_at_source.insert(group.name.clone());
             }
             let group = group.name;
-            commits.push(MirroredGroup { group, offsets });
+            commits.push(MirroredGroup {
+                group,
+                offsets,
+                is_share: false,
+            });
         }
     }
     commits
@@ -211,12 +221,7 @@ pub async fn take(
     for group in groups {
         let offsets = move |image: &MetadataImage| due(image, mode, group);
         let only_compares = mode == OffsetSync::Compare;
-        commits.push(groups::take_mirrored(
-            broker,
-            &group.group,
-            only_compares,
-            offsets,
-        ));
+        commits.push(groups::take_mirrored(broker, group, only_compares, offsets));
     }
     let commits = futures::stream::iter(commits).buffered(COMMITS_AT_ONCE);
     commits.collect().await

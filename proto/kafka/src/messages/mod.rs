@@ -16,6 +16,7 @@ pub mod quotas;
 pub mod reassignments;
 pub mod sasl;
 pub mod scram;
+pub mod share_groups;
 pub mod topics;
 pub mod transactions;
 
