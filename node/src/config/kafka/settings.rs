@@ -80,7 +80,7 @@ const OF_NODES: [&str; 4] = [
 ];
 
 /// Why settings that begin so have no effect. The first that fits counts.
-const NO_EFFECT: [(&[&str], &str); 9] = [
+const NO_EFFECT: [(&[&str], &str); 10] = [
     (
         &[
             "extra.args",
