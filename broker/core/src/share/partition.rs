@@ -85,7 +85,9 @@ pub struct SharePartition {
     log_start: Offset,
     spans: Spans,
     /// When each member last asked for records.
-    consumers: BTreeMap<Name, Instant>,
+    members: BTreeMap<Name, Instant>,
+    /// How many of them share the locks.
+    consumers: i64,
     version: u64,
     has_news: bool,
     /// The shell takes them.
@@ -116,7 +118,8 @@ impl SharePartition {
             next: stored.next.min(valid_end),
             log_start: Offset::ZERO,
             spans,
-            consumers: BTreeMap::new(),
+            members: BTreeMap::new(),
+            consumers: 0,
             version: 0,
             has_news: false,
             counts: Counts::default(),
@@ -168,19 +171,20 @@ impl SharePartition {
     /// Notes that a member asks for records. Returns whether it is new. Then the version rises: the
     /// group's offsets may have been altered before it joined, which only a write shows.
     pub fn attend(&mut self, now: Instant, member: &Name) -> bool {
-        let is_new = self.consumers.insert(member.clone(), now).is_none();
-        self.version += u64::from(is_new);
-        is_new
+        let before = self.members.insert(member.clone(), now);
+        self.consumers += i64::from(before.is_none_or(|it| it + CONSUMER_TIMEOUT <= now));
+        self.version += u64::from(before.is_none());
+        before.is_none()
     }
 
     /// The member no longer reads this partition. It keeps its locks.
     pub fn forget(&mut self, member: &str) {
-        self.consumers.remove(member);
+        self.consumers -= i64::from(self.members.remove(member).is_some());
     }
 
     /// How many records one member takes at once, so that a few do not take all locks.
     pub fn fair_share(&self, config: &GroupConfig) -> i64 {
-        (config.record_locks_max / self.consumers.len().max(1) as i64).max(1)
+        (config.record_locks_max / self.consumers.max(1)).max(1)
     }
 
     fn room(&self, config: &GroupConfig) -> i64 {
@@ -446,10 +450,13 @@ impl SharePartition {
                 State::Archiving(cause) => self.archive(now.config, span, cause),
             }
         }
-        let spans = &self.spans;
-        self.consumers.retain(|member, at| {
-            now.time < *at + CONSUMER_TIMEOUT || spans.iter().any(|it| it.is_held_by(member))
+        // One that has been silent for longer may have left the group, and counts as new.
+        let remembered = now.config.share_session_timeout / 2;
+        self.members.retain(|_, at| now.time < *at + remembered);
+        let consumers = self.members.iter().filter(|(member, at)| {
+            now.time < **at + CONSUMER_TIMEOUT || self.spans.iter().any(|it| it.is_held_by(member))
         });
+        self.consumers = consumers.count() as i64;
         self.spans.iter().filter_map(deadline).min()
     }
 

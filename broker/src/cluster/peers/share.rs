@@ -3,10 +3,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use bytes::Bytes;
 use ottla_broker_core::groups::{Name, StateCall, StateReply};
 use ottla_broker_core::share::{AckType, Acknowledgement, Cause, Progress, SessionKey, Unfinished};
-use ottla_model::batch::{Header, Record};
+use ottla_model::batch::Record;
 use ottla_model::error::ApiError;
 use ottla_model::limits::{FETCH_MESSAGE_BYTES_MAX, INTERNAL_MESSAGE_BYTES_MAX};
 use ottla_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicIdPartition};
@@ -137,21 +136,10 @@ fn in_flight(it: v1::InFlightRecords) -> InFlight {
 
 fn delivery(wire: v1::Delivery) -> Delivery {
     let it = wire.record.unwrap_or_default();
-    let headers = it.headers.into_iter().map(|it| Header {
-        key: it.key,
-        value: it.value_bytes.or(Some(it.value.into())),
-    });
-    let record = Record {
-        offset: Offset(it.offset),
-        timestamp: TimestampMs(it.timestamp_ms),
-        key: it.key.map(Bytes::from).or(it.key_bytes),
-        value: it.value.map(Bytes::from).or(it.value_bytes),
-        headers: headers.collect(),
-    };
     Delivery {
         topic: wire.topic.into(),
         partition: PartitionIndex(it.partition),
-        record,
+        record: it.into(),
         delivery_count: wire.delivery_count as i16,
     }
 }

@@ -124,9 +124,7 @@ pub fn begin(broker: &Broker, caller: &Caller, request: Request) -> Result<Begun
             .known(&key.group, *id)
             .map(|it| it.step(|core, _| core.forget(&key.member)));
     }
-    let acknowledged = partitions
-        .into_iter()
-        .filter(|_| has_acknowledgements || !is_fetch);
+    let acknowledged = partitions.into_iter().filter(|_| has_acknowledgements);
     let applied = Vec::from_iter(acknowledged.map(|(id, all)| match all {
         Ok(all) => (id, apply(broker, caller, &key, id, &all)),
         Err(error) => (id, Applied(Err(error.into()))),
