@@ -1,9 +1,10 @@
 //! Conversions between the wire and the model. They check the format of values, not whether a
 //! request is allowed.
 
+use ottla_model::batch::{Header, Record};
 use ottla_model::error::ApiError;
 use ottla_model::replicas::is_under_replicated;
-use ottla_model::{ErrorCode, PartitionIndex, TopicId, TopicIdPartition};
+use ottla_model::{ErrorCode, Offset, PartitionIndex, TimestampMs, TopicId, TopicIdPartition};
 
 use crate::v1;
 
@@ -33,6 +34,22 @@ pub fn endpoint_text(endpoint: &v1::Endpoint) -> String {
         format!("[{}]:{}", endpoint.host, endpoint.port)
     } else {
         format!("{}:{}", endpoint.host, endpoint.port)
+    }
+}
+
+impl From<v1::SubscribedRecord> for Record {
+    fn from(it: v1::SubscribedRecord) -> Record {
+        let header = |it: v1::PlainHeader| Header {
+            key: it.key,
+            value: it.value_bytes.or(Some(it.value.into())),
+        };
+        Record {
+            offset: Offset(it.offset),
+            timestamp: TimestampMs(it.timestamp_ms),
+            key: it.key_bytes.or(it.key.map(Into::into)),
+            value: it.value_bytes.or(it.value.map(Into::into)),
+            headers: it.headers.into_iter().map(header).collect(),
+        }
     }
 }
 

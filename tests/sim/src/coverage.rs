@@ -4,7 +4,7 @@ use crate::faults::Fault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 61] = [
+const RARE_PATHS: [&str; 68] = [
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",
@@ -39,6 +39,13 @@ const RARE_PATHS: [&str; 61] = [
     "store: manifest corrupted",
     "log: deleted the objects of a topic",
     "aborted batch skipped",
+    "share: redelivered under one leader",
+    "share: redelivered under another leader",
+    "share: dead letter read",
+    "share: received over gRPC",
+    "acknowledgement: INVALID_RECORD_STATE",
+    "acknowledgement: COORDINATOR_NOT_AVAILABLE",
+    "log: cannot write dead letters",
     "acknowledgement checked on the disks",
     "Produce: NOT_ENOUGH_REPLICAS_AFTER_APPEND",
     "Fetch: OFFSET_OUT_OF_RANGE",

@@ -30,6 +30,8 @@ pub enum Workload {
     CommittedReader,
     ClassicGroup,
     ConsumerGroup,
+    /// Workers of one share group, with dead letters.
+    ShareGroup,
     /// Commits of one group without members, plain ones and in transactions.
     Commits,
     GrpcProducer,
@@ -52,7 +54,7 @@ pub enum Workload {
 }
 
 /// With the share of the seeds that have it, in percent.
-pub const WORKLOADS: [(Workload, u32); 18] = [
+pub const WORKLOADS: [(Workload, u32); 19] = [
     (Workload::IdempotentProducer, 70),
     (Workload::TransactionalProducer, 70),
     (Workload::UncommittedReader, 50),
@@ -71,6 +73,7 @@ pub const WORKLOADS: [(Workload, u32); 18] = [
     (Workload::Mirror, 15),
     (Workload::Tiering, 25),
     (Workload::Restore, 90),
+    (Workload::ShareGroup, 35),
 ];
 
 #[derive(Debug)]

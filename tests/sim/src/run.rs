@@ -7,10 +7,10 @@ use futures::future::{FutureExt as _, LocalBoxFuture, join_all};
 use tokio::task::spawn_local;
 use tracing_subscriber::filter::Targets;
 
-use crate::check::{Commits, Copies, Leaders, Records, TopicKind, Topics};
+use crate::check::{Commits, Copies, Leaders, Records, Shares, TopicKind, Topics};
 use crate::clients::{
     Burst, Client, admin, commits, drills, grpc, members, metadata, mirror, produce, read, restore,
-    tiering, transactions,
+    share, tiering, transactions,
 };
 use crate::plan::{Plan, Workload};
 use crate::world::machine::Machine;
@@ -36,6 +36,7 @@ pub struct Run {
     pub commits: RefCell<Commits>,
     pub leaders: RefCell<Leaders>,
     pub copies: RefCell<Copies>,
+    pub shares: RefCell<Shares>,
     pub burst: Burst,
 }
 
@@ -77,6 +78,7 @@ pub fn simulate(seed: u64, log: Option<Targets>) -> Outcome {
             commits: RefCell::default(),
             leaders: RefCell::default(),
             copies: RefCell::default(),
+            shares: RefCell::default(),
             burst: Burst::default(),
         })));
         // A panic is noted as a violation.
@@ -123,6 +125,7 @@ fn copies(workload: Workload) -> usize {
         IdempotentProducer | TransactionalProducer | CommittedReader | Commits => {
             dice::range(1..=3)
         }
+        ShareGroup => dice::range(2..=4),
         _ => 1,
     }
 }
@@ -146,6 +149,7 @@ fn start(workload: Workload, number: usize, client: Client) -> LocalBoxFuture<'s
         Workload::Mirror => mirror::run(client).boxed_local(),
         Workload::Tiering => tiering::run(client).boxed_local(),
         Workload::Restore => restore::copy_bucket(client).boxed_local(),
+        Workload::ShareGroup => share::run(client, number).boxed_local(),
         Workload::Upgrade => grpc::upgrade(client).boxed_local(),
     }
 }

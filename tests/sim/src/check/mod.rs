@@ -5,10 +5,12 @@ mod commits;
 mod copies;
 mod leaders;
 mod records;
+mod shares;
 mod topics;
 
 pub use commits::{Commits, Grant, Moment};
 pub use copies::{Copies, Copy};
 pub use leaders::Leaders;
 pub use records::{RecordId, Records, Transaction, TransactionId};
+pub use shares::{Delivery, Shares};
 pub use topics::{Partition, TopicKind, Topics};

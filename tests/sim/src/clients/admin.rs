@@ -36,7 +36,7 @@ const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"]
 
 impl Client {
     /// Whether the request succeeded, or failed only with `harmless`.
-    async fn administer<R: Message>(
+    pub(super) async fn administer<R: Message>(
         &mut self,
         what: &str,
         node: i32,

@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper_util::rt::TokioIo;
-use ottla_model::batch::{Header, Record};
-use ottla_model::{Offset, TimestampMs};
 use ottla_node::env::Network as _;
 use ottla_proto::v1::log_service_client::LogServiceClient;
 use ottla_proto::v1::operations_service_client::OperationsServiceClient;
@@ -148,18 +146,7 @@ fn deliver(client: &Client, cursor: &mut Cursor, record: v1::SubscribedRecord) {
         // It goes on at the log's start without a word.
         cursor.position = offset;
     }
-    let header = |it: v1::PlainHeader| Header {
-        key: it.key,
-        value: it.value_bytes.or(Some(it.value.into())),
-    };
-    let record = Record {
-        offset: Offset(offset),
-        timestamp: TimestampMs(record.timestamp_ms),
-        key: record.key_bytes.or(record.key.map(Bytes::from)),
-        value: record.value_bytes.or(record.value.map(Bytes::from)),
-        headers: record.headers.into_iter().map(header).collect(),
-    };
-    cursor.deliver(&mut client.run.records.borrow_mut(), &record);
+    cursor.deliver(&mut client.run.records.borrow_mut(), &record.into());
 }
 
 /// Raises the feature level at some time.

@@ -225,22 +225,7 @@ impl Cursor {
         if offset < self.position {
             return;
         }
-        let id = record.headers.iter().find(|it| it.key == ID_HEADER);
-        let id = id.and_then(|it| {
-            str::from_utf8(it.value.as_ref()?)
-                .ok()?
-                .parse()
-                .ok()
-                .map(RecordId)
-        });
-        let key = record.key.as_deref().unwrap_or_default();
-        history.read(
-            (self.origin, offset),
-            id,
-            key,
-            record.value.as_deref(),
-            self.is_committed,
-        );
+        note_read(history, self.origin, record, self.is_committed);
         self.skip(history, offset);
         self.delivered.push(offset);
         self.position = offset + 1;
@@ -256,6 +241,26 @@ impl Cursor {
             history.gap(self.origin, self.position..to, self.is_committed);
         }
     }
+}
+
+/// Checks a record against what was written.
+pub fn note_read(history: &mut Records, partition: Partition, record: &Record, is_committed: bool) {
+    let id = record.headers.iter().find(|it| it.key == ID_HEADER);
+    let id = id.and_then(|it| {
+        str::from_utf8(it.value.as_ref()?)
+            .ok()?
+            .parse()
+            .ok()
+            .map(RecordId)
+    });
+    let key = record.key.as_deref().unwrap_or_default();
+    history.read(
+        (partition, record.offset.0),
+        id,
+        key,
+        record.value.as_deref(),
+        is_committed,
+    );
 }
 
 /// By its record, which is what Kafka's clients read.
