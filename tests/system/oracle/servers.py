@@ -46,6 +46,12 @@ group.initial.rebalance.delay.ms=0
 group.coordinator.append.linger.ms=0
 group.consumer.assignment.interval.ms=0
 group.consumer.assignor.offload.enable=false
+group.share.assignment.interval.ms=0
+group.share.assignor.offload.enable=false
+share.coordinator.append.linger.ms=0
+share.coordinator.state.topic.num.partitions=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
 offsets.retention.check.interval.ms=86400000
 log.initial.task.delay.ms=86400000
 """
@@ -65,7 +71,8 @@ log.initial.task.delay.ms=0
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
 # What that Kafka has, by its file or as a default that it stores.
 AS_KAFKA = {"min.insync.replicas": "1", "group.initial.rebalance.delay.ms": "0",
-            "group.consumer.assignment.interval.ms": "0", "group.consumer.assignor.offload.enable": "false"}
+            "group.consumer.assignment.interval.ms": "0", "group.consumer.assignor.offload.enable": "false",
+            "group.share.assignment.interval.ms": "0"}
 
 
 until = functools.partial(wait_for, within=TIMEOUT, interval=0.002)

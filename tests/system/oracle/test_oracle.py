@@ -8,6 +8,7 @@ import random
 import sys
 import time
 from collections import Counter
+from fnmatch import fnmatchcase
 from types import SimpleNamespace
 
 import pytest
@@ -17,14 +18,14 @@ from oracle.session import SCENARIOS, Over, Session, Tally, Unlisted
 
 DISKS = ("a", "b")
 
-for area in ("cluster", "configs", "records", "groups", "tiered"):
+for area in ("cluster", "configs", "records", "groups", "tiered", "share"):
     importlib.import_module(f"oracle.scenarios_{area}")
 
 
 def written(options):
     """Yields the name to repeat it by, the name in differences.toml, the function, the choice of versions."""
     for name, function in SCENARIOS.items():
-        if options.only in (None, name):
+        if fnmatchcase(name, options.only or "*"):
             yield name, name, function, lambda api, versions: versions[0]
             yield name, name, function, lambda api, versions: versions[-1]
 
