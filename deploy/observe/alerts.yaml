@@ -143,6 +143,15 @@ groups:
           summary: "Mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind its source"
           runbook: docs/alerts.md#ottlamirrorbehind
 
+      - alert: OttlaDeadLettersBlocked
+        expr: sum without (instance) (ottla_share_dead_letter_blocked_partitions) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The dead letters of share group {{ $labels.group }} cannot be written"
+          runbook: docs/alerts.md#ottladeadlettersblocked
+
       - alert: OttlaTieredUploadsBehind
         expr: ottla_tiered_disk_left_seconds and (ottla_tiered_upload_lag_seconds) > 300
         labels:

@@ -355,6 +355,21 @@ def test_mirror(cluster, prometheus, start_cluster):
     prometheus.is_quiet()
 
 
+def test_dead_letters(cluster, prometheus):
+    """The dead-letter topic is missing."""
+    cluster.run("topic", "create", "jobs")
+    produce(cluster, "jobs", 1)
+    settings = {"share.auto.offset.reset": "earliest", "share.delivery.count.limit": 2,
+                "errors.deadletterqueue.topic.name": "dlq.jobs"}
+    cluster.run("group", "alter", "workers", *tiers.options(settings))
+    for _ in range(2):
+        cluster.local("kafka-console-share-consumer", "--bootstrap-server", cluster.bootstrap, "--topic", "jobs",
+                      "--group", "workers", "--max-messages", "1", "--release")
+    prometheus.fires("OttlaDeadLettersBlocked")
+    cluster.run("topic", "create", "dlq.jobs", "--config=errors.deadletterqueue.group.enable=true")
+    prometheus.is_quiet()
+
+
 def test_object_store(cluster, prometheus):
     """The store refuses uploads, and then returns wrong bytes."""
     store = cluster.data_dir / "objects"
