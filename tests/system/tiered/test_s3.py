@@ -148,7 +148,7 @@ def test_a_store_with_a_private_ca(cluster, directory, monkeypatch):
 def small_disk(directory):
     disk = directory / "disk"
     disk.mkdir()
-    run("mount", "-t", "tmpfs", "-o", "size=400m", "tmpfs", disk)
+    run("mount", "-t", "tmpfs", "-o", "size=680m", "tmpfs", disk)
     yield disk
     run("umount", disk)
 
