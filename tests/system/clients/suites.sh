@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Runs the test suites of Kafka clients against a cluster, prints what failed, and fails if any did.
 #
-#   tests/system/clients/suites.sh BOOTSTRAP [franz-go|librdkafka]…
+#   tests/system/clients/suites.sh BOOTSTRAP [franz-go|franz-go-share|librdkafka]…
 #
 # The cluster needs three brokers. Its settings num.partitions and auto.create.topics.enable change.
 # The suites are downloaded and built below target/suites/, and log there. docs/kafka.md says which
 # tests are left out, and why. OTTLA is the program, target/release/ottla by default.
+# franz-go-share repeats the tests of share groups RUNS times, 20 by default.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")/../../.." && pwd)
@@ -20,6 +21,7 @@ failed=$logs/failed
 : >"$failed"
 export ottla bootstrap folder logs failed
 
+# franz_go [FLAG OF THE TESTS…]
 franz_go() {
   local module
   module=$(go mod download -json github.com/twmb/franz-go@v1.22.4 |
@@ -28,11 +30,16 @@ franz_go() {
   go test -c -o "$folder/kgo.test" .
   KGO_SEEDS=$bootstrap KGO_TEST_RECORDS=20000 KGO_LOG_LEVEL=none \
     "$folder/kgo.test" -test.v -test.timeout 20m \
-    -test.skip 'Test848RegexBrokerResolves' \
+    -test.skip 'Test848RegexBrokerResolves' "$@" \
     >"$logs/franz-go" 2>&1 || echo franz-go >>"$failed"
+  # These tests skip themselves if the brokers lack share groups.
+  ! grep -E -- '^--- SKIP: Test.*Share' "$logs/franz-go" || echo franz-go >>"$failed"
   grep -E -- '^ *--- FAIL|^panic:' "$logs/franz-go" || true
   tail -n 1 "$logs/franz-go" | sed 's/^/franz-go: /'
 }
+
+# Races between acknowledgements and waiting fetches show only in some runs.
+franz_go_share() { franz_go -test.run '^TestShareGroup' -test.count "${RUNS:-20}" -test.timeout 60m; }
 
 # one NUMBER [SCENARIO [PART]]: runs a test of librdkafka, or those of its parts whose names contain
 # PART.
@@ -84,5 +91,5 @@ librdkafka() {
 }
 
 [ $# -gt 0 ] || set -- franz-go librdkafka
-for suite in "$@"; do (${suite/-/_}); done
+for suite in "$@"; do (${suite//-/_}); done
 [ ! -s "$failed" ] || { echo "suites: some tests failed; their logs are in $logs" >&2; exit 1; }
