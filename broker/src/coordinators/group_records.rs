@@ -13,7 +13,7 @@ use ottla_kafka::group_records::{
 use ottla_kafka::{Id, Nullable, Text};
 use ottla_model::{TimestampMs, TopicId};
 
-use super::share_records;
+use super::{share_records, streams_records};
 
 #[cfg(test)]
 mod tests;
@@ -112,6 +112,9 @@ pub fn to_wire(record: &Record) -> Option<GroupRecord> {
         } => offset_record(group, topic, *partition, Some(value)),
         Record::Ended { .. } => return None,
         Record::Share { group, record } => share_records::to_wire(group, record),
+        Record::Streams { group, record } => {
+            GroupRecord::Streams(streams_records::to_wire(group, record))
+        }
         Record::Classic { group, value } => {
             GroupRecord::Classic(group_key(group), value.as_ref().map(classic_value))
         }
@@ -332,6 +335,7 @@ pub fn from_wire(record: GroupRecord) -> Record {
         GroupRecord::ShareGroup(key, value) => share_records::group(&key, value),
         GroupRecord::ShareMember(key, value) => share_records::member(&key, value),
         GroupRecord::ShareState(key, value) => share_records::state(&key, value),
+        GroupRecord::Streams(record) => streams_records::from_wire(record),
         GroupRecord::Offset(key, value) => Record::Offset {
             group: name(&key.group),
             topic: name(&key.topic),

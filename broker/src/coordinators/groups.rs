@@ -89,6 +89,7 @@ impl Machine for Groups {
                 Record::Offset { .. }
                     | Record::Event { .. }
                     | Record::Share { .. }
+                    | Record::Streams { .. }
                     | Record::Unstable { .. }
                     | Record::Ended { .. }
             );

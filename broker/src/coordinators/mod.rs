@@ -8,6 +8,7 @@ mod groups;
 mod machine;
 mod shard;
 mod share_records;
+pub mod streams_records;
 mod topics;
 mod transactions;
 

@@ -453,7 +453,9 @@ pub fn describe(
     group: &Name,
 ) -> Result<Option<GroupDescription>, ErrorCode> {
     permit(broker, caller, Operation::Describe, group)?;
-    let mut described = shard(broker, group)?.look(|groups| groups.describe(group))?;
+    let image = broker.image.current();
+    let topics = ImageTopics::all(&image);
+    let mut described = shard(broker, group)?.look(|groups| groups.describe(group, &topics))?;
     for entry in described.iter_mut().flat_map(|it| &mut it.history) {
         entry.hide_topics(|topic| !may_describe_topic(broker, caller, topic));
     }

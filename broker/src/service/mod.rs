@@ -37,6 +37,7 @@ pub mod router;
 pub mod settings;
 pub mod share;
 pub mod shown;
+pub mod streams_groups;
 pub mod subscribe;
 pub mod tiered;
 pub mod timeseries;

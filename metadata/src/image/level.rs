@@ -55,7 +55,7 @@ pub const LEVELS: &[Level] = &[
             "drills on the running cluster",
             "mirrors of other clusters",
             "tiered storage",
-            "share groups",
+            "share groups and streams groups",
         ],
     },
 ];

@@ -113,6 +113,10 @@ registry! {
         share_group_size_max: usize = number,
         key("group.share.max.size", "200", between(1, 1_000), "The most members of a share group.");
 
+        streams_group_size_max: usize = number,
+        key("group.streams.max.size", "10000", int_from(1),
+            "The most members of a streams group. Each stream thread is one.");
+
         /// `None`: no limit.
         refill_rate: Option<u64> = |value| optional(value).filter(|it| *it < i64::MAX as u64),
         key(REFILL_RATE, "9223372036854775807", long_from(1),

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::time::Duration;
 
-use super::key::{ConfigKey, Kind, between, int_from, key};
+use super::key::{ConfigKey, Kind, between, entries, int_from, key};
 use super::registry::{flag, millis, number, registry};
 use super::{OffsetReset, Overrides, Scope};
 
@@ -79,8 +79,40 @@ registry! {
         key("share.session.timeout.ms", "45000", int_from(1),
             "A member of a share group is removed after this time without a heartbeat.")
             .inherits(&[("group.share.session.timeout.ms", 1)]);
+
+        streams_assignment_interval: Duration = millis,
+        key("streams.assignment.interval.ms", "1000", int_from(0),
+            "The shortest time between two assignments of a streams group.")
+            .inherits(&[("group.streams.assignment.interval.ms", 1)]);
+
+        streams_heartbeat_interval: Duration = millis,
+        key("streams.heartbeat.interval.ms", "5000", int_from(1),
+            "How often members with `group.protocol=streams` send a heartbeat.")
+            .inherits(&[("group.streams.heartbeat.interval.ms", 1)]);
+
+        streams_initial_rebalance_delay: Duration = millis,
+        key("streams.initial.rebalance.delay.ms", "3000", int_from(0),
+            "How long an empty streams group waits for further members after the first one.")
+            .inherits(&[("group.streams.initial.rebalance.delay.ms", 1)]);
+
+        streams_standby_replicas: usize = number,
+        key("streams.num.standby.replicas", "0", int_from(0),
+            "How many other processes keep a copy of each task's state.")
+            .inherits(&[("group.streams.num.standby.replicas", 1)]);
+
+        streams_rack_aware_tags: Vec<String> = |it| entries(it).map(str::to_owned).collect(),
+        key("streams.rack.aware.assignment.tags", "", Kind::List,
+            "Members without these client tags get a warning. As in Kafka, the assignor does not \
+             use them.")
+            .inherits(&[("group.streams.rack.aware.assignment.tags", 1)]);
+
+        streams_session_timeout: Duration = millis,
+        key("streams.session.timeout.ms", "45000", int_from(1),
+            "A member of a streams group is removed after this time without a heartbeat.")
+            .inherits(&[("group.streams.session.timeout.ms", 1)]);
     }
     without effect {
+        key("streams.assignor.name", "", Kind::OneOf(&["sticky"]), "there is one assignor.");
         key("share.assignment.interval.ms", "1000", int_from(0),
             "assignments are computed at once.")
             .inherits(&[("group.share.assignment.interval.ms", 1)]);
@@ -108,6 +140,11 @@ impl GroupConfig {
                 self.share_heartbeat_interval,
                 self.share_session_timeout,
             ),
+            (
+                "streams",
+                self.streams_heartbeat_interval,
+                self.streams_session_timeout,
+            ),
         ] {
             if heartbeat >= session {
                 return Err(format!(
@@ -124,6 +161,7 @@ impl GroupConfig {
     /// Refuses a group's own value outside the bounds that the cluster sets.
     pub fn check_bounds(name: &str, value: &str, cluster: &Overrides<'_>) -> Result<(), String> {
         let (kind, what) = name.split_once('.').unwrap_or_default();
+        let what = what.strip_prefix("num.").unwrap_or(what);
         for (side, word, beyond) in [
             ("min", "least", Ordering::Less),
             ("max", "most", Ordering::Greater),
@@ -147,13 +185,13 @@ impl GroupConfig {
 /// Declares `group.KIND.min.NAME` and `group.KIND.max.NAME` for the group setting `KIND.NAME`, each
 /// with its default and its permitted values.
 macro_rules! bounds {
-    ($($kind:literal $name:literal: $($side:literal $default:literal $values:expr),+;)*) => {
+    ($($kind:literal $name:literal: $($side:literal $default:literal $values:expr),+;)* and $other:expr) => {
         &[$($(key(
             concat!("group.", $kind, ".", $side, ".", $name),
             $default,
             $values,
             concat!("The ", $side, "imum `", $kind, ".", $name, "` that can be set for a group."),
-        ),)+)*]
+        ),)+)* $other]
     };
 }
 
@@ -168,4 +206,9 @@ pub(super) const BOUNDS: &[ConfigKey] = bounds! {
     "share" "record.lock.duration.ms":
         "min" "15000" between(1_000, 30_000), "max" "60000" between(30_000, 3_600_000);
     "share" "session.timeout.ms": "min" "45000" int_from(1), "max" "60000" int_from(1);
+    "streams" "assignment.interval.ms": "min" "0" int_from(0), "max" "15000" int_from(0);
+    "streams" "heartbeat.interval.ms": "min" "5000" int_from(1), "max" "15000" int_from(1);
+    "streams" "session.timeout.ms": "min" "45000" int_from(1), "max" "60000" int_from(1);
+    and key("group.streams.max.standby.replicas", "2", int_from(0),
+        "The maximum `streams.num.standby.replicas` that can be set for a group.")
 };

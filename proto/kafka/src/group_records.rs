@@ -8,6 +8,7 @@ use crate::codec::{Version, Wire};
 use crate::message::parts;
 use crate::reader::{DecodeError, Reader};
 use crate::share_records::{ShareGroupValue, ShareMemberValue, ShareStateKey, ShareStateValue};
+use crate::streams_records::StreamsGroupRecord;
 use crate::writer::Writer;
 use crate::{Id, Nullable, Text};
 
@@ -133,6 +134,7 @@ pub enum GroupRecord {
     ShareGroup(GroupKey, Option<ShareGroupValue>),
     ShareMember(MemberKey, Option<ShareMemberValue>),
     ShareState(ShareStateKey, Option<ShareStateValue>),
+    Streams(StreamsGroupRecord),
 }
 
 /// The kinds of our own records, far from the numbers that Kafka gives to new ones.
@@ -149,27 +151,27 @@ const fn version(number: i16, is_flexible: bool) -> Version {
     }
 }
 
-const KEY: Version = version(0, false);
-const CONSUMER: Version = version(0, true);
+pub(crate) const KEY: Version = version(0, false);
+pub(crate) const CONSUMER: Version = version(0, true);
 
 /// The version of an offset or a classic group: the lowest that holds it.
 fn classic(has_tags: bool) -> Version {
     version(if has_tags { 4 } else { 3 }, has_tags)
 }
 
-fn written(number: i16, at: Version, part: &impl Wire) -> Bytes {
+pub(crate) fn written(number: i16, at: Version, part: &impl Wire) -> Bytes {
     let mut writer = Writer::default();
     writer.put(&number.to_be_bytes());
     part.write(&mut writer, at);
     writer.into_bytes()
 }
 
-fn value<T: Wire>(at: Version, value: Option<&T>) -> Option<Bytes> {
+pub(crate) fn value<T: Wire>(at: Version, value: Option<&T>) -> Option<Bytes> {
     value.map(|value| written(at.number, at, value))
 }
 
 /// Reads a value whose versions from `flexible_from` on are flexible.
-fn read_value<T: Wire>(
+pub(crate) fn read_value<T: Wire>(
     value: Option<&Bytes>,
     flexible_from: i16,
 ) -> Result<Option<T>, DecodeError> {
@@ -205,6 +207,7 @@ impl GroupRecord {
                 (written(8, KEY, key), value(CONSUMER, it.as_ref()))
             }
             GroupRecord::Event(key, it) => (written(EVENT, KEY, key), value(CONSUMER, it.as_ref())),
+            GroupRecord::Streams(record) => record.encode(),
             GroupRecord::ShareGroup(key, it) => {
                 (written(SHARE_GROUP, KEY, key), value(CONSUMER, it.as_ref()))
             }
@@ -238,7 +241,7 @@ impl GroupRecord {
             SHARE_GROUP => GroupRecord::ShareGroup(Wire::read(key, KEY)?, read_value(value, 0)?),
             SHARE_MEMBER => GroupRecord::ShareMember(Wire::read(key, KEY)?, read_value(value, 0)?),
             SHARE_STATE => GroupRecord::ShareState(Wire::read(key, KEY)?, read_value(value, 0)?),
-            _ => return Ok(None),
+            _ => return Ok(StreamsGroupRecord::decode(kind, key, value)?.map(GroupRecord::Streams)),
         }))
     }
 }

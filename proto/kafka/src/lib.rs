@@ -14,6 +14,7 @@ mod message;
 pub mod messages;
 mod reader;
 pub mod share_records;
+pub mod streams_records;
 pub mod transaction_records;
 mod writer;
 

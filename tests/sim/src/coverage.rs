@@ -46,6 +46,7 @@ const RARE_PATHS: [&str; 61] = [
     "EndTxn: PRODUCER_FENCED",
     "OffsetFetch of a partition: UNSTABLE_OFFSET_COMMIT",
     "ConsumerGroupHeartbeat: FENCED_MEMBER_EPOCH",
+    "StreamsGroupHeartbeat: ok",
     "SyncGroup: REBALANCE_IN_PROGRESS",
     "log: truncating the log where it diverges",
     "log: truncating the whole log",

@@ -30,6 +30,7 @@ pub enum Workload {
     CommittedReader,
     ClassicGroup,
     ConsumerGroup,
+    StreamsGroup,
     /// Commits of one group without members, plain ones and in transactions.
     Commits,
     GrpcProducer,
@@ -52,13 +53,14 @@ pub enum Workload {
 }
 
 /// With the share of the seeds that have it, in percent.
-pub const WORKLOADS: [(Workload, u32); 18] = [
+pub const WORKLOADS: [(Workload, u32); 19] = [
     (Workload::IdempotentProducer, 70),
     (Workload::TransactionalProducer, 70),
     (Workload::UncommittedReader, 50),
     (Workload::CommittedReader, 70),
     (Workload::ClassicGroup, 35),
     (Workload::ConsumerGroup, 35),
+    (Workload::StreamsGroup, 25),
     (Workload::Commits, 40),
     (Workload::GrpcProducer, 25),
     (Workload::GrpcReader, 25),

@@ -119,7 +119,7 @@ async fn scenario(run: Rc<Run>) {
 fn copies(workload: Workload) -> usize {
     use Workload::*;
     match workload {
-        ClassicGroup | ConsumerGroup => dice::range(2..=3),
+        ClassicGroup | ConsumerGroup | StreamsGroup => dice::range(2..=3),
         IdempotentProducer | TransactionalProducer | CommittedReader | Commits => {
             dice::range(1..=3)
         }
@@ -135,6 +135,7 @@ fn start(workload: Workload, number: usize, client: Client) -> LocalBoxFuture<'s
         Workload::CommittedReader => read::run(client, true).boxed_local(),
         Workload::ClassicGroup => members::classic::run(client, number).boxed_local(),
         Workload::ConsumerGroup => members::consumer::run(client, number).boxed_local(),
+        Workload::StreamsGroup => members::streams::run(client, number).boxed_local(),
         Workload::Commits => commits::run(client).boxed_local(),
         Workload::GrpcProducer => grpc::publish(client).boxed_local(),
         Workload::GrpcReader => grpc::subscribe(client).boxed_local(),

@@ -58,16 +58,22 @@ def read_pairs(cluster, topic):
     return [tuple(line.split(":")) for line in out.splitlines()]
 
 
-def test_streams(cluster, story):
-    """Words are counted, and orders joined with payments in a window, with either guarantee. An
+@pytest.mark.parametrize(("protocol", "guarantees"), [
+    pytest.param("classic", GUARANTEES, id="classic"), pytest.param("streams", GUARANTEES[:1], id="streams")])
+def test_streams(cluster, story, protocol, guarantees):
+    """Words are counted, and orders joined with payments in a window, with each guarantee. An
     instance of each is killed and replaced. The results are those of a run without faults."""
     reviews = [(number, f"{WORDS[number % 7]} {WORDS[number % 5]}") for number in range(REVIEWS)]
     orders = [(number % CUSTOMERS, number * 700) for number in range(ORDERS)]
     payments = [(number % CUSTOMERS, number * 700 + number % 17 * 1_001)
                 for number in range(ORDERS)]
     topics = {"reviews": reviews, "orders": orders, "payments": payments}
-    for topic in (*topics, *(f"{it}-{out}" for it in GUARANTEES for out in ("counts", "paid"))):
+    for topic in (*topics, *(f"{it}-{out}" for it in guarantees for out in ("counts", "paid"))):
         cluster.run("topic", "create", topic, "--partitions", "3")
+    if protocol == "streams":
+        cluster.run("cluster", "alter", "--config=group.streams.session.timeout.ms=10000",
+                    "--config=group.streams.heartbeat.interval.ms=1000",
+                    "--config=group.streams.num.standby.replicas=1")
 
     def instance(guarantee, number):
         directory = cluster.data_dir / f"{guarantee}-{number}"
@@ -79,7 +85,7 @@ def test_streams(cluster, story):
             default__key__serde=text, default__value__serde=text, replication__factor=3,
             # Each change of a count is written.
             statestore__cache__max__bytes=0, session__timeout__ms=6_000, commit__interval__ms=500,
-            auto__offset__reset="earliest")
+            auto__offset__reset="earliest", group__protocol=protocol)
         story.java(directory.name, "Shop", settings)
         return directory.name
 
@@ -94,7 +100,7 @@ def test_streams(cluster, story):
         return (all(highest.get(word, 0) >= count for word, count in counted.items())
                 and set(found) >= paid), counts, found
 
-    instances = {it: [instance(it, 1), instance(it, 2)] for it in GUARANTEES}
+    instances = {it: [instance(it, 1), instance(it, 2)] for it in guarantees}
     for guarantee, both in instances.items():
         story.wait_for(f"{guarantee} to run",
                        lambda: all("state RUNNING" in story.log(it) for it in both))
@@ -106,8 +112,12 @@ def test_streams(cluster, story):
             for guarantee, both in instances.items():
                 story.kill(both[1])
                 both.append(instance(guarantee, 3))
-    for guarantee in GUARANTEES:
+    for guarantee in guarantees:
         story.wait_for(f"the results of {guarantee}", lambda: finished(guarantee)[0], within=180)
+    described = json.loads(cluster.run("group", "describe", guarantees[0], "-o", "json"))
+    print(described)
+    if described["protocol"] != protocol:
+        fail(f"the group does not use the {protocol} protocol: {described}")
     for name in list(story.processes):
         story.kill(name)
     _, counts, found = finished("exactly_once_v2")
@@ -116,9 +126,9 @@ def test_streams(cluster, story):
     if changes != expected or sorted(found) != sorted(paid):
         fail(f"exactly once: {len(counts)} counts and {len(found)} payments, not "
              f"{sum(counted.values())} and {len(paid)}")
-    _, _, found = finished("at_least_once")
-    if set(found) != paid:
-        fail(f"at least once: {len(set(found))} payments, not {len(paid)}")
+    for guarantee in guarantees[1:]:
+        if (found := set(finished(guarantee)[2])) != paid:
+            fail(f"{guarantee}: {len(found)} payments, not {len(paid)}")
 
 
 @pytest.mark.parametrize("guarantee", GUARANTEES)

@@ -15,19 +15,19 @@ START = int(time.time() * 1000)
 YESTERDAY = START - 86_400_000
 KINDS = ("intended", "accepted", "open")
 ENTRIES_MAX = 25
-IGNORED = {"ErrorMessage", "BatchIndexErrorMessage", "Documentation", "ThrottleTimeMs"}
+IGNORED = {"ErrorMessage", "BatchIndexErrorMessage", "StatusDetail", "Documentation", "ThrottleTimeMs"}
 # Their numbers of partitions differ.
 INTERNAL = ("__consumer_offsets", "__transaction_state")
 # Of these, only whether they are set is compared.
 MASKED = {"Host", "Port", "ClusterId", "TotalBytes", "UsableBytes", "FinalizedFeaturesEpoch",
           "GroupEpoch", "AssignmentEpoch", "ReplicaDirectoryId", "LogEndOffset", "LastFetchTimestamp",
-          "LastCaughtUpTimestamp", "DescribeQuorum.HighWatermark", "DescribeQuorum.LeaderEpoch"}
+          "EndpointInformationEpoch", "LastCaughtUpTimestamp", "DescribeQuorum.HighWatermark", "DescribeQuorum.LeaderEpoch"}
 # Ids that a server invents.
 IDS = {"ProducerId": "producer", "MemberId": "member", "Leader": "member", "SessionId": "session"}
 # The first of these that an item has identifies it in its list.
 KEYS = ("ApiKey", "Name", "Topic", "TopicName", "TopicId", "GroupId", "TransactionalId", "ResourceName",
         "Key", "User", "MemberId", "PartitionIndex", "Partition", "Index", "PartitionId", "FirstOffset",
-        "ProducerId", "BaseOffset", "LogDir")
+        "ProducerId", "BaseOffset", "LogDir", "SubtopologyId", "StatusCode")
 ORDERED = {"Synonyms", "Records", "FilterResults", "CreateAcls.Results"}
 # The path of a difference names the item of these lists.
 NAMED = {"ApiKeys", "SupportedFeatures", "FinalizedFeatures", "Configs"}

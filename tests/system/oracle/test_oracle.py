@@ -17,7 +17,7 @@ from oracle.session import SCENARIOS, Over, Session, Tally, Unlisted
 
 DISKS = ("a", "b")
 
-for area in ("cluster", "configs", "records", "groups", "tiered"):
+for area in ("cluster", "configs", "records", "groups", "streams", "tiered"):
     importlib.import_module(f"oracle.scenarios_{area}")
 
 

@@ -98,6 +98,7 @@ impl Groups {
             _ if is_transactional && at.generation < 0 && at.member.is_empty() => Ok(()),
             Some(Group::Classic(group)) => group.check_commit(context.now, at, is_transactional),
             Some(Group::Consumer(group)) => group.check_commit(context.topics, commit),
+            Some(Group::Streams(group)) => group.check_commit(commit),
             None if at.generation >= 0 && self.offsets.of(&at.group).is_some() => {
                 Err(ErrorCode::UnknownMemberId)
             }
@@ -132,11 +133,12 @@ impl Groups {
         member: Option<(&Name, i32)>,
         wanted: Option<&NamedPartitions>,
     ) -> Result<Vec<ListedOffset>, ErrorCode> {
-        if let (Some(Group::Consumer(group)), Some((member, epoch))) =
-            (self.groups.get(group), member)
-            && epoch >= 0
-        {
-            group.check_member_epoch(member, epoch)?;
+        if let Some((member, epoch)) = member.filter(|(_, epoch)| *epoch >= 0) {
+            match self.groups.get(group) {
+                Some(Group::Consumer(group)) => group.check_member_epoch(member, epoch)?,
+                Some(Group::Streams(group)) => group.check_member_epoch(member, epoch)?,
+                _ => {}
+            }
         }
         let listed = self.offsets.listed(group, wanted).into_iter();
         let listed = listed.map(|(topic, partition, offset)| (topic, partition, Ok(offset)));

@@ -127,6 +127,7 @@ impl ConsumerGroup {
             | Record::Ended { .. }
             | Record::Classic { .. }
             | Record::Share { .. }
+            | Record::Streams { .. }
             | Record::Event { .. } => {}
         }
     }
@@ -255,20 +256,10 @@ impl ConsumerGroup {
                 let holder = &self.members[&before];
                 // A classic member does not say that it leaves for a while.
                 let is_classic = beat.classic.is_some() || holder.value.classic.is_some();
-                match holder.inherited_at {
-                    _ if is_classic || holder.is_away() => Ok(Some(before)),
-                    Some(at) if at + INSTANCE_TIMEOUT <= now => Ok(Some(before)),
-                    Some(_) => {
-                        let message =
-                            format!("the coordinator waits for a heartbeat of member {before}");
-                        Err((ErrorCode::CoordinatorLoadInProgress, message))
-                    }
-                    None => {
-                        let message =
-                            format!("member {before} has this instance id and has not left");
-                        Err((ErrorCode::UnreleasedInstanceId, message))
-                    }
+                if !is_classic && !holder.is_away() {
+                    check_released(&before, holder.inherited_at, now)?;
                 }
+                Ok(Some(before))
             }
             _ if self.members.contains_key(&beat.member) => Ok(Some(beat.member.clone())),
             _ if beat.epoch == 0 && self.members.len() >= size_max => {
@@ -566,7 +557,27 @@ impl ConsumerGroup {
     }
 }
 
-fn unknown(member: &Name) -> Refused {
+/// Whether a new member may take the instance id of one that has not left. `inherited_at` is when
+/// this coordinator took over, unless the holder has sent it a heartbeat.
+pub(super) fn check_released(
+    holder: &Name,
+    inherited_at: Option<Instant>,
+    now: Instant,
+) -> Result<(), Refused> {
+    match inherited_at {
+        Some(at) if at + INSTANCE_TIMEOUT <= now => Ok(()),
+        Some(_) => {
+            let message = format!("the coordinator waits for a heartbeat of member {holder}");
+            Err((ErrorCode::CoordinatorLoadInProgress, message))
+        }
+        None => {
+            let message = format!("member {holder} has this instance id and has not left");
+            Err((ErrorCode::UnreleasedInstanceId, message))
+        }
+    }
+}
+
+pub(super) fn unknown(member: &Name) -> Refused {
     let message = format!("the group has no member {member}");
     (ErrorCode::UnknownMemberId, message)
 }

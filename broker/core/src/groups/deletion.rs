@@ -47,6 +47,7 @@ impl Groups {
         match self.groups.get(group) {
             Some(Group::Classic(group)) => group.subscribed(context.format),
             Some(Group::Consumer(group)) => Some(group.subscribed(context.topics)),
+            Some(Group::Streams(group)) => Some(group.subscribed()),
             Some(Group::Share(_)) | None => Some(BTreeSet::new()),
         }
     }
@@ -56,6 +57,7 @@ impl Groups {
             Some(Group::Classic(group)) => !group.is_empty(),
             Some(Group::Consumer(group)) => !group.is_empty(),
             Some(Group::Share(group)) => group.member_count() > 0,
+            Some(Group::Streams(group)) => !group.is_empty(),
             None => false,
         }
     }

@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     fn told(coordinator: &Coordinator) -> Vec<String> {
-        let described = coordinator.groups.describe(&name("g"));
+        let described = coordinator.describe();
         let history = described.into_iter().flat_map(|it| it.history);
         history.map(|it| it.what).collect()
     }

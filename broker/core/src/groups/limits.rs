@@ -26,7 +26,7 @@ pub fn is_group_id(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len())
 }
 
-fn fit<'a>(mut names: impl Iterator<Item = &'a Name>) -> bool {
+pub fn fit<'a>(mut names: impl Iterator<Item = &'a Name>) -> bool {
     names.all(|name| name.len() <= NAME_BYTES_MAX)
 }
 

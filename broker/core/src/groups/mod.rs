@@ -20,6 +20,7 @@ mod partitions;
 mod record;
 mod request;
 mod share;
+pub mod streams;
 mod transactions;
 mod view;
 
@@ -52,6 +53,7 @@ pub use share::{
     StateReply,
 };
 
+use streams::StreamsGroup;
 use transactions::Unstable;
 pub use transactions::{InTransaction, TransactionPart};
 
@@ -68,6 +70,7 @@ enum Group {
     Classic(ClassicGroup),
     Consumer(ConsumerGroup),
     Share(ShareGroup),
+    Streams(StreamsGroup),
 }
 
 /// What a step may look at.
@@ -131,6 +134,7 @@ impl Groups {
             } => self.histories.replay(group, *place, value.clone()),
             Record::Unstable { .. } | Record::Ended { .. } => self.replay_transaction(record),
             Record::Share { group, record } => self.replay_share(group, record),
+            Record::Streams { group, record } => self.replay_streams(group, record),
             Record::Epoch { group, epoch: None } => drop(self.groups.remove(group)),
             // A tombstone creates no group: compaction may have removed everything else of it.
             Record::Member {
@@ -174,6 +178,7 @@ impl Groups {
                 Group::Classic(group) => group.take_over(now),
                 Group::Consumer(group) => group.take_over(now, &settings.group(name)),
                 Group::Share(group) => group.take_over(now, &settings.group(name)),
+                Group::Streams(group) => group.take_over(now, &settings.group(name)),
             }
         }
         self.next_expiry = now + settings.cluster().offsets_retention_check_interval;
@@ -209,6 +214,7 @@ impl Groups {
             Some(Group::Classic(group)) => group.next_deadline(),
             Some(Group::Consumer(group)) => group.next_deadline(),
             Some(Group::Share(group)) => group.next_deadline(),
+            Some(Group::Streams(group)) => group.next_deadline(),
             None => None,
         };
         if let Some(before) = self.of_groups.remove(name) {
@@ -231,6 +237,7 @@ impl Groups {
                 Some(Group::Classic(group)) => group.tick(now, effects),
                 Some(Group::Consumer(group)) => group.tick(now, effects),
                 Some(Group::Share(group)) => group.tick(now, effects),
+                Some(Group::Streams(group)) => group.tick(now, effects),
                 None => {}
             }
             self.downgrade(now, &name, effects);
@@ -266,6 +273,7 @@ impl Groups {
         } else if join.protocols.is_empty()
             || join.protocol_type.is_empty()
             || matches!(known, Some(Group::Share(_)))
+            || matches!(known, Some(Group::Streams(group)) if !group.is_empty())
         {
             Some(ErrorCode::InconsistentGroupProtocol)
         } else if !is_known && !is_mixed && !join.member.is_empty() {
@@ -278,7 +286,8 @@ impl Groups {
             return;
         }
         match self.groups.get(&name) {
-            None => {
+            None | Some(Group::Streams(_)) => {
+                self.write_end(&name, effects);
                 let group = ClassicGroup::new(name.clone(), context.wall);
                 self.groups.insert(name.clone(), Group::Classic(group));
             }
@@ -290,7 +299,7 @@ impl Groups {
         match self.groups.get_mut(&name) {
             Some(Group::Classic(group)) => group.join(context, id, join, new_id, effects),
             Some(Group::Consumer(group)) => group.join(context, id, join, new_id, effects),
-            Some(Group::Share(_)) | None => {}
+            Some(Group::Share(_) | Group::Streams(_)) | None => {}
         }
         self.set_deadline(&name);
     }
@@ -307,6 +316,7 @@ impl Groups {
                 effects.record(Record::Epoch { group, epoch: None });
             }
             Some(Group::Share(share)) => share.write_end(name, effects),
+            Some(Group::Streams(_)) => StreamsGroup::write_end(name, effects),
             None => {}
         }
     }
@@ -318,7 +328,7 @@ impl Groups {
             Some(Group::Consumer(group)) => {
                 effects.reply(id, Reply::Synced(group.sync(context, &sync)));
             }
-            Some(Group::Share(_)) | None => {
+            Some(Group::Share(_) | Group::Streams(_)) | None => {
                 effects.reply(id, Reply::Synced(Err(ErrorCode::UnknownMemberId)))
             }
         }
@@ -330,7 +340,7 @@ impl Groups {
             Some(Group::Classic(group)) => group.heartbeat(context.now, at),
             Some(Group::Consumer(group)) => group.heartbeat(context, at),
             None if !limits::is_group_id(&at.group) => Err(ErrorCode::InvalidGroupId),
-            Some(Group::Share(_)) | None => Err(ErrorCode::UnknownMemberId),
+            Some(Group::Share(_) | Group::Streams(_)) | None => Err(ErrorCode::UnknownMemberId),
         };
         self.set_deadline(&at.group);
         beaten
@@ -347,7 +357,9 @@ impl Groups {
         let results = match self.groups.get_mut(name) {
             Some(Group::Classic(group)) => group.leave(context.now, leaving, effects),
             Some(Group::Consumer(group)) => group.leave_classic(leaving, effects),
-            Some(Group::Share(_)) | None => vec![Err(ErrorCode::UnknownMemberId); leaving.len()],
+            Some(Group::Share(_) | Group::Streams(_)) | None => {
+                vec![Err(ErrorCode::UnknownMemberId); leaving.len()]
+            }
         };
         self.set_deadline(name);
         results
@@ -381,6 +393,10 @@ impl Groups {
                     format!("group {name} is a share group"),
                 ));
             }
+            Some(Group::Streams(_)) => {
+                let message = format!("group {name} is a streams group");
+                return Err((ErrorCode::GroupIdNotFound, message));
+            }
             Some(Group::Classic(_)) if beat.epoch == 0 => self.upgrade(context, name, effects)?,
             _ if beat.epoch != 0 => {
                 let message = format!("group {name} has no member {}", beat.member);
@@ -402,8 +418,10 @@ impl Groups {
 
     pub fn check_invariants(&self) {
         for group in self.groups.values() {
-            if let Group::Consumer(group) = group {
-                group.check_invariants();
+            match group {
+                Group::Consumer(group) => group.check_invariants(),
+                Group::Streams(group) => group.check_invariants(),
+                Group::Classic(_) | Group::Share(_) => {}
             }
         }
     }

@@ -10,6 +10,7 @@ use ottla_model::{ProducerId, TimestampMs, TopicId};
 
 use super::request::HistoryEntry;
 use super::share::ShareRecord;
+use super::streams::StreamsRecord;
 
 /// The name of a group, a member or a topic.
 pub type Name = Arc<str>;
@@ -81,6 +82,10 @@ pub enum Record {
     Share {
         group: Name,
         record: ShareRecord,
+    },
+    Streams {
+        group: Name,
+        record: StreamsRecord,
     },
 }
 

@@ -172,6 +172,7 @@ pub enum GroupKind {
     Classic,
     Consumer,
     Share,
+    Streams,
 }
 
 impl GroupKind {
@@ -181,6 +182,7 @@ impl GroupKind {
             GroupKind::Classic => "classic",
             GroupKind::Consumer => "consumer",
             GroupKind::Share => "share",
+            GroupKind::Streams => "streams",
         }
     }
 }
@@ -190,6 +192,8 @@ pub enum GroupState {
     Empty,
     PreparingRebalance,
     CompletingRebalance,
+    /// The topics of a streams group are missing or wrongly partitioned.
+    NotReady,
     Assigning,
     Reconciling,
     Stable,
@@ -203,6 +207,7 @@ impl GroupState {
             GroupState::Empty => "Empty",
             GroupState::PreparingRebalance => "PreparingRebalance",
             GroupState::CompletingRebalance => "CompletingRebalance",
+            GroupState::NotReady => "NotReady",
             GroupState::Assigning => "Assigning",
             GroupState::Reconciling => "Reconciling",
             GroupState::Stable => "Stable",

@@ -9,7 +9,7 @@ use ottla_model::TopicId;
 
 use super::consumer::tests::Client;
 use super::migration::tests::Classic;
-use super::tests::{Coordinator, name};
+use super::tests::Coordinator;
 use super::*;
 
 /// A small generator of numbers, so that a seed repeats a run.
@@ -168,7 +168,7 @@ fn run(seed: u64) {
         let committed = world.coordinator.committed();
         assert_eq!(committed, world.committed, "seed {seed}, round {round}");
         // A classic generation is recorded when its partitions are assigned.
-        let described = world.coordinator.groups.describe(&name("g"));
+        let described = world.coordinator.describe();
         let described = described.filter(|group| group.summary.state == GroupState::Stable);
         let now = described.map_or(epoch, |group| group.epoch);
         assert!(now >= epoch, "seed {seed}: epoch {epoch} fell to {now}");
@@ -176,7 +176,7 @@ fn run(seed: u64) {
     }
     world.settle();
     assert_eq!(world.owned().len(), 12, "seed {seed}");
-    let described = world.coordinator.groups.describe(&name("g")).unwrap();
+    let described = world.coordinator.describe().unwrap();
     assert_eq!(described.summary.state, GroupState::Stable, "seed {seed}");
 }
 

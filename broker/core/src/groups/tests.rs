@@ -249,6 +249,10 @@ impl Coordinator {
         step.1[0]
     }
 
+    pub fn describe(&self) -> Option<GroupDescription> {
+        self.groups.describe(&name("g"), &self.topics)
+    }
+
     pub fn committed(&self) -> Option<i64> {
         let listed = self.groups.offsets("g", None, None).unwrap();
         listed
@@ -298,7 +302,7 @@ fn members_share_what_the_leader_assigns() {
         coordinator.beats(&two, 0),
         Err(ErrorCode::IllegalGeneration)
     );
-    let described = coordinator.groups.describe(&name("g")).unwrap();
+    let described = coordinator.describe().unwrap();
     assert_eq!(described.summary.state, GroupState::Stable);
     assert_eq!(described.members.len(), 2);
 }
@@ -314,7 +318,7 @@ fn a_new_member_begins_a_rebalance_with_its_reason() {
     let again = [one.as_str(), &two].map(|member| coordinator.join(member, |_| {}));
     assert_eq!(coordinator.joined(three).generation, 2);
     assert_eq!(coordinator.joined(again[0]).members.len(), 3);
-    let history = coordinator.groups.describe(&name("g")).unwrap().history;
+    let history = coordinator.describe().unwrap().history;
     let last = history.last().unwrap();
     assert!(last.what.contains("joined") && last.epoch == 2, "{last:?}");
 }

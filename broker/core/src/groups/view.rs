@@ -46,6 +46,9 @@ impl Groups {
                 };
                 (Name::from("share"), state, GroupKind::Share)
             }
+            Some(Group::Streams(group)) => {
+                (Name::from("streams"), group.state(), GroupKind::Streams)
+            }
             None => (Name::from(""), GroupState::Empty, GroupKind::Classic),
         };
         GroupSummary {
@@ -62,6 +65,7 @@ impl Groups {
             Some(Group::Classic(group)) => group.generation,
             Some(Group::Consumer(group)) => group.epoch,
             Some(Group::Share(group)) => group.epoch(),
+            Some(Group::Streams(group)) => group.epoch(),
             None => 0,
         }
     }
@@ -73,6 +77,7 @@ impl Groups {
                 Some(Group::Classic(group)) => group.member_count(),
                 Some(Group::Consumer(group)) => group.member_count(),
                 Some(Group::Share(group)) => group.member_count(),
+                Some(Group::Streams(group)) => group.member_count(),
                 None => 0,
             },
             epoch: self.epoch(&summary.group),
@@ -148,6 +153,7 @@ impl Groups {
         for (name, group) in &self.groups {
             let held = match group {
                 Group::Consumer(group) => group.held(),
+                Group::Streams(group) => group.held(topics),
                 Group::Share(_) => continue,
                 Group::Classic(group) => {
                     let members = group.members();
@@ -179,8 +185,13 @@ impl Groups {
         self.offsets.of(group)?.get(topic)
     }
 
-    pub fn describe(&self, name: &Name) -> Option<GroupDescription> {
-        if !self.groups.contains_key(name) && self.offsets.of(name).is_none() {
+    /// Whether there is such a group, if only with offsets.
+    pub fn contains(&self, name: &str) -> bool {
+        self.groups.contains_key(name) || self.offsets.of(name).is_some()
+    }
+
+    pub fn describe(&self, name: &Name, topics: &dyn Topics) -> Option<GroupDescription> {
+        if !self.contains(name) {
             return None;
         }
         let summary = self.summary(name);
@@ -213,6 +224,7 @@ impl Groups {
                 members: group.described_members(),
                 history: self.histories.of(name),
             },
+            Some(Group::Streams(group)) => group.describe(summary, self.histories.of(name), topics),
             None => GroupDescription {
                 summary,
                 epoch: 0,

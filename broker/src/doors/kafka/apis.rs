@@ -46,6 +46,9 @@ use ottla_kafka::messages::share_groups::{
     DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
     ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
 };
+use ottla_kafka::messages::streams_groups::{
+    StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, TopologyDescriptionUpdateRequest,
+};
 use ottla_kafka::messages::topics::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, ElectLeadersRequest,
 };
@@ -60,7 +63,7 @@ use super::call::{Answer, Answering, Call, PROTOCOL};
 use super::{
     acls, cluster, config_changes, configs, elections, errors, features, fetch, group_admin,
     group_offsets, groups, log_dirs, login, markers, metadata, offsets, produce, quotas,
-    reassignments, scram, share_admin, share_fetch, topics, transactions, voters,
+    reassignments, scram, share_admin, share_fetch, streams_groups, topics, transactions, voters,
 };
 
 /// Kafka's number for a client that has reached another broker than it meant to (KIP-1242).
@@ -204,12 +207,18 @@ pub const APIS: &[Api] = apis! {
     ShareAcknowledgeRequest "ShareAcknowledge" 1..=2 from 1: in_order share_fetch::acknowledge,
     AddRaftVoterRequest "AddRaftVoter" 0..=1 from 0: in_turn voters::add,
     RemoveRaftVoterRequest "RemoveRaftVoter" 0..=0 from 0: in_turn voters::remove,
+    StreamsGroupHeartbeatRequest "StreamsGroupHeartbeat" 0..=1 from 0:
+        beside streams_groups::heartbeat,
+    StreamsGroupDescribeRequest "StreamsGroupDescribe" 0..=1 from 0:
+        beside streams_groups::describe,
     DescribeShareGroupOffsetsRequest "DescribeShareGroupOffsets" 0..=1 from 0:
         beside share_admin::describe_offsets,
     AlterShareGroupOffsetsRequest "AlterShareGroupOffsets" 0..=0 from 0:
         in_turn share_admin::alter_offsets,
     DeleteShareGroupOffsetsRequest "DeleteShareGroupOffsets" 0..=0 from 0:
         in_turn share_admin::delete_offsets,
+    TopologyDescriptionUpdateRequest "StreamsGroupTopologyDescriptionUpdate" 0..=0 from 0:
+        beside streams_groups::update_description,
 };
 
 /// Hands records or acknowledgements to the partitions before the next request is read. The response

@@ -15,7 +15,7 @@ use super::errors::{self, number};
 const INVALID_UPDATE_VERSION: i16 = 95;
 
 /// Each feature with its lowest level and the one in use.
-const FEATURES: [(&str, i16, i16); 6] = [
+const FEATURES: [(&str, i16, i16); 7] = [
     ("eligible.leader.replicas.version", 0, 1),
     ("group.version", 0, 1),
     // Voters can be added and removed (KIP-853).
@@ -24,6 +24,8 @@ const FEATURES: [(&str, i16, i16); 6] = [
     ("metadata.version", 7, 33),
     // Share groups with dead-letter topics (KIP-1191).
     ("share.version", 0, 2),
+    // Streams groups (KIP-1071).
+    ("streams.version", 0, 1),
     // Each transaction has a producer epoch of its own (KIP-890).
     ("transaction.version", 0, 2),
 ];

@@ -34,6 +34,7 @@ mod scram;
 mod sessions;
 mod share_admin;
 mod share_fetch;
+mod streams_groups;
 mod throttles;
 mod topics;
 mod transactions;

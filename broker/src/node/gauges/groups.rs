@@ -62,6 +62,7 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
         GroupState::Empty,
         GroupState::PreparingRebalance,
         GroupState::CompletingRebalance,
+        GroupState::NotReady,
         GroupState::Assigning,
         GroupState::Reconciling,
         GroupState::Stable,

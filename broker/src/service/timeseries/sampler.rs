@@ -187,7 +187,7 @@ impl Deletions for Lookup<'_> {
 
     /// Only its coordinator knows.
     fn is_group_deleted(&self, group: &Name) -> bool {
-        let is_missing = |groups: &Groups| groups.describe(group).is_none();
+        let is_missing = |groups: &Groups| !groups.contains(group);
         groups::shard(self.broker, group).and_then(|shard| shard.look(is_missing)) == Ok(true)
     }
 }

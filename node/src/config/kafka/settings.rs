@@ -80,7 +80,7 @@ const OF_NODES: [&str; 4] = [
 ];
 
 /// Why settings that begin so have no effect. The first that fits counts.
-const NO_EFFECT: [(&[&str], &str); 9] = [
+const NO_EFFECT: [(&[&str], &str); 11] = [
     (
         &[
             "extra.args",
@@ -112,7 +112,14 @@ const NO_EFFECT: [(&[&str], &str); 9] = [
         &["share.coordinator.", "share.fetch."],
         "the group coordinator stores the state of share groups, in __consumer_offsets",
     ),
-    (&["group.streams."], "there are no streams groups"),
+    (
+        &["group.streams.assignors"],
+        "the assignor is always sticky",
+    ),
+    (
+        &["group.streams.topology.description."],
+        "descriptions of topologies are not stored",
+    ),
     (
         &[
             "num.",

@@ -17,6 +17,7 @@ pub mod reassignments;
 pub mod sasl;
 pub mod scram;
 pub mod share_groups;
+pub mod streams_groups;
 pub mod topics;
 pub mod transactions;
 

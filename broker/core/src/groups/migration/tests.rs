@@ -150,7 +150,7 @@ fn settle(coordinator: &mut Coordinator, classic: &mut [Classic], clients: &mut 
 }
 
 fn kind(coordinator: &Coordinator) -> (GroupKind, GroupState) {
-    let described = coordinator.groups.describe(&name("g")).unwrap().summary;
+    let described = coordinator.describe().unwrap().summary;
     (described.kind, described.state)
 }
 

@@ -5,6 +5,7 @@ use ottla_model::batch::Ending;
 
 use super::super::consumer::tests::Client;
 use super::super::simulation::Dice;
+use super::super::streams::StreamsRecord;
 use super::*;
 
 /// The key of a record, and whether it is a tombstone. Markers have none.
@@ -28,6 +29,17 @@ fn key(record: &Record) -> Option<((u8, Name, i32), bool)> {
         Record::Target { member, value, .. } => ((5, member.clone(), 0), value.is_none()),
         Record::Current { member, value, .. } => ((6, member.clone(), 0), value.is_none()),
         Record::Event { place, value, .. } => ((7, none(), *place), value.is_none()),
+        Record::Streams { record, .. } => {
+            let (kind, member) = match record {
+                StreamsRecord::Group(_) => (20, none()),
+                StreamsRecord::Topology(_) => (21, none()),
+                StreamsRecord::TargetEpoch(_) => (22, none()),
+                StreamsRecord::Member(member, _) => (23, member.clone()),
+                StreamsRecord::Target(member, _) => (24, member.clone()),
+                StreamsRecord::Current(member, _) => (25, member.clone()),
+            };
+            ((kind, member, 0), record.is_tombstone())
+        }
         Record::Share { record, .. } => match record {
             ShareRecord::Group(value) => ((8, none(), 0), value.is_none()),
             ShareRecord::Member(member, value) => ((9, member.clone(), 0), value.is_none()),
@@ -129,7 +141,7 @@ fn a_reloaded_coordinator_answers_as_the_running_one() {
                 let groups = &coordinator.groups;
                 (
                     answer,
-                    groups.describe(&name("g")),
+                    groups.describe(&name("g"), &FakeTopics::default()),
                     groups.stable_offsets("g", None, None),
                     coordinator.committed(),
                 )

@@ -16,6 +16,7 @@ use crate::base::Caller;
 use crate::base::memory::CallBudget;
 use crate::fixture::{LoneBroker, SUPER_USER, caller};
 
+mod group_rows;
 mod rows;
 
 /// How long a call may take that waits for controllers or records. Such a call was permitted.

@@ -69,9 +69,12 @@ const OF_KAFKA: &[(i16, &str, i16, i16)] = &[
     (79, "ShareAcknowledge", 1, 2),
     (80, "AddRaftVoter", 0, 1),
     (81, "RemoveRaftVoter", 0, 0),
+    (88, "StreamsGroupHeartbeat", 0, 1),
+    (89, "StreamsGroupDescribe", 0, 1),
     (90, "DescribeShareGroupOffsets", 0, 1),
     (91, "AlterShareGroupOffsets", 0, 0),
     (92, "DeleteShareGroupOffsets", 0, 0),
+    (93, "StreamsGroupTopologyDescriptionUpdate", 0, 0),
 ];
 
 #[test]

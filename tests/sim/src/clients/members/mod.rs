@@ -1,8 +1,9 @@
-//! Members of groups, in both protocols. They commit the partitions that they own, and now and then
+//! Members of groups, in each protocol. They commit the partitions that they own, and now and then
 //! restart.
 
 pub mod classic;
 pub mod consumer;
+pub mod streams;
 
 use ottla_kafka::Text;
 

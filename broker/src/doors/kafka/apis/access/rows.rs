@@ -15,20 +15,17 @@ use ottla_kafka::messages::offsets::{
 use ottla_kafka::messages::produce::{ProducePartition, ProduceTopic};
 use ottla_kafka::messages::quotas::AlteredQuota;
 use ottla_kafka::messages::scram::ScramDeletion;
-use ottla_kafka::messages::share_groups::{
-    NamedShareTopic, NewShareOffsets, SharePartition, ShareTopic, WantedShareOffsets,
-};
 use ottla_kafka::messages::topics::{CreatableTopic, DeletableTopic, GrownTopic};
 use ottla_kafka::messages::transactions::{AddedTopic, TxnMarker, TxnOffset, TxnOffsetsOfTopic};
 use ottla_kafka::{Text, Writer};
 
 use super::*;
 
-fn text(text: &'static str) -> Text {
+pub fn text(text: &'static str) -> Text {
     Text::from_static(text)
 }
 
-fn encoded<M: Message>(message: &M) -> (i16, Bytes) {
+pub fn encoded<M: Message>(message: &M) -> (i16, Bytes) {
     let version = *api(M::KEY).expect("an API").advertised.end();
     let mut writer = Writer::default();
     message.encode(&mut writer, version);
@@ -47,81 +44,7 @@ pub fn rows() -> std::collections::BTreeMap<i16, Row> {
     let both = |first: Vec<Right>, second: Vec<Right>| [first, second].concat();
     let id = ottla_kafka::Id(*crate::fixture::TOPIC.as_bytes());
     let (g, t) = (|| text("g"), || text("t"));
-    let shared = || {
-        vec![ShareTopic {
-            topic_id: id,
-            partitions: vec![SharePartition::default()],
-        }]
-    };
     let rows = [
-        (
-            IsRefused,
-            both(group(Read), topic(Describe)),
-            encoded(&ShareGroupHeartbeatRequest {
-                group_id: g(),
-                member_id: text("m"),
-                subscribed_topic_names: Some(vec![t()]),
-                ..Default::default()
-            }),
-        ),
-        (
-            IsRefused,
-            group(Describe),
-            encoded(&ShareGroupDescribeRequest {
-                group_ids: vec![g()],
-                ..Default::default()
-            }),
-        ),
-        (
-            IsRefused,
-            both(group(Read), topic(Read)),
-            encoded(&ShareFetchRequest {
-                group_id: Some(g()),
-                member_id: Some(text("m")),
-                topics: shared(),
-                ..Default::default()
-            }),
-        ),
-        (
-            IsRefused,
-            both(group(Read), topic(Read)),
-            encoded(&ShareAcknowledgeRequest {
-                group_id: Some(g()),
-                member_id: Some(text("m")),
-                share_session_epoch: 1,
-                topics: shared(),
-                ..Default::default()
-            }),
-        ),
-        (
-            IsRefused,
-            group(Describe),
-            encoded(&DescribeShareGroupOffsetsRequest {
-                groups: vec![WantedShareOffsets {
-                    group_id: g(),
-                    topics: None,
-                }],
-            }),
-        ),
-        (
-            IsRefused,
-            both(group(Read), topic(Read)),
-            encoded(&AlterShareGroupOffsetsRequest {
-                group_id: g(),
-                topics: vec![NewShareOffsets {
-                    topic_name: t(),
-                    partitions: vec![Default::default()],
-                }],
-            }),
-        ),
-        (
-            IsRefused,
-            both(group(Delete), topic(Read)),
-            encoded(&DeleteShareGroupOffsetsRequest {
-                group_id: g(),
-                topics: vec![NamedShareTopic { topic_name: t() }],
-            }),
-        ),
         (
             IsRefused,
             topic(Write),
@@ -603,5 +526,8 @@ pub fn rows() -> std::collections::BTreeMap<i16, Row> {
         };
         (key, row)
     };
-    rows.into_iter().map(row).collect()
+    rows.into_iter()
+        .chain(super::group_rows::rows())
+        .map(row)
+        .collect()
 }
