@@ -4,7 +4,7 @@ use crate::faults::Fault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 68] = [
+const RARE_PATHS: [&str; 69] = [
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",
@@ -53,6 +53,7 @@ const RARE_PATHS: [&str; 68] = [
     "EndTxn: PRODUCER_FENCED",
     "OffsetFetch of a partition: UNSTABLE_OFFSET_COMMIT",
     "ConsumerGroupHeartbeat: FENCED_MEMBER_EPOCH",
+    "StreamsGroupHeartbeat: ok",
     "SyncGroup: REBALANCE_IN_PROGRESS",
     "log: truncating the log where it diverges",
     "log: truncating the whole log",

@@ -30,6 +30,7 @@ pub enum Workload {
     CommittedReader,
     ClassicGroup,
     ConsumerGroup,
+    StreamsGroup,
     /// Workers of one share group, with dead letters.
     ShareGroup,
     /// Commits of one group without members, plain ones and in transactions.
@@ -54,13 +55,14 @@ pub enum Workload {
 }
 
 /// With the share of the seeds that have it, in percent.
-pub const WORKLOADS: [(Workload, u32); 19] = [
+pub const WORKLOADS: [(Workload, u32); 20] = [
     (Workload::IdempotentProducer, 70),
     (Workload::TransactionalProducer, 70),
     (Workload::UncommittedReader, 50),
     (Workload::CommittedReader, 70),
     (Workload::ClassicGroup, 35),
     (Workload::ConsumerGroup, 35),
+    (Workload::StreamsGroup, 25),
     (Workload::Commits, 40),
     (Workload::GrpcProducer, 25),
     (Workload::GrpcReader, 25),

@@ -18,7 +18,7 @@ from oracle.session import SCENARIOS, Over, Session, Tally, Unlisted
 
 DISKS = ("a", "b")
 
-for area in ("cluster", "configs", "records", "groups", "tiered", "share"):
+for area in ("cluster", "configs", "records", "groups", "streams", "share", "tiered"):
     importlib.import_module(f"oracle.scenarios_{area}")
 
 
