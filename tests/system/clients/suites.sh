@@ -60,7 +60,7 @@ partly() {
   local part
   for part in unclean DeleteTopics CreatePartitions DescribeConfigs: DeleteRecords \
     ListConsumerGroups DescribeConsumerGroups DescribeTopics DescribeCluster DeleteGroups \
-    GroupOffsets ListOffsets; do
+    GroupOffsets ListOffsets DescribeConfigs_groups; do
     echo "0081 default $part"
   done
 }
