@@ -64,6 +64,7 @@ fn settings(client: &Client) -> BTreeMap<String, String> {
     let settings = [
         ("bootstrap.servers", &*brokers.join(",")),
         ("replication.factor", "3"),
+        ("topics.exclude", "__.*,dlq[.].*"),
         (
             "mirror.metadata.refresh.interval.ms",
             dice::pick(&["500", "3000"]),
