@@ -112,7 +112,7 @@ registry! {
             .inherits(&[("group.streams.session.timeout.ms", 1)]);
     }
     without effect {
-        key("streams.assignor.name", "", Kind::OneOf(&["sticky"]), "there is one assignor.");
+        key("streams.assignor.name", "sticky", Kind::OneOf(&["sticky"]), "there is one assignor.");
         key("share.assignment.interval.ms", "1000", int_from(0),
             "assignments are computed at once.")
             .inherits(&[("group.share.assignment.interval.ms", 1)]);
@@ -185,7 +185,10 @@ impl GroupConfig {
 /// Declares `group.KIND.min.NAME` and `group.KIND.max.NAME` for the group setting `KIND.NAME`, each
 /// with its default and its permitted values.
 macro_rules! bounds {
-    ($($kind:literal $name:literal: $($side:literal $default:literal $values:expr),+;)* and $other:expr) => {
+    (
+        $($kind:literal $name:literal: $($side:literal $default:literal $values:expr),+;)*
+        and $other:expr
+    ) => {
         &[$($(key(
             concat!("group.", $kind, ".", $side, ".", $name),
             $default,

@@ -4,7 +4,7 @@ use crate::faults::Fault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 61] = [
+const RARE_PATHS: [&str; 62] = [
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",

@@ -59,7 +59,8 @@ def read_pairs(cluster, topic):
 
 
 @pytest.mark.parametrize(("protocol", "guarantees"), [
-    pytest.param("classic", GUARANTEES, id="classic"), pytest.param("streams", GUARANTEES[:1], id="streams")])
+    pytest.param("classic", GUARANTEES, id="classic"),
+    pytest.param("streams", GUARANTEES[:1], id="streams")])
 def test_streams(cluster, story, protocol, guarantees):
     """Words are counted, and orders joined with payments in a window, with each guarantee. An
     instance of each is killed and replaced. The results are those of a run without faults."""
@@ -115,7 +116,6 @@ def test_streams(cluster, story, protocol, guarantees):
     for guarantee in guarantees:
         story.wait_for(f"the results of {guarantee}", lambda: finished(guarantee)[0], within=180)
     described = json.loads(cluster.run("group", "describe", guarantees[0], "-o", "json"))
-    print(described)
     if described["protocol"] != protocol:
         fail(f"the group does not use the {protocol} protocol: {described}")
     for name in list(story.processes):

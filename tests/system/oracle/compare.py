@@ -21,7 +21,8 @@ INTERNAL = ("__consumer_offsets", "__transaction_state")
 # Of these, only whether they are set is compared.
 MASKED = {"Host", "Port", "ClusterId", "TotalBytes", "UsableBytes", "FinalizedFeaturesEpoch",
           "GroupEpoch", "AssignmentEpoch", "ReplicaDirectoryId", "LogEndOffset", "LastFetchTimestamp",
-          "EndpointInformationEpoch", "LastCaughtUpTimestamp", "DescribeQuorum.HighWatermark", "DescribeQuorum.LeaderEpoch"}
+          "LastCaughtUpTimestamp", "DescribeQuorum.HighWatermark", "DescribeQuorum.LeaderEpoch",
+          "EndpointInformationEpoch"}
 # Ids that a server invents.
 IDS = {"ProducerId": "producer", "MemberId": "member", "Leader": "member", "SessionId": "session"}
 # The first of these that an item has identifies it in its list.

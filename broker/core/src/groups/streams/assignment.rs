@@ -62,8 +62,9 @@ impl StreamsGroup {
         }
     }
 
-    /// Brings a member one step closer to its target: first it gives up tasks, also those whose
-    /// role changes, and then it gets those that others have given up.
+    /// Brings a member one step closer to its target: first it gives up tasks, and then it gets
+    /// those that others have given up. A task whose role changes is a standby task in between, so
+    /// that its state stays open.
     pub(super) fn reconcile(
         &mut self,
         now: Instant,
@@ -78,22 +79,31 @@ impl StreamsGroup {
         // A member that joins again has lost its tasks meanwhile.
         let nothing = CurrentValue::default();
         let current = if joins { &nothing } else { &member.current };
-        let still_has = |tasks: &Tasks| match owned {
-            Some(owned) => !owned.common(tasks).is_empty(),
-            None => !tasks.is_empty(),
+        let still_has = |revoking: &Tasks, assigned: &Tasks| {
+            revoking.iter().any(|task| {
+                owned.is_none_or(|owned| {
+                    owned.active.contains(task)
+                        || (owned.standby.contains(task) && !assigned.standby.contains(task))
+                })
+            })
         };
-        if still_has(&current.revoking) {
+        if still_has(&current.revoking, &current.assigned) {
             return;
         }
-        let kept = current.assigned.common(&member.target);
-        let given_up = current.assigned.without(&member.target);
+        let (has, target) = (&current.assigned, &member.target);
+        let mut kept = has.common(target);
+        kept.standby.extend(&has.standby & &target.active);
+        kept.standby.extend(&has.active & &target.standby);
+        let given_up = has.without(&kept);
         let mut next = current.clone();
-        if still_has(&given_up) {
+        if still_has(&given_up, &kept) {
             (next.assigned, next.revoking) = (kept, given_up);
         } else {
             (next.assigned, next.revoking) = (self.released(id, member), Tasks::default());
             next.assigned.active.extend(kept.active);
-            next.assigned.standby.extend(kept.standby);
+            next.assigned
+                .standby
+                .extend(&kept.standby - &next.assigned.active);
             if next.epoch != self.target_epoch {
                 (next.epoch, next.previous_epoch) = (self.target_epoch, heartbeat.epoch);
             }

@@ -1,6 +1,6 @@
 //! The `sticky` assignor. The numbers of active tasks of any two members differ by at most one.
-//! Within that, a task stays where it is, or else goes to a member that has its state. The copies of
-//! a task are in different processes.
+//! Within that, a task stays where it is, or else goes to a member that has its state. The copies
+//! of a task are in different processes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

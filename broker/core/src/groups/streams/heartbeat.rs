@@ -135,16 +135,23 @@ impl StreamsGroup {
         }
     }
 
+    fn holds(&self, id: &Name, task: &Task) -> bool {
+        self.holders.get(task).is_some_and(|it| it.contains(id))
+    }
+
     fn check_epoch(&self, heartbeat: &Heartbeat, owned: Option<&Tasks>) -> Result<(), Refused> {
         let epoch = heartbeat.epoch;
-        let Some(Member { current, .. }) = self.members.get(&heartbeat.member) else {
+        let Some(member) = self.members.get(&heartbeat.member) else {
             return Ok(());
         };
         // The response to its last heartbeat was lost.
-        let is_held = |it: &Tasks| {
-            it.without(&current.assigned)
-                .without(&current.revoking)
-                .is_empty()
+        let current = &member.current;
+        let is_held = |owned: &Tasks| {
+            owned.active.iter().all(|it| member.holds_active(it))
+                && owned
+                    .standby
+                    .iter()
+                    .all(|it| self.holds(&heartbeat.member, it))
         };
         let is_late = epoch == current.previous_epoch && owned.is_some_and(is_held);
         if epoch == 0 || epoch == current.epoch || is_late {
@@ -170,8 +177,7 @@ impl StreamsGroup {
     fn check_tasks(&self, layout: &Layout, owned: &Tasks, id: &Name) -> Result<(), Refused> {
         let is_known = |task: &Task| {
             let count = layout.tasks.get(&task.0);
-            count.is_some_and(|count| (0..*count).contains(&task.1))
-                || self.holders.get(task).is_some_and(|it| it.contains(id))
+            count.is_some_and(|count| (0..*count).contains(&task.1)) || self.holds(id, task)
         };
         match owned.iter().find(|it| !is_known(it)) {
             Some((subtopology, partition)) => {

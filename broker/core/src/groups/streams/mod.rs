@@ -288,7 +288,11 @@ impl StreamsGroup {
                 "{task:?} is active in several of {holders:?}"
             );
         }
-        let held: usize = self.members.values().map(|it| it.held().count()).sum();
+        let held: usize = self
+            .members
+            .values()
+            .map(|it| BTreeSet::from_iter(it.held()).len())
+            .sum();
         assert_eq!(
             held,
             self.holders.values().map(BTreeSet::len).sum::<usize>()

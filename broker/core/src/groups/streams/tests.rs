@@ -211,6 +211,23 @@ fn a_changed_number_of_standby_replicas_is_assigned() {
 }
 
 #[test]
+fn a_task_changes_its_role_without_being_closed() {
+    let coordinator = &mut coordinator(2);
+    coordinator.settings.1.streams_standby_replicas = 1;
+    let (mut one, mut two) = (Client::new("one"), Client::new("two"));
+    one.heartbeat(coordinator);
+    two.heartbeat(coordinator);
+    one.heartbeat(coordinator);
+    assert_eq!((one.active(), one.owned.standby.len()), (vec![0], 1));
+    let mut clients = [one, two];
+    settle(coordinator, &mut clients);
+    let [mut one, mut two] = clients;
+    one.leave(coordinator, LEAVES);
+    two.heartbeat(coordinator);
+    assert_eq!((two.active(), two.owned.standby.len()), (vec![0, 1], 0));
+}
+
+#[test]
 fn members_are_removed_after_their_session_or_rebalance_timeout() {
     let coordinator = &mut coordinator(2);
     let (mut one, mut two) = (Client::new("one"), Client::new("two"));
