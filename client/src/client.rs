@@ -25,6 +25,7 @@ use crate::operations::Operations;
 use crate::producer::{Producer, ProducerConfig};
 use crate::retry::{Call, is_unknown_topic};
 use crate::security::Proxy;
+use crate::share::{ShareConsumer, ShareConsumerConfig};
 use crate::transactions::{TransactionalConfig, TransactionalProducer, Transactions};
 
 /// A connection to a cluster. Cheap to clone: clones, producers and consumers share the connections
@@ -140,7 +141,18 @@ impl Client {
         GroupConsumer::start(self.clone(), config)
     }
 
-    /// The administration of consumer groups.
+    /// Starts a consumer that belongs to a share group. Settings outside their range are set to
+    /// the nearest valid value.
+    pub fn share_consumer(&self, config: ShareConsumerConfig) -> ShareConsumer {
+        ShareConsumer::new(self.clone(), config)
+    }
+
+    /// An id for a new member of a group.
+    pub(crate) fn new_member_id(&self) -> String {
+        format!("{}-{:016x}", self.config().client_id, rand::random::<u64>())
+    }
+
+    /// The administration of consumer groups and share groups.
     pub fn groups(&self) -> Groups {
         Groups::new(self.clone())
     }

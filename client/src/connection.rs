@@ -16,6 +16,7 @@ use ottla_proto::v1::admin_service_client::AdminServiceClient;
 use ottla_proto::v1::cluster_service_client::ClusterServiceClient;
 use ottla_proto::v1::group_service_client::GroupServiceClient;
 use ottla_proto::v1::log_service_client::LogServiceClient;
+use ottla_proto::v1::share_service_client::ShareServiceClient;
 use ottla_proto::v1::transaction_service_client::TransactionServiceClient;
 use ottla_tls::ClientTls;
 use parking_lot::Mutex;
@@ -143,6 +144,11 @@ impl Connections {
     pub(crate) fn groups(&self, endpoint: &str) -> Result<GroupServiceClient<Connection>, Failure> {
         let channel = self.channel(endpoint, Purpose::Calls)?;
         Ok(GroupServiceClient::new(channel).max_decoding_message_size(INTERNAL_MESSAGE_BYTES_MAX))
+    }
+
+    pub(crate) fn share(&self, endpoint: &str) -> Result<ShareServiceClient<Connection>, Failure> {
+        let channel = self.channel(endpoint, Purpose::Calls)?;
+        Ok(ShareServiceClient::new(channel).max_decoding_message_size(FETCH_MESSAGE_BYTES_MAX))
     }
 
     pub(crate) fn transactions(

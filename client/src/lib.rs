@@ -35,6 +35,7 @@
 //! | write records | [`Producer`] |
 //! | write records of several partitions all or not at all | [`TransactionalProducer`] |
 //! | read topics together with other processes, from where they were left | [`GroupConsumer`] |
+//! | work off topics as a queue, and acknowledge each record | [`ShareConsumer`] |
 //! | read partitions from any position | [`Consumer`] |
 //! | read and write types of your own | [`Json`], [`Protobuf`], [`Text`], [`Serializer`] |
 //! | manage topics, settings and brokers | [`Admin`] |
@@ -96,6 +97,7 @@ mod operations;
 mod producer;
 mod retry;
 mod security;
+mod share;
 mod stream;
 mod transactions;
 
@@ -136,4 +138,8 @@ pub use producer::{
     Acks, Delivered, DeliveryFuture, Producer, ProducerConfig, ProducerRecord, RecordHeader,
 };
 pub use security::{Credentials, Proxy, Security, TlsFiles};
+pub use share::{
+    AcknowledgeError, AcknowledgeType, FailedAcknowledgements, ShareConsumer, ShareConsumerConfig,
+    ShareRecord,
+};
 pub use transactions::{Transaction, TransactionalConfig, TransactionalProducer, Transactions};

@@ -30,6 +30,10 @@ pub(crate) struct Call<'a> {
     retries: bool,
     /// The most attempts that time out within the deadline.
     attempts: u32,
+    /// The endpoint to ask before the others.
+    first: Option<String>,
+    /// How long a broker may hold the call back. It does not count against the time limits.
+    wait: Duration,
 }
 
 impl<'a> Call<'a> {
@@ -40,6 +44,8 @@ impl<'a> Call<'a> {
             endpoint: None,
             retries: true,
             attempts: 3,
+            first: None,
+            wait: Duration::ZERO,
         }
     }
 
@@ -56,6 +62,18 @@ impl<'a> Call<'a> {
         self
     }
 
+    /// Asks this endpoint before the others.
+    pub(crate) fn first_at(mut self, endpoint: Option<String>) -> Call<'a> {
+        self.first = endpoint;
+        self
+    }
+
+    /// Extends the time limits for a call that the broker may hold back for this long.
+    pub(crate) fn with_wait(mut self, wait: Duration) -> Call<'a> {
+        self.wait = wait;
+        self
+    }
+
     /// Runs the call. Each attempt gets its time limit and passes it to the broker, so that the
     /// broker can report a timeout itself.
     pub(crate) async fn run<T, F, Fut>(self, attempt: F) -> Result<T, ClientError>
@@ -66,7 +84,7 @@ impl<'a> Call<'a> {
         let config = self.client.config();
         let limit = config.request_timeout;
         let started = Instant::now();
-        let deadline = started + limit;
+        let deadline = started + limit + self.wait;
         // Leaves time for other brokers if one does not answer.
         let per_attempt = (limit / self.attempts)
             .max(config.connect_timeout)
@@ -86,7 +104,7 @@ impl<'a> Call<'a> {
                     return Err(progress.into_error(self.what, limit));
                 }
                 let connections = Arc::clone(self.client.connections());
-                let limit = left.min(per_attempt);
+                let limit = left.min(per_attempt + self.wait);
                 let answer = timeout(limit, attempt(connections, endpoint.clone(), limit));
                 let failure = match answer.await {
                     Ok(Ok(value)) => return Ok(value),
@@ -114,7 +132,11 @@ impl<'a> Call<'a> {
     fn candidates(&self) -> Vec<String> {
         match &self.endpoint {
             Some(endpoint) => vec![endpoint.clone()],
-            None => endpoints(&self.client.cluster(), &self.client.config().bootstrap),
+            None => {
+                let mut all = endpoints(&self.client.cluster(), &self.client.config().bootstrap);
+                all.sort_by_key(|endpoint| self.first.as_ref() != Some(endpoint));
+                all
+            }
         }
     }
 }

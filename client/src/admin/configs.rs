@@ -66,7 +66,7 @@ impl Admin {
         Ok(response.configs)
     }
 
-    /// Changes settings of a consumer group, and resets others to their defaults. The group need
+    /// Changes settings of a group, and resets others to their defaults. The group need
     /// not exist.
     ///
     /// # Errors
@@ -90,7 +90,7 @@ impl Admin {
         self.call(what, request, alter).await.map(drop)
     }
 
-    /// All settings of a consumer group.
+    /// All settings of a group.
     ///
     /// # Errors
     /// If no broker answers in time.

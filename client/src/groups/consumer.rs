@@ -87,11 +87,7 @@ impl GroupConsumer {
     pub(crate) fn start(client: Client, mut config: GroupConsumerConfig) -> GroupConsumer {
         let interval = config.auto_commit;
         config.auto_commit = interval.map(|it| it.clamp(AUTO_COMMIT.0, AUTO_COMMIT.1));
-        let member = format!(
-            "{}-{:016x}",
-            client.config().client_id,
-            rand::random::<u64>()
-        );
+        let member = client.new_member_id();
         let (assigned_sender, assigned) = watch::channel(Assigned::default());
         let (owned, owned_receiver) = watch::channel(Owned::new());
         let membership = Membership {

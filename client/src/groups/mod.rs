@@ -6,6 +6,7 @@ mod consumer;
 mod control;
 mod membership;
 mod rebalance;
+mod share;
 
 use std::future::Future;
 
@@ -28,10 +29,16 @@ use crate::error::ClientError;
 use crate::failure::Failure;
 use crate::retry::Call;
 
-/// The administration of consumer groups. Cheap to clone.
+/// The administration of consumer groups and share groups. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Groups {
     client: Client,
+}
+
+/// A gRPC service of coordinators: how to get its client, and how to classify its errors.
+struct Service<C> {
+    client: fn(&Connections, &str) -> Result<C, Failure>,
+    failure: fn(&Status) -> Failure,
 }
 
 /// The broker that coordinates a group, as `endpoint` knows it.
@@ -80,15 +87,36 @@ impl Groups {
         F: Fn(GroupServiceClient<Connection>, Request<R>) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
-        let send = &send;
+        let service = Service {
+            client: Connections::groups,
+            failure: Failure::classify,
+        };
+        self.call_of(service, what, group, request, send).await
+    }
+
+    /// Calls any service of the coordinator of a group.
+    async fn call_of<C, R, T, F, Fut>(
+        &self,
+        service: Service<C>,
+        what: &'static str,
+        group: &str,
+        request: R,
+        send: F,
+    ) -> Result<T, ClientError>
+    where
+        R: Clone,
+        F: Fn(C, Request<R>) -> Fut,
+        Fut: Future<Output = Result<Response<T>, Status>>,
+    {
+        let (send, Service { client, failure }) = (&send, service);
         let call = Call::new(&self.client, what);
         call.run(|connections, endpoint, limit| {
             let mut request = Request::new(request.clone());
             request.set_timeout(limit);
             async move {
                 let coordinator = coordinator(&connections, &endpoint, group).await?;
-                let response = send(connections.groups(&coordinator)?, request).await;
-                let response = response.map_err(|status| Failure::classify(&status))?;
+                let response = send(client(&connections, &coordinator)?, request).await;
+                let response = response.map_err(|status| failure(&status))?;
                 Ok(response.into_inner())
             }
         })
