@@ -99,7 +99,7 @@ pub enum Command {
     /// List, set and remove quotas, which throttle clients
     #[command(subcommand)]
     Quota(quota::QuotaCommand),
-    /// List, describe, reset and delete consumer groups
+    /// Manage consumer groups and share groups, and redrive dead letters
     #[command(subcommand)]
     Group(group::GroupCommand),
     /// List, describe and abort transactions
@@ -137,9 +137,9 @@ pub enum Command {
     /// Link the names of Kafka's command-line tools to this program
     ///
     /// Called as kafka-topics, kafka-console-producer, kafka-console-consumer, kafka-configs,
-    /// kafka-acls, kafka-get-offsets, kafka-consumer-groups or kafka-metadata-quorum, with or
-    /// without .sh, it takes the flags of that tool. `ottla kafka-topics` does the same without a
-    /// link. Files that are no links of Ottla are never replaced
+    /// kafka-acls, kafka-get-offsets, kafka-consumer-groups, kafka-share-groups or another of them,
+    /// with or without .sh, it takes the flags of that tool. `ottla kafka-topics` does the same
+    /// without a link. Files that are no links of Ottla are never replaced
     InstallKafkaTools(kafka::InstallArgs),
     #[command(flatten)]
     Kafka(kafka::Tool),

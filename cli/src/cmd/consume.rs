@@ -6,6 +6,7 @@ mod options;
 mod printer;
 mod reading;
 mod search;
+pub mod share;
 mod unreadable;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,6 +61,15 @@ pub async fn run(args: ConsumeArgs) -> CommandResult {
         let client = session::connect(&args.connect, REQUEST_TIMEOUT).await?;
         session::check_topic(&client, &membership.topic).await?;
         return member::run(&client, membership, args.format()).await.1;
+    }
+    if let Some(worker) = args.worker() {
+        let client = session::connect(&args.connect, REQUEST_TIMEOUT).await?;
+        session::check_topic(&client, &worker.topic).await?;
+        share::choose_start(&client, &worker, args.from_beginning).await?;
+        return match share::run(&client, &worker, args.format()).await.1? {
+            share::End::Idle(timeout) => member::idle(timeout, worker.max_messages),
+            share::End::Enough | share::End::Signal(_) => Ok(()),
+        };
     }
     let wanted = args.wanted()?;
     let client = session::connect(&args.connect, REQUEST_TIMEOUT).await?;

@@ -269,6 +269,7 @@ fn records(file: &File, batch: &DumpedBatch) -> anyhow::Result<Vec<serde_json::V
             key: record.key.as_deref(),
             value: record.value.as_deref(),
             headers: &record.headers,
+            delivery_count: None,
         };
         let mut json = view.to_json();
         if let Some(object) = json.as_object_mut() {

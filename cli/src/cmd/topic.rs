@@ -80,32 +80,41 @@ pub async fn run(command: TopicCommand) -> CommandResult {
     }
 }
 
-fn pairs(configs: Vec<KeyValue>) -> Vec<(String, String)> {
+pub fn pairs(configs: Vec<KeyValue>) -> Vec<(String, String)> {
     configs
         .into_iter()
         .map(|pair| (pair.key, pair.value))
         .collect()
 }
 
-/// The error for a refused request, with a hint: the known settings, or the controllers.
 async fn refused(client: &Client, error: ClientError, settings: &[String]) -> CommandError {
+    refused_in(Scope::Topic, client, error, settings).await
+}
+
+/// The error for a refused request, with a hint: the known settings, or the controllers.
+pub async fn refused_in(
+    scope: Scope,
+    client: &Client,
+    error: ClientError,
+    settings: &[String],
+) -> CommandError {
     match is(&error, ErrorCode::InvalidConfig) {
-        true => with_meant(CommandError::from(error), settings),
+        true => with_meant(scope, CommandError::from(error), settings),
         false => session::refused(client, error).await,
     }
 }
 
 /// The error for refused settings. For an unknown name it suggests the closest one, or lists the
 /// known ones.
-fn with_meant(error: CommandError, settings: &[String]) -> CommandError {
+fn with_meant(scope: Scope, error: CommandError, settings: &[String]) -> CommandError {
     let told = error.to_string();
     let mut unknown = settings
         .iter()
-        .filter(|name| Scope::Topic.key(name).is_err() && told.contains(&format!("'{name}'")));
+        .filter(|name| scope.key(name).is_err() && told.contains(&format!("'{name}'")));
     let Some(unknown) = unknown.next() else {
         return error;
     };
-    let known = Scope::Topic.keys().iter().map(|key| key.name);
+    let known = scope.keys().iter().map(|key| key.name);
     match nearest(unknown, known.clone()) {
         Some(meant) => error.advised(format!("did you mean {meant}?")),
         None if told.contains("known are") => error,
@@ -117,7 +126,7 @@ fn with_meant(error: CommandError, settings: &[String]) -> CommandError {
 }
 
 /// The names of the settings.
-fn names(configs: &[(String, String)]) -> impl Iterator<Item = String> {
+pub fn names(configs: &[(String, String)]) -> impl Iterator<Item = String> {
     configs.iter().map(|(name, _)| name.clone())
 }
 

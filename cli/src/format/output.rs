@@ -107,6 +107,7 @@ mod tests {
             key,
             value: Some(b"value"),
             headers: &headers,
+            delivery_count: None,
         };
         let mut out = Vec::new();
         format.write(&record, &mut out);
@@ -132,6 +133,7 @@ mod tests {
             key: Some(&[0xff, 0x00]),
             value: None,
             headers: &[],
+            delivery_count: None,
         };
         assert_eq!(
             record.to_json(),

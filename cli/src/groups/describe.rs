@@ -1,23 +1,30 @@
 //! A described group as text.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_model::units::show_duration;
+use ottla_model::config::shown_value;
 use ottla_views::groups::describe::Described;
+use ottla_views::text::age;
+use serde::Serialize;
 
 use crate::output::{self, Table};
 
-/// A duration for people: in whole seconds if it is longer than one.
-fn age(millis: i64) -> String {
-    let millis = u64::try_from(millis).unwrap_or(0);
-    show_duration(match millis {
-        ..1_000 => Duration::from_millis(millis),
-        _ => Duration::from_secs(millis / 1_000),
-    })
+/// A group with its own settings.
+#[derive(Debug, Serialize)]
+pub struct Group {
+    #[serde(flatten)]
+    pub described: Described,
+    /// Absent if they cannot be read, for instance without the ACL for it.
+    pub configs: Option<BTreeMap<String, String>>,
 }
 
-pub fn text(group: &Described, has_history: bool) -> String {
+pub fn text(
+    Group {
+        described: group,
+        configs,
+    }: &Group,
+    has_history: bool,
+) -> String {
     let mut members = Table::new(["MEMBER", "CLIENT", "HOST", "PARTITIONS"]);
     for member in &group.members {
         let count: usize = member.partitions.values().map(BTreeSet::len).sum();
@@ -28,6 +35,40 @@ pub fn text(group: &Described, has_history: bool) -> String {
             count.to_string(),
         ]);
     }
+    let (kind, partitions) = match group.is_share() {
+        true => ("share group", share_partitions(group)),
+        false => ("group", partitions(group)),
+    };
+    let mut text = format!(
+        "{kind} {}: {}, epoch {}\n\n{}\n{partitions}",
+        group.name,
+        group.state,
+        group.epoch,
+        members.render(),
+    );
+    if let Some(configs) = configs.as_ref().filter(|it| !it.is_empty()) {
+        let mut settings = Table::new(["SETTING", "VALUE"]);
+        for (name, value) in configs {
+            settings.row([name.clone(), shown_value(name, value)]);
+        }
+        text += &format!("\n{}", settings.render());
+    }
+    if has_history {
+        let mut history = Table::new(["TIME", "EPOCH", "WHAT HAPPENED"]);
+        for event in &group.history {
+            history.row([
+                event.time.clone(),
+                event.epoch.to_string(),
+                event.what.clone(),
+            ]);
+        }
+        text.push('\n');
+        text.push_str(&history.render());
+    }
+    text
+}
+
+fn partitions(group: &Described) -> String {
     let mut partitions = Table::new([
         "TOPIC",
         "PARTITION",
@@ -48,27 +89,55 @@ pub fn text(group: &Described, has_history: bool) -> String {
             output::or_dash(partition.member.as_ref()),
         ]);
     }
-    let mut text = format!(
-        "group {}: {}, epoch {}\n\n{}\n{}",
-        group.name,
-        group.state,
-        group.epoch,
-        members.render(),
-        partitions.render()
-    );
-    if has_history {
-        let mut history = Table::new(["TIME", "EPOCH", "WHAT HAPPENED"]);
-        for event in &group.history {
-            history.row([
-                event.time.clone(),
-                event.epoch.to_string(),
-                event.what.clone(),
+    partitions.render()
+}
+
+/// The partitions of a share group, its records in flight, and its dead-letter errors.
+fn share_partitions(group: &Described) -> String {
+    let mut partitions = Table::new(["TOPIC", "PARTITION", "START", "END", "LAG", "LAG TIME"]);
+    let mut in_flight = Table::new([
+        "TOPIC",
+        "PARTITION",
+        "OFFSETS",
+        "STATE",
+        "DELIVERIES",
+        "MEMBER",
+        "HELD FOR",
+        "TIME LEFT",
+    ]);
+    let mut errors = String::new();
+    for (it, share) in group.shares() {
+        let (topic, partition) = (&it.topic, it.partition);
+        partitions.row([
+            topic.clone(),
+            partition.to_string(),
+            output::or_dash(share.start_offset),
+            output::or_dash(it.end),
+            output::or_dash(it.lag),
+            output::or_dash(it.lag_ms.map(age)),
+        ]);
+        for records in &share.in_flight {
+            in_flight.row([
+                topic.clone(),
+                partition.to_string(),
+                records.offsets(),
+                records.state.text().to_owned(),
+                records.delivery_count.to_string(),
+                output::or_dash(records.member.as_ref()),
+                output::or_dash(records.held_ms.map(age)),
+                output::or_dash(records.remaining_ms.map(age)),
             ]);
         }
-        text.push('\n');
-        text.push_str(&history.render());
+        if let Some(error) = &share.dead_letter_error {
+            errors +=
+                &format!("\nThe dead letters of {topic}-{partition} cannot be written: {error}\n");
+        }
     }
-    text
+    let mut text = partitions.render();
+    if group.shares().any(|(_, share)| !share.in_flight.is_empty()) {
+        text += &format!("\n{}", in_flight.render());
+    }
+    text + &errors
 }
 
 #[cfg(test)]
@@ -76,13 +145,6 @@ mod tests {
     use ottla_views::groups::describe::Partition;
 
     use super::*;
-
-    #[test]
-    fn ages_are_shown_in_whole_seconds() {
-        assert_eq!(age(0), "0s");
-        assert_eq!(age(250), "250ms");
-        assert_eq!(age(3_723_456), "1h2m3s");
-    }
 
     #[test]
     fn a_partition_without_committed_offset_has_a_dash() {
@@ -108,6 +170,10 @@ MEMBER  CLIENT  HOST  PARTITIONS
 TOPIC  PARTITION  COMMITTED  END  LAG  LAG TIME  MEMBER
 t      0          -          7    -    -         m
 ";
+        let group = Group {
+            described: group,
+            configs: None,
+        };
         assert_eq!(text(&group, false), expected);
     }
 }

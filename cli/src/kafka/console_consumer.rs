@@ -1,7 +1,7 @@
 //! `kafka-console-consumer`: prints the records of a topic. Without `--group`, it reads all
 //! partitions and commits nothing.
 
-mod message;
+pub mod message;
 
 use std::time::Duration;
 
@@ -16,6 +16,13 @@ use crate::cmd::consume::member::{self, Membership};
 use crate::cmd::consume::{self, Format, Wanted};
 use crate::exit::{CommandError, CommandResult};
 use crate::output;
+
+pub const MAX_MESSAGES: Flag = Flag::value("max-messages", "N", "Stop after this many records");
+pub const TIMEOUT_MS: Flag = Flag::value(
+    "timeout-ms",
+    "MS",
+    "Stop when no record has arrived for this long",
+);
 
 static SYNTAX: Syntax = Syntax {
     tool: "kafka-console-consumer",
@@ -45,29 +52,13 @@ static SYNTAX: Syntax = Syntax {
             "from-beginning",
             "Start with the oldest record, not with new ones",
         ),
-        Flag::value("max-messages", "N", "Stop after this many records"),
-        Flag::value(
-            "timeout-ms",
-            "MS",
-            "Stop when no record has arrived for this long",
-        ),
-        Flag::value(
-            "formatter",
-            "CLASS",
-            "DefaultMessageFormatter, the default, or NoOpMessageFormatter",
-        ),
-        Flag::value(
-            "formatter-property",
-            "KEY=VALUE",
-            "What to print, such as print.key=true, print.timestamp, print.partition, \
-             print.offset, print.headers, print.value, key.separator, line.separator, \
-             headers.separator, null.literal, key.deserializer, value.deserializer",
-        )
-        .formerly(&["property"])
-        .repeated(),
-        Flag::value("formatter-config", "FILE", "A file with such properties"),
-        Flag::value("key-deserializer", "CLASS", "The type of keys"),
-        Flag::value("value-deserializer", "CLASS", "The type of values"),
+        MAX_MESSAGES,
+        TIMEOUT_MS,
+        message::FORMATTER,
+        message::FORMATTER_PROPERTY,
+        message::FORMATTER_CONFIG,
+        message::KEY_DESERIALIZER,
+        message::VALUE_DESERIALIZER,
         Flag::switch(
             "skip-message-on-error",
             "Continue after a record of another type",
@@ -97,7 +88,8 @@ pub async fn run(arguments: &[String]) -> CommandResult {
     wanted.read_committed = read_committed;
     let message = Message::of(&given)?;
     let client = Client::connect(config).await?;
-    let format = format(&client, message, &given, &wanted.topic).await?;
+    let skips = given.has("skip-message-on-error");
+    let format = format(&client, message, skips, &wanted.topic).await?;
     if let Some(group) = group {
         let (printed, outcome) = member::run(&client, membership(group, wanted), format).await;
         processed(printed);
@@ -116,7 +108,7 @@ pub async fn run(arguments: &[String]) -> CommandResult {
     outcome
 }
 
-fn processed(count: u64) {
+pub fn processed(count: u64) {
     output::note(format_args!("Processed a total of {count} messages"));
 }
 
@@ -222,26 +214,35 @@ fn wanted(given: &Given, is_earliest: bool) -> CommandResult<Wanted> {
             }
         },
     };
-    let timeout = given.number::<i64>("timeout-ms")?;
-    let max_messages = given.number::<i64>("max-messages")?;
+    let (max_messages, timeout) = limits(given)?;
     Ok(Wanted {
         topic,
         partitions: partition.into_iter().collect(),
         spans: Spans::All(Span { from, to: None }),
-        // Negative numbers mean that there is no limit.
-        max_messages: max_messages.and_then(|count| u64::try_from(count).ok()),
-        timeout: timeout
-            .and_then(|timeout| u64::try_from(timeout).ok())
-            .map(Duration::from_millis),
+        max_messages,
+        timeout,
         read_committed: false,
     })
 }
 
-/// How to print the records of this topic.
-async fn format(
+/// After how many records, and after how long without one, to stop. Negative means never.
+pub fn limits(given: &Given) -> CommandResult<(Option<u64>, Option<Duration>)> {
+    let limit = |flag| {
+        CommandResult::Ok(
+            given
+                .number::<i64>(flag)?
+                .and_then(|it| u64::try_from(it).ok()),
+        )
+    };
+    let timeout = limit("timeout-ms")?.map(Duration::from_millis);
+    Ok((limit("max-messages")?, timeout))
+}
+
+/// How to print the records of this topic. With `skips`, one of another type is left out.
+pub async fn format(
     client: &Client,
     mut message: Message,
-    given: &Given,
+    skips: bool,
     topic: &str,
 ) -> CommandResult<Format> {
     if message.has_timestamp() {
@@ -250,7 +251,6 @@ async fn format(
         let kind = configs.find(|config| config.name == "message.timestamp.type");
         message.set_timestamp_type(kind.map_or("CreateTime".to_owned(), |it| it.value));
     }
-    let skips = given.has("skip-message-on-error");
     Ok(Box::new(move |record, text| {
         let length = text.len();
         match message.write(record, text) {

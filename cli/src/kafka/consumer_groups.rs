@@ -1,13 +1,13 @@
 //! `kafka-consumer-groups`: lists, describes and deletes consumer groups, and moves their offsets.
 
-mod delete;
-mod describe;
-mod errors;
-mod list;
-mod plan_file;
-mod reset;
+pub mod delete;
+pub mod describe;
+pub mod errors;
+pub mod list;
+pub mod plan_file;
+pub mod reset;
 mod scope;
-mod table;
+pub mod table;
 mod target;
 
 use std::collections::BTreeSet;
@@ -142,26 +142,30 @@ pub async fn run(arguments: &[String]) -> CommandResult {
         return validate(&regex);
     }
     let config = config(&given)?;
-    match execute(&given, action, config).await {
-        // As in Kafka, the tool ends with 0 when the cluster refuses something.
+    refusal_as_output("consumer", execute(&given, action, config).await)
+}
+
+/// As in Kafka, a tool for groups of this kind ends with 0 when the cluster refuses something.
+pub fn refusal_as_output(kind: &str, outcome: CommandResult) -> CommandResult {
+    match outcome {
         Err(error) if error.exit != Exit::Usage && !error.is_stdout_closed() => {
             output::note(&error);
             let reason = errors::reason(&error);
             Ok(print_text(&format!(
-                "\nError: Executing consumer group command failed due to {reason}\n"
+                "\nError: Executing {kind} group command failed due to {reason}\n"
             ))?)
         }
         outcome => outcome,
     }
 }
 
-/// The action, if the flags go together.
-fn check(given: &Given) -> CommandResult<Action> {
-    let mut actions = ACTIONS.into_iter().filter(|action| given.has(action));
+/// The one of a tool's actions that is given, if the flags for groups and topics go with it.
+pub fn action(given: &Given, all: &[&'static str]) -> CommandResult<&'static str> {
+    let mut actions = all.iter().copied().filter(|action| given.has(action));
     let (Some(action), None) = (actions.next(), actions.next()) else {
         return Err(CommandError::usage(format_args!(
             "Command must include exactly one action: --{}",
-            ACTIONS.join(", --")
+            all.join(", --")
         )));
     };
     for (flag, actions) in GO_WITH {
@@ -182,7 +186,12 @@ fn check(given: &Given) -> CommandResult<Action> {
     }
     given.excludes("group", &["all-groups", "list"])?;
     given.excludes("topic", &["list", "describe"])?;
-    Ok(match action {
+    Ok(action)
+}
+
+/// The action, if the flags go together.
+fn check(given: &Given) -> CommandResult<Action> {
+    Ok(match action(given, &ACTIONS)? {
         "list" => Action::List(Filter::of(given)?),
         "describe" => Action::Describe(Shown::of(given)?),
         "delete" if given.has("topic") => {
@@ -212,7 +221,7 @@ fn validate(regex: &str) -> CommandResult {
     ))?)
 }
 
-fn config(given: &Given) -> CommandResult<ClientConfig> {
+pub fn config(given: &Given) -> CommandResult<ClientConfig> {
     let config = connection::of_admin(given)?;
     let request_timeout = match given.number::<u64>("timeout")? {
         Some(0) => return Err(CommandError::usage("The timeout must be greater than 0")),

@@ -172,9 +172,7 @@ impl Syntax {
             let flag = self.find(name)?;
             let value = flag.value_of(name, attached, &mut rest)?;
             if value.is_some() && !flag.repeats && given.has(flag.name) {
-                return Err(refusal(format_args!(
-                    "Found multiple arguments for option {name}, but you asked for only one"
-                )));
+                return Err(repeated(name));
             }
             given.flags.push((flag.name, value));
         }
@@ -229,6 +227,12 @@ fn refusal(reason: impl std::fmt::Display) -> CommandError {
     CommandError::usage(reason)
 }
 
+fn repeated(name: &str) -> CommandError {
+    refusal(format_args!(
+        "Found multiple arguments for option {name}, but you asked for only one"
+    ))
+}
+
 impl Given {
     pub fn tool(&self) -> &'static str {
         self.syntax.tool
@@ -276,6 +280,14 @@ impl Given {
     pub fn required(&self, name: &str) -> CommandResult<&str> {
         let missing = || refusal(format_args!("Missing required argument \"[{name}]\""));
         self.text(name).ok_or_else(missing)
+    }
+
+    /// The value of a flag that may be repeated elsewhere, and must be given once here.
+    pub fn only(&self, name: &str) -> CommandResult<&str> {
+        match self.texts(name).len() {
+            ..=1 => self.required(name),
+            _ => Err(repeated(name)),
+        }
     }
 
     /// Refuses the first of `others` that is given together with `name`.

@@ -10,6 +10,7 @@ mod configs;
 mod connection;
 mod console_consumer;
 mod console_producer;
+mod console_share_consumer;
 mod consumer_groups;
 mod flags;
 mod get_offsets;
@@ -21,6 +22,7 @@ mod names;
 mod properties;
 mod reassign_partitions;
 mod security;
+mod share_groups;
 mod storage;
 mod topics;
 
@@ -45,6 +47,9 @@ pub enum Tool {
     /// Kafka's tool that prints records
     #[command(name = "kafka-console-consumer")]
     ConsoleConsumer(Line),
+    /// Kafka's tool that prints records as a member of a share group
+    #[command(name = "kafka-console-share-consumer")]
+    ConsoleShareConsumer(Line),
     /// Kafka's tool for permissions
     #[command(name = "kafka-acls")]
     Acls(Line),
@@ -57,6 +62,9 @@ pub enum Tool {
     /// Kafka's tool for consumer groups
     #[command(name = "kafka-consumer-groups")]
     ConsumerGroups(Line),
+    /// Kafka's tool for share groups
+    #[command(name = "kafka-share-groups")]
+    ShareGroups(Line),
     /// Kafka's tool for the controllers' quorum
     #[command(name = "kafka-metadata-quorum")]
     MetadataQuorum(Line),
@@ -92,10 +100,12 @@ pub async fn run(tool: Tool) -> CommandResult {
         Tool::Topics(line) => topics::run(&line.arguments).await,
         Tool::ConsoleProducer(line) => console_producer::run(&line.arguments).await,
         Tool::ConsoleConsumer(line) => console_consumer::run(&line.arguments).await,
+        Tool::ConsoleShareConsumer(line) => console_share_consumer::run(&line.arguments).await,
         Tool::Acls(line) => acls::run(&line.arguments).await,
         Tool::Configs(line) => configs::run(&line.arguments).await,
         Tool::GetOffsets(line) => get_offsets::run(&line.arguments).await,
         Tool::ConsumerGroups(line) => consumer_groups::run(&line.arguments).await,
+        Tool::ShareGroups(line) => share_groups::run(&line.arguments).await,
         Tool::MetadataQuorum(line) => metadata_quorum::run(&line.arguments).await,
         Tool::ReassignPartitions(line) => reassign_partitions::run(&line.arguments).await,
         Tool::Cluster(line) => cluster::run(&line.arguments).await,

@@ -4,14 +4,16 @@ use std::ffi::OsString;
 use std::path::Path;
 
 /// The tools that this program replaces.
-pub const TOOLS: [&str; 14] = [
+pub const TOOLS: [&str; 16] = [
     "kafka-topics",
     "kafka-console-producer",
     "kafka-console-consumer",
+    "kafka-console-share-consumer",
     "kafka-configs",
     "kafka-acls",
     "kafka-get-offsets",
     "kafka-consumer-groups",
+    "kafka-share-groups",
     "kafka-metadata-quorum",
     "kafka-reassign-partitions",
     "kafka-leader-election",

@@ -11,6 +11,8 @@ mod kafka;
 mod nodes;
 mod pages;
 mod records;
+mod redrive;
 mod secure;
+mod share;
 mod topics;
 mod transactions;

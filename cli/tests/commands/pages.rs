@@ -79,6 +79,7 @@ const fn change(
 
 const SEE_TOPIC: &str = "--operation describe --topic hidden";
 const READ_TOPIC: &str = "--operation read --topic hidden";
+const SEE_QUEUE: &str = "--operation describe --group secret-queue";
 const SEE_GROUP: &str = "--operation describe --group secret";
 const SEE_TRANSACTION: &str = "--operation describe --transactional-id secret";
 const SEE_CLUSTER: &str = "--operation describe --cluster";
@@ -156,6 +157,7 @@ fn rows() -> Vec<Row> {
             Refused,
             &[SEE_GROUP, SEE_TOPIC],
         ),
+        read("", "/groups/secret-queue", Refused, &[SEE_QUEUE, SEE_TOPIC]),
         read(r#"["clients"]"#, "/clients", SeesNothing, &[SEE_CLUSTER]),
         read(r#"["brokers"]"#, "/brokers", Served, &[]),
         read(
@@ -267,6 +269,12 @@ fn rows() -> Vec<Row> {
             "/groups/secret/reset",
             "to=start",
             &["--operation read --group secret", READ_TOPIC],
+        ),
+        change(
+            "",
+            "/groups/secret-queue/reset",
+            "to=start",
+            &["--operation read --group secret-queue", READ_TOPIC],
         ),
         change(
             r#"["groups", name, "delete"]"#,
@@ -388,10 +396,12 @@ fn every_page_of_a_closed_node_asks_who_looks() {
     }
     cluster.ok(&format!("topic create hidden {admin}"), "");
     cluster.ok(&format!("produce hidden {admin}"), "hello\n");
-    cluster.ok(
-        &format!("consume hidden --group secret --from-beginning -n 1 {admin}"),
-        "",
-    );
+    for group in ["--group secret", "--share-group secret-queue"] {
+        cluster.ok(
+            &format!("consume hidden {group} --from-beginning -n 1 {admin}"),
+            "",
+        );
+    }
 
     let (anybody, node) = (tls(home, None), tls(home, Some("node-1/node")));
     let says_much = |text: &str| ["hidden", "secret"].iter().any(|name| text.contains(name));

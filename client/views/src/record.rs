@@ -13,6 +13,8 @@ pub struct RecordView<'a> {
     pub key: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,
     pub headers: &'a [Header],
+    /// Only for a record of a share group.
+    pub delivery_count: Option<i32>,
 }
 
 impl RecordView<'_> {
@@ -34,6 +36,9 @@ impl RecordView<'_> {
         };
         let headers: Vec<serde_json::Value> = self.headers.iter().map(header).collect();
         object.insert("headers".to_owned(), headers.into());
+        if let Some(count) = self.delivery_count {
+            object.insert("delivery_count".to_owned(), count.into());
+        }
         object.into()
     }
 }

@@ -1,8 +1,10 @@
-//! Counts, lists, tables and errors as text.
+//! Counts, ages, lists, tables and errors as text.
 
 use std::error::Error;
+use std::time::Duration;
 
 use comfy_table::{ContentArrangement, presets};
+use ottla_model::units::show_duration;
 
 /// A count with its noun in singular or plural: `1 record`, `2 records`, `3 batches`.
 pub fn counted(count: impl TryInto<u64>, thing: &str) -> String {
@@ -28,6 +30,15 @@ pub fn joined<T: std::fmt::Display>(items: &[T]) -> String {
 /// The value, or a dash if there is none.
 pub fn or_dash<T: std::fmt::Display>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// A duration for people: in whole seconds if it is longer than one.
+pub fn age(millis: i64) -> String {
+    let millis = u64::try_from(millis).unwrap_or(0);
+    show_duration(match millis {
+        ..1_000 => Duration::from_millis(millis),
+        _ => Duration::from_secs(millis / 1_000),
+    })
 }
 
 /// An error and its causes on one line. A cause that its parent already quotes is omitted.
@@ -103,6 +114,13 @@ mod tests {
             table.render(),
             "NAME    PARTITIONS\norders  3\na       12\n"
         );
+    }
+
+    #[test]
+    fn ages_are_shown_in_whole_seconds() {
+        assert_eq!(age(0), "0s");
+        assert_eq!(age(250), "250ms");
+        assert_eq!(age(3_723_456), "1h2m3s");
     }
 
     #[test]

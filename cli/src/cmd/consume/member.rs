@@ -35,6 +35,16 @@ pub async fn run(client: &Client, membership: Membership, format: Format) -> (u6
     (printed, outcome)
 }
 
+/// How a member ends when no record has arrived for `timeout`: too few records are an error.
+pub fn idle(timeout: Duration, max_messages: Option<u64>) -> CommandResult {
+    if max_messages.is_none() {
+        return Ok(());
+    }
+    let waited = crate::duration::show(timeout);
+    let reason = anyhow::anyhow!("no record arrived for {waited}");
+    Err(CommandError::new(Exit::TimedOut, reason))
+}
+
 async fn read_until_stopped(
     client: &Client,
     membership: Membership,
@@ -70,16 +80,11 @@ async fn read(
         if is_enough(*printed) {
             return Ok(());
         }
-        let idle = membership
+        let waited = membership
             .timeout
             .filter(|timeout| last.elapsed() >= *timeout);
-        if idle.is_some() && membership.max_messages.is_none() {
-            return Ok(());
-        }
-        if let Some(timeout) = idle {
-            let waited = crate::duration::show(timeout);
-            let reason = anyhow::anyhow!("no record arrived for {waited}");
-            return Err(CommandError::new(Exit::TimedOut, reason));
+        if let Some(timeout) = waited {
+            return idle(timeout, membership.max_messages);
         }
         let records = consumer.poll(POLL_TIMEOUT).await?;
         let rebalances = consumer.take_rebalances();

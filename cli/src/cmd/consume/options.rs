@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
-use ottla_client::StartPosition;
+use ottla_client::{AcknowledgeType, StartPosition};
 use ottla_views::position::{Position, Span, Spans};
 
 use super::Wanted;
 use super::member::Membership;
 use super::printer::Format;
+use super::share::Worker;
 use crate::args::{ConnectArgs, OutputArgs};
 use crate::duration;
 use crate::exit::{CommandError, CommandResult};
@@ -22,7 +23,7 @@ pub struct ConsumeArgs {
     topic: String,
     /// Start at the oldest record instead of waiting for new ones
     #[arg(long, conflicts_with = "offset")]
-    from_beginning: bool,
+    pub(super) from_beginning: bool,
     /// Read only this partition; can be given several times. By default all partitions are read.
     /// Partitions that are added later are read from their beginning, unless an end is given
     #[arg(short, long = "partition", value_parser = clap::value_parser!(i32).range(0..))]
@@ -64,6 +65,11 @@ pub struct ConsumeArgs {
     /// continues after the last committed record
     #[arg(short, long, value_name = "NAME", conflicts_with_all = ["offset", "partitions", "until_end"])]
     group: Option<String>,
+    /// Take records as a member of a share group, as from a queue: each goes to one member, and is
+    /// accepted once it is printed. A new group starts at the end, unless --from-beginning or its
+    /// setting share.auto.offset.reset says otherwise
+    #[arg(long, value_name = "NAME", conflicts_with = "group")]
+    share_group: Option<String>,
     /// Leave out the records of aborted transactions, and wait for the end of open ones
     #[arg(long)]
     read_committed: bool,
@@ -93,7 +99,54 @@ impl ConsumeArgs {
                 "--offset names the partitions to read; leave --partition out",
             ));
         }
-        Ok(())
+        self.check_share_group()
+    }
+
+    fn check_share_group(&self) -> CommandResult {
+        let refused = [
+            (
+                self.offset.is_some(),
+                "--offset",
+                "move the group with `ottla group reset`",
+            ),
+            (
+                !self.partitions.is_empty(),
+                "--partition",
+                "every member gets records of all partitions",
+            ),
+            (
+                self.until_end,
+                "--until-end",
+                "--timeout stops when no more records arrive",
+            ),
+            (
+                self.read_committed,
+                "--read-committed",
+                "set share.isolation.level with `ottla group alter`",
+            ),
+        ];
+        match refused
+            .into_iter()
+            .find(|it| it.0 && self.share_group.is_some())
+        {
+            Some((_, option, advice)) => {
+                let reason = format!("{option} does not apply to --share-group");
+                Err(CommandError::usage(reason).advised(advice))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// What to take as a member of a share group, if there is one.
+    pub(super) fn worker(&self) -> Option<Worker> {
+        Some(Worker {
+            group: self.share_group.clone()?,
+            topic: self.topic.clone(),
+            max_messages: self.max_messages,
+            timeout: self.timeout,
+            acknowledgement: AcknowledgeType::Accept,
+            rejects_on_error: false,
+        })
     }
 
     /// The topic, if the read ends before its first open transaction.
@@ -228,6 +281,10 @@ mod tests {
         for (line, said) in [
             ("--offset 0=1 --partition 0", "leave --partition out"),
             ("-o json -f %v", "exclude each other"),
+            ("--share-group g --offset 3", "`ottla group reset`"),
+            ("--share-group g -p 0", "--partition does not apply"),
+            ("--share-group g --until-end", "--timeout"),
+            ("--share-group g --read-committed", "share.isolation.level"),
         ] {
             let refused = args(line).check().unwrap_err();
             assert_eq!(refused.exit, Exit::Usage);

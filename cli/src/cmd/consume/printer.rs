@@ -4,7 +4,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use ottla_client::ConsumedRecord;
+use ottla_client::{ConsumedRecord, ShareRecord};
 use ottla_views::record::RecordView;
 use parking_lot::Mutex;
 
@@ -32,6 +32,21 @@ impl Printer {
 
     /// Formats a record for the next write.
     pub fn add(&mut self, topic: &str, record: &ConsumedRecord) -> anyhow::Result<()> {
+        self.add_counted(topic, record, None)
+    }
+
+    /// Formats a record of a share group for the next write.
+    pub fn add_delivery(&mut self, record: &ShareRecord) -> anyhow::Result<()> {
+        self.add_counted(&record.topic, record, Some(record.delivery_count))
+    }
+
+    /// A record that cannot be formatted leaves no text.
+    fn add_counted(
+        &mut self,
+        topic: &str,
+        record: &ConsumedRecord,
+        delivery_count: Option<i32>,
+    ) -> anyhow::Result<()> {
         let view = RecordView {
             topic,
             partition: record.partition.0,
@@ -40,8 +55,10 @@ impl Printer {
             key: record.key.as_deref(),
             value: record.value.as_deref(),
             headers: &record.headers,
+            delivery_count,
         };
-        (self.format)(&view, &mut self.text)
+        let length = self.text.len();
+        (self.format)(&view, &mut self.text).inspect_err(|_| self.text.truncate(length))
     }
 
     /// Writes the formatted records and waits until they are written. A slow reader may block that

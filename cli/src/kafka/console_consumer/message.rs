@@ -1,4 +1,4 @@
-//! How `kafka-console-consumer` prints a record: the requested parts, with a separator between them
+//! How Kafka's console consumers print a record: the requested parts, with a separator between them
 //! and another one at the end. Pure, except for reading a file of properties.
 
 use std::io::Write as _;
@@ -6,8 +6,28 @@ use std::io::Write as _;
 use ottla_views::record::RecordView;
 
 use crate::exit::{CommandError, CommandResult};
-use crate::kafka::flags::Given;
+use crate::kafka::flags::{Flag, Given};
 use crate::kafka::properties::Properties;
+
+pub const FORMATTER: Flag = Flag::value(
+    "formatter",
+    "CLASS",
+    "DefaultMessageFormatter, the default, or NoOpMessageFormatter",
+);
+pub const FORMATTER_PROPERTY: Flag = Flag::value(
+    "formatter-property",
+    "KEY=VALUE",
+    "What to print, such as print.key=true, print.timestamp, print.partition, print.offset, \
+     print.delivery, print.headers, print.value, key.separator, line.separator, \
+     headers.separator, null.literal, key.deserializer, value.deserializer",
+)
+.formerly(&["property"])
+.repeated();
+pub const FORMATTER_CONFIG: Flag =
+    Flag::value("formatter-config", "FILE", "A file with such properties");
+pub const KEY_DESERIALIZER: Flag = Flag::value("key-deserializer", "CLASS", "The type of keys");
+pub const VALUE_DESERIALIZER: Flag =
+    Flag::value("value-deserializer", "CLASS", "The type of values");
 
 /// The package of Kafka's deserializers.
 const SERIALIZATION: &str = "org.apache.kafka.common.serialization.";
@@ -61,6 +81,7 @@ enum Part {
     Timestamp,
     Partition,
     Offset,
+    Delivery,
     Headers,
     Key,
     Value,
@@ -68,10 +89,11 @@ enum Part {
 
 /// The parts in the order in which they are printed, the properties that select them, and whether
 /// they are printed by default.
-const PARTS: [(Part, &str, bool); 6] = [
+const PARTS: [(Part, &str, bool); 7] = [
     (Part::Timestamp, "print.timestamp", false),
     (Part::Partition, "print.partition", false),
     (Part::Offset, "print.offset", false),
+    (Part::Delivery, "print.delivery", false),
     (Part::Headers, "print.headers", false),
     (Part::Key, "print.key", false),
     (Part::Value, "print.value", true),
@@ -120,12 +142,8 @@ impl Message {
     }
 
     fn take(properties: &mut Properties) -> CommandResult<Message> {
-        for unknown in ["print.epoch", "print.delivery"] {
-            if properties.take_bool(unknown) == Some(true) {
-                return Err(CommandError::usage(format_args!(
-                    "{unknown} is not supported"
-                )));
-            }
+        if properties.take_bool("print.epoch") == Some(true) {
+            return Err(CommandError::usage("print.epoch is not supported"));
         }
         let mut parts = PARTS.to_vec();
         parts.retain(|(_, name, by_default)| properties.take_bool(name).unwrap_or(*by_default));
@@ -178,6 +196,10 @@ impl Message {
                 }
                 Part::Partition => write!(out, "Partition:{}", record.partition)?,
                 Part::Offset => write!(out, "Offset:{}", record.offset)?,
+                Part::Delivery => match record.delivery_count {
+                    Some(count) => write!(out, "Delivery:{count}")?,
+                    None => out.extend_from_slice(b"Delivery:NOT_PRESENT"),
+                },
                 Part::Headers => self.write_headers(record, out)?,
                 Part::Key => self.write_content(self.key_decoder, record.key, out)?,
                 Part::Value => self.write_content(self.value_decoder, record.value, out)?,
@@ -244,6 +266,7 @@ mod tests {
             key: Some(b"k"),
             value,
             headers,
+            delivery_count: None,
         };
         let mut out = Vec::new();
         let message = message(pairs).unwrap();
@@ -268,7 +291,7 @@ mod tests {
         let headers = [header("a", Some(b"1")), header("b", None)];
         assert_eq!(
             written(&all, Some(b"v"), &headers),
-            "CreateTime:1700\tPartition:2\tOffset:7\ta:1,b:null\tk\tv\n"
+            "CreateTime:1700\tPartition:2\tOffset:7\tDelivery:NOT_PRESENT\ta:1,b:null\tk\tv\n"
         );
         let short = [
             ("print.key", "true"),

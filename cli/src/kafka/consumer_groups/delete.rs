@@ -23,21 +23,22 @@ pub async fn groups(client: &Client, names: BTreeSet<String>) -> CommandResult {
             Err(error) => failed.push((name, thrown(error.code(), error))),
         }
     }
-    Ok(print_text(&deletion(&deleted, &failed))?)
+    Ok(print_text(&deletion("consumer", &deleted, &failed))?)
 }
 
-fn deletion(deleted: &[String], failed: &[(String, String)]) -> String {
+/// What became of groups of a kind.
+pub fn deletion(kind: &str, deleted: &[String], failed: &[(String, String)]) -> String {
     let deleted: Vec<String> = deleted.iter().map(|name| format!("'{name}'")).collect();
     let deleted = deleted.join(", ");
     if failed.is_empty() {
-        return format!("Deletion of requested consumer groups ({deleted}) was successful.\n");
+        return format!("Deletion of requested {kind} groups ({deleted}) was successful.\n");
     }
-    let mut text = "\nError: Deletion of some consumer groups failed:\n".to_owned();
+    let mut text = format!("\nError: Deletion of some {kind} groups failed:\n");
     for (name, reason) in failed {
         text += &format!("* Group '{name}' could not be deleted due to: {reason}\n");
     }
     if !deleted.is_empty() {
-        text += &format!("\nThese consumer groups were deleted successfully: {deleted}\n");
+        text += &format!("\nThese {kind} groups were deleted successfully: {deleted}\n");
     }
     text
 }
@@ -49,11 +50,7 @@ pub fn topics(given: &Given) -> CommandResult<Topics> {
             "Option [delete-offsets] takes the following options: [group], [topic]",
         ));
     }
-    if given.texts("group").len() > 1 {
-        return Err(CommandError::usage(
-            "Found multiple arguments for option group, but you asked for only one",
-        ));
-    }
+    given.only("group")?;
     Topics::of(given)
 }
 
@@ -117,14 +114,7 @@ fn deletion_of_offsets(group: &str, first: Option<&ClientError>, results: &Resul
         format!("{topic}{}", partition.unwrap_or(-1))
     });
     let rows = results.into_iter().map(|((topic, partition), result)| {
-        vec![
-            topic.clone(),
-            table::or_dash(*partition),
-            match result {
-                Ok(()) => "Successful".to_owned(),
-                Err(reason) => format!("Error: {reason}"),
-            },
-        ]
+        vec![topic.clone(), table::or_dash(*partition), status(result)]
     });
     let columns = [
         Column::growing("TOPIC", 15),
@@ -133,6 +123,13 @@ fn deletion_of_offsets(group: &str, first: Option<&ClientError>, results: &Resul
     ];
     let rows: Vec<Vec<String>> = rows.collect();
     format!("{outcome}\n\n{}", table::render(&columns, &rows))
+}
+
+pub fn status(result: &Result<(), String>) -> String {
+    match result {
+        Ok(()) => "Successful".to_owned(),
+        Err(reason) => format!("Error: {reason}"),
+    }
 }
 
 #[cfg(test)]
@@ -144,10 +141,14 @@ mod tests {
     #[test]
     fn groups_that_were_deleted_are_named_apart_from_the_others() {
         let names = ["a".to_owned(), "b".to_owned()];
-        let all = deletion(&names, &[]);
+        let all = deletion("consumer", &names, &[]);
         let expected = "Deletion of requested consumer groups ('a', 'b') was successful.\n";
         assert_eq!(all, expected);
-        let some = deletion(&names[..1], &[("c".to_owned(), "it is used".to_owned())]);
+        let some = deletion(
+            "consumer",
+            &names[..1],
+            &[("c".to_owned(), "it is used".to_owned())],
+        );
         let expected = "\nError: Deletion of some consumer groups failed:
 * Group 'c' could not be deleted due to: it is used
 

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ottla_client::v1::{CommittedOffset, DescribeGroupResponse, GroupMember, TopicPartitions};
-use ottla_client::{Client, OffsetSpec, v1};
+use ottla_client::{ApiError, Client, ClientError, ErrorCode, OffsetSpec, v1};
 use ottla_proto::convert::endpoint_text;
 use ottla_views::groups::partitions::{self, At, Found};
 
+use super::list::has_consumer_type;
 use super::table::{self, Column, or_dash};
 use crate::exit::{CommandError, CommandResult};
 use crate::kafka::flags::Given;
@@ -18,7 +19,7 @@ use crate::output::{self, print_text};
 const CONCURRENT: usize = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum What {
+pub enum What {
     Offsets,
     Members,
     State,
@@ -27,8 +28,8 @@ enum What {
 /// What is shown of the groups.
 #[derive(Debug, Clone, Copy)]
 pub struct Shown {
-    what: What,
-    is_verbose: bool,
+    pub what: What,
+    pub is_verbose: bool,
 }
 
 impl Shown {
@@ -65,6 +66,11 @@ pub async fn describe(client: &Client, names: BTreeSet<String>, shown: Shown) ->
         let service = &service;
         async move {
             let found = service.describe(&name).await?;
+            if !found.summary.as_ref().is_some_and(has_consumer_type) {
+                let message = format!("group {name} is not a consumer group");
+                let error = ApiError::new(ErrorCode::GroupIdNotFound, message);
+                return Err(ClientError::from(error).into());
+            }
             CommandResult::Ok((name, found))
         }
     });
@@ -107,7 +113,7 @@ fn tell_state(name: &str, found: &DescribeGroupResponse) {
     }
 }
 
-fn assigned(member: &GroupMember) -> impl Iterator<Item = At> {
+pub fn assigned(member: &GroupMember) -> impl Iterator<Item = At> {
     let topics = member.assignment.iter();
     topics.flat_map(|it| {
         let partitions = it.partitions.iter();
@@ -116,7 +122,7 @@ fn assigned(member: &GroupMember) -> impl Iterator<Item = At> {
 }
 
 /// The address of a member, with the slash that Java writes before it.
-fn host(member: &GroupMember) -> String {
+pub fn host(member: &GroupMember) -> String {
     format!("/{}", member.host)
 }
 
@@ -181,7 +187,7 @@ fn offsets(
 }
 
 /// Partitions as `topic:0,1;other:2`, or a dash.
-fn listed(topics: &[TopicPartitions]) -> String {
+pub fn listed(topics: &[TopicPartitions]) -> String {
     let topics = topics.iter().filter(|it| !it.partitions.is_empty());
     let topics = topics.map(|it| {
         let partitions: BTreeSet<i32> = it.partitions.iter().copied().collect();
@@ -251,18 +257,25 @@ fn members(name: &str, found: &DescribeGroupResponse, is_verbose: bool) -> Strin
     format!("\n{}", table::render(&columns, &rows))
 }
 
+pub fn coordinator_cell(coordinator: &v1::FindCoordinatorResponse) -> String {
+    let endpoint = coordinator.endpoint.as_ref().map(endpoint_text);
+    format!(
+        "{}  ({})",
+        endpoint.unwrap_or_default(),
+        coordinator.broker_id
+    )
+}
+
 fn states(
     name: &str,
     found: &DescribeGroupResponse,
     coordinator: &v1::FindCoordinatorResponse,
     is_verbose: bool,
 ) -> String {
-    let endpoint = coordinator.endpoint.as_ref().map(endpoint_text);
-    let endpoint = endpoint.unwrap_or_default();
     let assignor = Some(&found.assignor).filter(|assignor| !assignor.is_empty());
     let mut cells = vec![
         name.to_owned(),
-        format!("{endpoint}  ({})", coordinator.broker_id),
+        coordinator_cell(coordinator),
         or_dash(assignor),
         state(found).to_owned(),
     ];

@@ -41,7 +41,7 @@ fn named(all: &[&'static str], list: Option<&str>) -> Option<Vec<&'static str>> 
 }
 
 /// The values that a flag lists. `None` if it is not given.
-fn list_of(
+pub fn list_of(
     given: &Given,
     flag: &str,
     (kind, plural): (&str, &str),
@@ -70,10 +70,21 @@ impl Filter {
     }
 }
 
-/// The groups of consumers. Other programs use groups for purposes of their own.
+/// Whether a group is one of consumers: no share group or streams group, and none that another
+/// program uses for a purpose of its own.
+fn is_of_consumers(group: &GroupSummary) -> bool {
+    has_consumer_type(group) && ["", "consumer"].contains(&group.purpose.as_str())
+}
+
+pub fn has_consumer_type(group: &GroupSummary) -> bool {
+    TYPES
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case(&group.protocol))
+}
+
 pub async fn of_consumers(client: &Client) -> CommandResult<Vec<GroupSummary>> {
     let mut groups = client.groups().list().await?;
-    groups.retain(|group| ["", "consumer"].contains(&group.purpose.as_str()));
+    groups.retain(is_of_consumers);
     Ok(groups)
 }
 
@@ -128,6 +139,13 @@ mod tests {
             protocol: protocol.to_owned(),
             purpose: "consumer".to_owned(),
         }
+    }
+
+    #[test]
+    fn share_groups_and_streams_groups_are_not_listed() {
+        let protocols = ["classic", "consumer", "share", "streams"];
+        let listed = protocols.map(|it| is_of_consumers(&group("g", "Stable", it)));
+        assert_eq!(listed, [true, true, false, false]);
     }
 
     #[test]

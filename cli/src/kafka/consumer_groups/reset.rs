@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::v1::CommittedOffset;
 use ottla_client::{Client, OffsetSpec};
 use ottla_model::{PartitionIndex, TimestampMs};
 use ottla_views::clock::now_ms;
 use ottla_views::groups::partitions::{self, At, Found};
+use ottla_views::groups::reset::set_offsets;
 
 use super::list::of_consumers;
 use super::plan_file::{Offsets, export};
@@ -76,7 +76,10 @@ impl Reset {
         let mut plan = Offsets::new();
         for group in groups {
             let offsets = match states.get(&group).map(String::as_str) {
-                None | Some("Empty") => self.plan(client, &group).await?,
+                None | Some("Empty") => {
+                    let committed = partitions::positions(client, &group).await?;
+                    self.plan(client, &group, committed).await?
+                }
                 Some(state) => {
                     print_text(&format!(
                         "\nError: Assignments can only be reset if the group '{group}' is \
@@ -87,23 +90,19 @@ impl Reset {
             };
             plan.insert(group, offsets);
         }
-        if self.executes {
-            for (group, offsets) in plan.iter().filter(|(_, offsets)| !offsets.is_empty()) {
-                let offsets = offsets
-                    .iter()
-                    .map(|((topic, partition), offset)| CommittedOffset {
-                        topic: topic.clone(),
-                        partition: *partition,
-                        offset: *offset,
-                        ..CommittedOffset::default()
-                    });
-                let offsets = offsets.collect();
-                client.groups().set_offsets(group, offsets).await?;
+        self.finish(client, &plan, false).await
+    }
+
+    /// Moves the groups if that is asked for, and prints the plan.
+    pub async fn finish(&self, client: &Client, plan: &Offsets, is_share: bool) -> CommandResult {
+        for (group, offsets) in plan {
+            if self.executes && !offsets.is_empty() {
+                set_offsets(client, group, is_share, offsets.clone()).await?;
             }
         }
         Ok(print_text(&match self.exports {
-            Some(has_groups) => export(&plan, has_groups) + "\n",
-            None => text(&plan),
+            Some(has_groups) => export(plan, has_groups) + "\n",
+            None => text(plan),
         })?)
     }
 
@@ -112,7 +111,7 @@ impl Reset {
         &self,
         client: &Client,
         group: &str,
-        committed: &BTreeMap<At, CommittedOffset>,
+        committed: &BTreeMap<At, i64>,
     ) -> CommandResult<Option<BTreeSet<At>>> {
         Ok(match (&self.scope, &self.target) {
             (Scope::Topics(topics), _) => {
@@ -135,8 +134,13 @@ impl Reset {
         })
     }
 
-    async fn plan(&self, client: &Client, group: &str) -> CommandResult<BTreeMap<At, i64>> {
-        let committed = partitions::committed(client, group).await?;
+    /// The new offsets of a group that is at `committed`.
+    pub async fn plan(
+        &self,
+        client: &Client,
+        group: &str,
+        committed: BTreeMap<At, i64>,
+    ) -> CommandResult<BTreeMap<At, i64>> {
         let Some(wanted) = self.partitions(client, group, &committed).await? else {
             print_text(&format!("\nError: No reset plan for group {group} found\n"))?;
             return Ok(BTreeMap::new());
@@ -157,7 +161,7 @@ impl Reset {
             let known = Known {
                 first: offset(&first).unwrap_or_default(),
                 end: offset(&end).unwrap_or_default(),
-                committed: committed.get(&at).map(|it| it.offset),
+                committed: committed.get(&at).copied(),
                 at_time: at_time.as_ref().and_then(offset),
             };
             if at_time.is_some() && known.at_time.is_none() {

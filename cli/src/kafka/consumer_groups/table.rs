@@ -4,7 +4,7 @@
 /// A column.
 #[derive(Debug, Clone, Copy)]
 pub struct Column {
-    name: &'static str,
+    pub name: &'static str,
     /// The least width.
     width: usize,
     /// Whether it is as wide as its longest cell. Longer cells of other columns move the rest of

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::oldest;
 use super::partitions::{self, At};
+use super::share;
 use crate::clock::now_ms;
 use crate::timestamp;
 
@@ -48,6 +49,29 @@ pub struct Partition {
     /// in time.
     pub lag_ms: Option<i64>,
     pub member: Option<String>,
+    /// Only in a share group, which has neither `committed` nor `member`.
+    #[serde(flatten)]
+    pub share: Option<share::Progress>,
+}
+
+impl Described {
+    pub fn is_share(&self) -> bool {
+        self.protocol == share::PROTOCOL
+    }
+
+    /// The partitions of a share group.
+    pub fn shares(&self) -> impl Iterator<Item = (&Partition, &share::Progress)> {
+        let partitions = self.partitions.iter();
+        partitions.filter_map(|it| Some((it, it.share.as_ref()?)))
+    }
+}
+
+impl Partition {
+    /// The offset below which the group is done.
+    pub fn position(&self) -> Option<i64> {
+        let start = self.share.as_ref().and_then(|it| it.start_offset);
+        self.committed.or(start)
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -91,8 +115,16 @@ pub async fn describe(client: &Client, name: String) -> Result<Described, Client
         what: event.what,
     });
     let summary = found.summary.unwrap_or_default();
+    let mut partitions = match summary.protocol == share::PROTOCOL {
+        true => share::partitions(client, &name).await?,
+        false => read_partitions(client, &name, readers(&members)).await?,
+    };
+    let unread = partitions.iter().filter(|it| it.lag > Some(0));
+    let unread = unread.filter_map(|it| Some(((it.topic.clone(), it.partition), it.position()?)));
+    let oldest = oldest::timestamps(client, unread.collect(), OLDEST_PATIENCE).await;
+    set_ages(&mut partitions, &oldest, now_ms());
     Ok(Described {
-        partitions: read_partitions(client, &name, readers(&members)).await?,
+        partitions,
         name,
         state: summary.state,
         protocol: summary.protocol,
@@ -125,14 +157,10 @@ async fn read_partitions(
                 .map(|(committed, end)| partitions::lag(committed, end)),
             lag_ms: None,
             member: readers.get(at).cloned(),
+            share: None,
         }
     });
-    let mut described: Vec<_> = described.collect();
-    let unread = described.iter().filter(|it| it.lag > Some(0));
-    let unread = unread.filter_map(|it| Some(((it.topic.clone(), it.partition), it.committed?)));
-    let oldest = oldest::timestamps(client, unread.collect(), OLDEST_PATIENCE).await;
-    set_ages(&mut described, &oldest, now_ms());
-    Ok(described)
+    Ok(described.collect())
 }
 
 fn set_ages(partitions: &mut [Partition], oldest: &BTreeMap<At, i64>, now_ms: i64) {

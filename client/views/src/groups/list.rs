@@ -8,6 +8,7 @@ use ottla_client::{Client, ClientError, OffsetSpec};
 use serde::Serialize;
 
 use super::partitions::{self, At, Found};
+use super::share;
 
 /// How many groups are asked about at the same time.
 const CONCURRENT: usize = 32;
@@ -25,6 +26,13 @@ pub struct Listed {
 /// The committed offsets of a group.
 type Committed = BTreeMap<At, i64>;
 
+/// What a coordinator tells of how far a group is.
+enum Progress {
+    Committed(Committed),
+    /// That of a share group knows the lag itself.
+    Lag(Option<i64>),
+}
+
 /// All groups, with their details.
 pub async fn list(client: &Client) -> Result<Vec<Listed>, ClientError> {
     let groups = client.groups().list().await?;
@@ -34,34 +42,46 @@ pub async fn list(client: &Client) -> Result<Vec<Listed>, ClientError> {
 /// The details of groups. What a coordinator does not tell in time is missing.
 pub async fn details(client: &Client, groups: Vec<GroupSummary>) -> Vec<Listed> {
     let asked = groups.clone().into_iter();
-    let details = asked.map(|group| async move {
-        let committed = partitions::committed(client, &group.group).await.ok();
-        let committed = committed.map(|offsets| {
-            let offsets = offsets.into_iter();
-            offsets.map(|(at, it)| (at, it.offset)).collect()
-        });
-        (members(client, &group).await, committed)
-    });
-    let details: Vec<(Option<usize>, Option<Committed>)> =
-        stream::iter(details).buffered(CONCURRENT).collect().await;
-    let all = details
-        .iter()
-        .filter_map(|(_, committed)| committed.as_ref());
-    let all = all.flat_map(BTreeMap::keys);
+    let details = asked.map(|group| async move { ask(client, &group).await });
+    let details: Vec<_> = stream::iter(details).buffered(CONCURRENT).collect().await;
+    let mut all = Vec::new();
+    for (_, progress) in &details {
+        if let Progress::Committed(committed) = progress {
+            all.extend(committed.keys());
+        }
+    }
     let ends = partitions::find(client, all, OffsetSpec::Latest).await;
     let listed = groups.into_iter().zip(details);
     listed
-        .map(|(group, (members, committed))| Listed {
+        .map(|(group, (members, progress))| Listed {
             name: group.group,
             state: group.state,
             protocol: group.protocol,
             members,
-            // A group that reads and has not committed yet is not known to have read anything.
-            lag: committed
-                .filter(|committed| !committed.is_empty() || members == Some(0))
-                .and_then(|committed| lag(&committed, &ends)),
+            lag: match progress {
+                // A group that reads and has not committed yet is not known to have read anything.
+                Progress::Committed(committed) if committed.is_empty() && members != Some(0) => {
+                    None
+                }
+                Progress::Committed(committed) => lag(&committed, &ends),
+                Progress::Lag(lag) => lag,
+            },
         })
         .collect()
+}
+
+/// The number of a group's members, and how far it is.
+async fn ask(client: &Client, group: &GroupSummary) -> (Option<usize>, Progress) {
+    if group.protocol == share::PROTOCOL {
+        let found = client.groups().describe_share(&group.group).await.ok();
+        let lag = found.as_ref().and_then(|it| share::lag(&it.partitions));
+        return (found.map(|it| it.members.len()), Progress::Lag(lag));
+    }
+    let progress = match partitions::positions(client, &group.group).await {
+        Ok(committed) => Progress::Committed(committed),
+        Err(_) => Progress::Lag(None),
+    };
+    (members(client, group).await, progress)
 }
 
 async fn members(client: &Client, group: &GroupSummary) -> Option<usize> {

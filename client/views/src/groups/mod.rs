@@ -1,4 +1,4 @@
-//! Consumer groups: what they read, how far they are behind, and where they are to continue.
+//! Groups: what they read, how far they are behind, and where they are to continue.
 
 pub mod behind;
 pub mod catch_up;
@@ -7,3 +7,4 @@ pub mod list;
 mod oldest;
 pub mod partitions;
 pub mod reset;
+pub mod share;

@@ -29,6 +29,12 @@ pub async fn committed(
         .collect())
 }
 
+/// Only the offsets of what a group has committed.
+pub async fn positions(client: &Client, group: &str) -> Result<BTreeMap<At, i64>, ClientError> {
+    let committed = committed(client, group).await?.into_iter();
+    Ok(committed.map(|(at, it)| (at, it.offset)).collect())
+}
+
 /// Finds an offset of each partition, all at the same time.
 pub async fn find(
     client: &Client,

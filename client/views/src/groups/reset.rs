@@ -1,12 +1,13 @@
 //! Plans at which offsets a group is to continue, and moves it there.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::{Client, ClientError, v1};
 use ottla_model::ErrorCode;
 use serde::Serialize;
 
-use super::partitions;
+use super::partitions::{self, At};
+use super::share;
 use crate::place::places;
 use crate::position::Position;
 use crate::text::counted;
@@ -33,6 +34,8 @@ pub struct Moved {
 #[derive(Debug, Serialize)]
 pub struct Plan {
     pub group: String,
+    /// Whether these are the start offsets of a share group.
+    pub share: bool,
     pub executed: bool,
     pub offsets: Vec<Moved>,
 }
@@ -75,14 +78,20 @@ impl Plan {
 }
 
 /// Plans to continue at a position of these topics; if there are none, of all that the group has
-/// read.
+/// read. A group that does not exist becomes a share group if `is_share`.
 pub async fn plan(
     client: &Client,
     group: String,
     mut topics: BTreeSet<String>,
     to: Position,
+    mut is_share: bool,
 ) -> Result<Plan, ResetError> {
-    let committed = partitions::committed(client, &group).await?;
+    let mut committed = partitions::positions(client, &group).await?;
+    if committed.is_empty()
+        && let Some(found) = share::find(client, &group).await?
+    {
+        (committed, is_share) = (share::start_offsets(&found), true);
+    }
     if topics.is_empty() {
         topics.extend(committed.keys().map(|(topic, _)| topic.clone()));
     }
@@ -96,13 +105,14 @@ pub async fn plan(
             offsets.push(Moved {
                 topic: topic.clone(),
                 partition,
-                from: from.map(|committed| committed.offset),
+                from: from.copied(),
                 to: place.at.0,
             });
         }
     }
     Ok(Plan {
         group,
+        share: is_share,
         executed: false,
         offsets,
     })
@@ -110,16 +120,10 @@ pub async fn plan(
 
 /// Moves the group as planned.
 pub async fn execute(client: &Client, plan: &mut Plan) -> Result<(), ResetError> {
-    let new = plan.offsets.iter().map(|moved| v1::CommittedOffset {
-        topic: moved.topic.clone(),
-        partition: moved.partition,
-        offset: moved.to,
-        ..v1::CommittedOffset::default()
-    });
-    let groups = client.groups();
-    let moved = groups.set_offsets(&plan.group, new.collect()).await;
+    let new = (plan.offsets.iter()).map(|it| ((it.topic.clone(), it.partition), it.to));
+    let moved = set_offsets(client, &plan.group, plan.share, new.collect()).await;
     moved.map_err(|error| match error.code() {
-        Some(ErrorCode::UnknownMemberId) => ResetError::HasMembers {
+        Some(ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup) => ResetError::HasMembers {
             group: plan.group.clone(),
             error,
         },
@@ -127,6 +131,27 @@ pub async fn execute(client: &Client, plan: &mut Plan) -> Result<(), ResetError>
     })?;
     plan.executed = true;
     Ok(())
+}
+
+/// Sets the committed offsets of a group without members, or the start offsets of a share group.
+pub async fn set_offsets(
+    client: &Client,
+    group: &str,
+    is_share: bool,
+    offsets: BTreeMap<At, i64>,
+) -> Result<(), ClientError> {
+    let (groups, offsets) = (client.groups(), offsets.into_iter());
+    if is_share {
+        let offsets = offsets.map(|((topic, partition), offset)| (topic, partition, offset));
+        return groups.alter_share_offsets(group, offsets.collect()).await;
+    }
+    let offsets = offsets.map(|((topic, partition), offset)| v1::CommittedOffset {
+        topic,
+        partition,
+        offset,
+        ..v1::CommittedOffset::default()
+    });
+    groups.set_offsets(group, offsets.collect()).await
 }
 
 #[cfg(test)]
@@ -137,6 +162,7 @@ mod tests {
     fn a_plan_says_what_it_means_for_records() {
         let plan = |moves: &[(Option<i64>, i64)]| Plan {
             group: "g".to_owned(),
+            share: false,
             executed: false,
             offsets: (0..)
                 .zip(moves)

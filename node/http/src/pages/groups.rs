@@ -1,5 +1,7 @@
-//! Consumer groups: how far they are behind, who reads what, why they were rebalanced, and where
+//! Groups: how far they are behind, who reads what, why they were rebalanced, and where
 //! they are to continue.
+
+mod share;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +14,7 @@ use ottla_views::groups::describe::{self, Described, Partition};
 use ottla_views::groups::list::{self, Listed};
 use ottla_views::groups::reset::{self, Plan, ResetError};
 use ottla_views::position::Position;
-use ottla_views::text::counted;
+use ottla_views::text::{age, counted};
 use ottla_views::timeseries::{Range, Scope};
 use serde::Serialize;
 
@@ -54,7 +56,7 @@ impl Page for Groups {
 
     fn html(&self) -> Markup {
         html! {
-            h1 { "Consumer groups" }
+            h1 { "Groups" }
             form.line role="search" {
                 label { "Name contains"
                     input type="search" name="search" value=[self.query.get("search")];
@@ -160,15 +162,6 @@ fn roughly(millis: i64) -> String {
     show_duration(Duration::from_secs(seconds.next_multiple_of(precision)))
 }
 
-/// A duration for people, in whole seconds if it is longer than one.
-pub fn age(millis: i64) -> String {
-    let millis = u64::try_from(millis).unwrap_or(0);
-    show_duration(match millis {
-        ..1_000 => Duration::from_millis(millis),
-        _ => Duration::from_secs(millis / 1_000),
-    })
-}
-
 impl Group {
     pub fn with(self, charts: Option<Charts>) -> Group {
         Group { charts, ..self }
@@ -179,13 +172,17 @@ impl Group {
         let partitions = || self.described.partitions.iter();
         let records: i64 = partitions().filter_map(|it| it.lag).sum();
         let oldest = partitions().filter_map(|it| it.lag_ms).max().unwrap_or(0);
-        let is_uncommitted = |it: &&Partition| it.committed.is_none() && it.end != Some(0);
+        let is_uncommitted = |it: &&Partition| it.position().is_none() && it.end != Some(0);
         let uncommitted = partitions().filter(is_uncommitted).count();
+        let (no_offset, unread) = match self.described.is_share() {
+            true => ("has no start offset", "finished"),
+            false => ("has not committed an offset", "read"),
+        };
         html! {
             @if uncommitted > 0 {
                 p.verdict.bad {
                     "The group reads " (counted(uncommitted, "partition"))
-                    " for which it has not committed an offset yet, so its lag there is unknown."
+                    " for which it " (no_offset) " yet, so its lag there is unknown."
                 }
             }
             @if uncommitted > 0 && records == 0 {
@@ -203,7 +200,7 @@ impl Group {
                 );
                 p.verdict.bad[oldest > 60_000 || is_losing] {
                     (number(records)) @if records == 1 { " record is" } @else { " records are" }
-                    " not read yet. The oldest has been waiting for "
+                    " not " (unread) " yet. The oldest has been waiting for "
                     (age(oldest)) ". " b { (outlook(self.catch_up)) }
                 }
             }
@@ -275,9 +272,11 @@ impl Page for Group {
                     (self.described.state) ", protocol " (self.described.protocol)
                     ", epoch " (self.described.epoch)
                 }
+                (share::dead_letter_errors(&self.described))
                 (self.lag())
                 @if let Some(charts) = &self.charts { (charts.section()) }
-                (self.partitions())
+                @if self.described.is_share() { (share::partitions(&self.described)) }
+                @else { (self.partitions()) }
                 (self.members())
             }
             h2 { "Continue elsewhere" }
@@ -317,7 +316,7 @@ pub async fn reset(
     let position = position.or_else(|error| format!("@{to}").parse().map_err(|_| error));
     let topics = fields.get("topic").map(str::to_owned).into_iter().collect();
     let position = position.map_err(Failure::invalid)?;
-    let plan = reset::plan(client, group.to_owned(), topics, position).await;
+    let plan = reset::plan(client, group.to_owned(), topics, position, false).await;
     let mut plan = plan.map_err(refused)?;
     if executes {
         reset::execute(client, &mut plan).await.map_err(refused)?;

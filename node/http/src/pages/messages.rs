@@ -56,6 +56,7 @@ fn view(record: &ConsumedRecord) -> RecordView<'_> {
         key: record.key.as_deref(),
         value: record.value.as_deref(),
         headers: &record.headers,
+        delivery_count: None,
     }
 }
 

@@ -8,12 +8,11 @@ use ottla_views::groups::behind::Late;
 use ottla_views::health::Verdict;
 use ottla_views::history::Event;
 use ottla_views::observe::Throughput;
-use ottla_views::text::counted;
+use ottla_views::text::{age, counted};
 use serde::Serialize;
 
 use super::charts::Charts;
 use super::clients::missing;
-use super::groups::age;
 use super::layout::{number, segment};
 use crate::answer::Page;
 use crate::console::Console;

@@ -4,11 +4,10 @@ use std::cmp::Reverse;
 
 use maud::{Markup, html};
 use ottla_client::Client;
-use ottla_views::text::counted;
+use ottla_views::text::{age, counted};
 use ottla_views::transactions::{self, Transaction};
 use serde::Serialize;
 
-use super::groups::age;
 use super::layout::{number, or_dash, segment};
 use crate::answer::{Failure, Page};
 use crate::request::Fields;
