@@ -20,6 +20,9 @@ public class Driver {
     static final Map<String, Admin> admins = new HashMap<>();
 
     public static void main(String[] args) throws IOException {
+        var output = System.out;
+        // The clients log there.
+        System.setOut(System.err);
         var input = new BufferedReader(new InputStreamReader(System.in));
         for (String line; (line = input.readLine()) != null; ) {
             var call = JSON.readTree(line);
@@ -29,7 +32,7 @@ public class Driver {
             } catch (Exception error) {
                 response.put("error", String.valueOf(error instanceof ExecutionException ? error.getCause() : error));
             }
-            System.out.println(JSON.writeValueAsString(response));
+            output.println(JSON.writeValueAsString(response));
         }
     }
 

@@ -85,8 +85,8 @@ class Consumer:
                 "share.acknowledgement.mode": "explicit", "fetch.max.wait.ms": POLL_MS, **own}
 
     def receive(self):
-        """The jobs of the next poll that has any."""
-        return wait_for(f"jobs of {self.queue.name}", self.poll, TIMEOUT, 0, self.queue.offsets)
+        """The jobs of the next poll that has any. Polls are long: after an empty one, Java's client may prefetch."""
+        return wait_for("jobs", lambda: self.poll(TIMEOUT * 1000 // 2), TIMEOUT, 0, self.queue.offsets)
 
     def answer(self, jobs, *types):
         """Acknowledges with one type for all jobs, or with one for each."""
@@ -107,8 +107,8 @@ class Java(Consumer):
         self.jvm = jvm or queue.jvm
         self.jvm.call("subscribe", self.name, self.settings(settings), queue.name)
 
-    def poll(self):
-        return [Job(*it) for it in self.jvm.call("poll", self.name, POLL_MS)]
+    def poll(self, timeout_ms=POLL_MS):
+        return [Job(*it) for it in self.jvm.call("poll", self.name, timeout_ms)]
 
     def acknowledge(self, answers):
         return self.jvm.call("acknowledge", self.name, self.queue.name, [(*job[:2], it) for job, it in answers])
@@ -125,8 +125,8 @@ class Librdkafka(Consumer):
         self.consumer = ShareConsumer(settings | QUIET)
         self.consumer.subscribe([queue.name])
 
-    def poll(self):
-        records = list(self.consumer.poll(POLL_MS / 1000))
+    def poll(self, timeout_ms=POLL_MS):
+        records = list(self.consumer.poll(timeout_ms / 1000))
         if errors := [it.error() for it in records if it.error()]:
             raise KafkaException(errors[0])
         return [Job(it.partition(), it.offset(), it.value().decode(), it.delivery_count()) for it in records]
@@ -149,9 +149,9 @@ class Grpc(Consumer):
         self.service = queue.service(min(queue.brokers().keys() - leaders))
         self.member, self.max_records = {"group": queue.name, "member": self.name}, max_records
 
-    def poll(self):
+    def poll(self, timeout_ms=POLL_MS):
         request = share_pb.ReceiveRequest(**self.member, topics=[self.queue.name], max_records=self.max_records,
-                                          max_wait_ms=POLL_MS)
+                                          max_wait_ms=timeout_ms)
         return [Job(it.record.partition, it.record.offset, it.record.value, it.delivery_count)
                 for it in self.service.Receive(request, TIMEOUT).deliveries]
 

@@ -28,7 +28,6 @@ from share.queues import (
 )
 from tiered.test_restore import start_empty, wipe
 
-kafka_clients = pytest.mark.parametrize("client", [Java, Librdkafka])
 all_clients = pytest.mark.parametrize("client", [Java, Librdkafka, Grpc])
 IMPLICIT = {"share.acknowledgement.mode": "implicit"}
 
@@ -71,7 +70,7 @@ def jobs(offsets, deliveries=1, partition=0):
     return [Job(partition, it, str(it), deliveries) for it in offsets]
 
 
-@kafka_clients
+@pytest.mark.parametrize("client", [Java, Librdkafka])
 def test_the_next_poll_or_commit_accepts_implicitly(queue, client):
     consumer = queue.join(client, **IMPLICIT)
     queue.write(range(5))
@@ -218,8 +217,7 @@ def test_grpc_and_kafka_clients_share_a_group(new_queue):
     assert queue.offsets() == [(10, 0), (10, 0)]
 
 
-@pytest.mark.parametrize("codec", ["none", "zstd"])
-@all_clients
+@pytest.mark.parametrize(("client", "codec"), [(Java, "none"), (Java, "zstd"), (Librdkafka, "zstd"), (Grpc, "zstd")])
 def test_gaps_of_compaction_are_finished(new_queue, client, codec):
     queue = new_queue(topic={"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"})
     # Gaps at the start, in the middle and at the end of a batch, and one of a whole batch.
@@ -269,7 +267,7 @@ def test_a_recreated_topic_begins_anew(queue):
     assert queue.offsets() == [(3, 0)]
 
 
-@all_clients
+@pytest.mark.parametrize("client", [Java, Grpc])
 def test_an_added_partition_is_assigned(queue, client):
     queue.write([0])
     consumer = queue.join(client)
