@@ -187,7 +187,8 @@ mod tests {
             epoch: 3,
             topics: [(topic, 2)].into(),
         };
-        let all: [(ShareRecord, &[&[u8]], &[&[u8]]); 3] = [
+        type Parts<'a> = &'a [&'a [u8]];
+        let all: [(ShareRecord, Parts, Parts); 3] = [
             (
                 ShareRecord::Group(Some(group)),
                 &[b"OU\0\x01g"],
