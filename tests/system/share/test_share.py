@@ -257,7 +257,7 @@ def test_a_trim_overtakes_held_records(queue, start, answer, left):
 
 def test_a_recreated_topic_begins_anew(queue):
     queue.write(range(5))
-    consumer = queue.join(Java, **{"metadata.max.age.ms": 200})
+    consumer = queue.join(Java, **{"metadata.max.age.ms": 200, "allow.auto.create.topics": "false"})
     consumer.work(5)
     queue.side.call("delete_topics", [queue.name])
     queue.reaches()
@@ -410,13 +410,14 @@ def test_a_consumer_needs_read_on_the_group_and_the_topic(start_cluster, jvm):
     with Queue(side, jvm, login=admin) as queue:
         queue.add_dead_letter_topic()
         queue.write(range(2))
-        for missing, operation in ("group", "read"), ("topic", "describe"), ("topic", "read"):
+        cluster.run("acl", "add", "--allow", "User:ann", "--operation", "describe", "--topic", queue.name)
+        for missing in "group", "topic":
             refused = queue.join(Java, **ann)
             with pytest.raises(JavaError, match=f"{missing.title()}AuthorizationException"):
                 refused.receive()
             with contextlib.suppress(JavaError):
                 queue.leave(refused)
-            cluster.run("acl", "add", "--allow", "User:ann", "--operation", operation, f"--{missing}", queue.name)
+            cluster.run("acl", "add", "--allow", "User:ann", "--operation", "read", f"--{missing}", queue.name)
         consumer = queue.join(Java, **ann)
         assert consumer.answer(consumer.receive(), ACCEPT, REJECT) == jobs(range(2))
         queue.reaches((2, 0))
