@@ -154,7 +154,7 @@ def main() -> None:
     parser.add_argument("--warm-ups", type=int, default=3, help="the most turns of a shape that warm Kafka up")
     parser.add_argument("--quick", action="store_true", help="only try it out: a small backlog and a cold JVM")
     if parser.parse_args().quick:
-        parser.set_defaults(backlog=200_000, rounds=1, seconds=1, warm_ups=0)
+        parser.set_defaults(backlog=200_000, rounds=1, warm_ups=0)
     options = parser.parse_args()
     options.data = options.data.resolve()
     options.data.mkdir(parents=True, exist_ok=True)

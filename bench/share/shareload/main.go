@@ -154,14 +154,17 @@ func drain() {
 		working.Go(member.Close)
 	}
 	working.Wait()
-	waitFor(fmt.Sprintf("a lag of %d", *backlog-jobs.Load()), func() bool {
+	waitFor(fmt.Sprintf("the lag to confirm %d jobs", jobs.Load()), func() bool {
 		groups, err := kadm.NewClient(client).DescribeShareGroupOffsets(ctx, group)
 		check(err)
-		lag := int64(0)
+		finished, count := int64(0), int64(*partitions)
 		for _, it := range groups[group].Offsets[*topic] {
-			lag += it.Lag
+			// Kafka has no lag for a partition before its first acknowledgement.
+			if it.Lag >= 0 {
+				finished += (*backlog+count-1-int64(it.Partition))/count - it.Lag
+			}
 		}
-		return lag == *backlog-jobs.Load()
+		return finished == jobs.Load()
 	})
 }
 
