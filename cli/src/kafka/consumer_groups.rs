@@ -150,7 +150,7 @@ pub fn refusal_as_output(kind: &str, outcome: CommandResult) -> CommandResult {
     match outcome {
         Err(error) if error.exit != Exit::Usage && !error.is_stdout_closed() => {
             output::note(&error);
-            let reason = errors::reason(&error);
+            let reason = errors::reason(kind, &error);
             Ok(print_text(&format!(
                 "\nError: Executing {kind} group command failed due to {reason}\n"
             ))?)

@@ -5,6 +5,8 @@ use ottla_model::ErrorCode;
 
 use crate::exit::CommandError;
 
+const PACKAGE: &str = "org.apache.kafka.common.errors";
+
 /// The exception of an error, without its package, and its message.
 fn exception(code: ErrorCode) -> Option<(&'static str, &'static str)> {
     Some(match code {
@@ -40,17 +42,19 @@ pub fn message(code: Option<ErrorCode>, other: impl ToString) -> String {
 /// The exception of an error with its message; `other` if Kafka has none.
 pub fn thrown(code: Option<ErrorCode>, other: impl ToString) -> String {
     match code.and_then(exception) {
-        Some((name, message)) => format!("org.apache.kafka.common.errors.{name}: {message}"),
+        Some((name, message)) => format!("{PACKAGE}.{name}: {message}"),
         None => other.to_string(),
     }
 }
 
-/// Why a command failed. Kafka's tool names the exception of a group, but not that of a topic.
-pub fn reason(error: &CommandError) -> String {
+/// Why a command for groups of a kind failed. Kafka's tools name the exception of a group, but not
+/// that of a topic. Only the one for share groups passes on the cluster's message.
+pub fn reason(kind: &str, error: &CommandError) -> String {
     let mut causes = error.reason.chain();
     let code = causes.find_map(|cause| cause.downcast_ref::<ClientError>()?.code());
-    match code {
-        Some(ErrorCode::UnknownTopicOrPartition) => message(code, error),
+    match code.and_then(exception) {
+        _ if code == Some(ErrorCode::UnknownTopicOrPartition) => message(code, error),
+        Some((name, _)) if kind == "share" => format!("{PACKAGE}.{name}: {error}"),
         _ => thrown(code, error),
     }
 }
@@ -65,7 +69,7 @@ mod tests {
     fn what_kafka_knows_has_its_words() {
         let said = |code| {
             let error = ClientError::from(ApiError::new(code, "ours"));
-            reason(&CommandError::from(error))
+            reason("consumer", &CommandError::from(error))
         };
         assert_eq!(
             said(ErrorCode::GroupIdNotFound),
