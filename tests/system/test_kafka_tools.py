@@ -9,8 +9,9 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import peers
 import pytest
-from harness import fail, wait_for
+from harness import TARGET, fail, wait_for
 from harness.java import KAFKA_FOLDER, kafka_classpath
 
 pytestmark = pytest.mark.long
@@ -21,6 +22,8 @@ CLASSES = {
     "kafka-topics": "org.apache.kafka.tools.TopicCommand",
     "kafka-console-producer": "org.apache.kafka.tools.ConsoleProducer",
     "kafka-console-consumer": "org.apache.kafka.tools.consumer.ConsoleConsumer",
+    "kafka-console-share-consumer": "org.apache.kafka.tools.consumer.ConsoleShareConsumer",
+    "kafka-share-groups": "org.apache.kafka.tools.consumer.group.ShareGroupCommand",
     "kafka-configs": "kafka.admin.ConfigCommand",
     "kafka-acls": "org.apache.kafka.tools.AclCommand",
     "kafka-get-offsets": "org.apache.kafka.tools.GetOffsetShell",
@@ -181,6 +184,40 @@ TUTORIAL = [
     (CHANGE, "kafka-configs", "--alter --broker-defaults --delete-config log.retention.ms", ""),
 ]
 
+TAKE = ("kafka-console-share-consumer",
+        "--topic jobs --group workers --formatter-property print.delivery=true "
+        "--command-property share.acquire.mode=record_limit --command-property max.poll.records=1")
+RESET = "--reset-offsets --group workers"
+SHARE_TUTORIAL = [
+    (LOOK, "kafka-share-groups", "--list", ""),
+    (LOOK, "kafka-share-groups", "--describe --group workers", ""),
+    (LOOK, "kafka-share-groups", f"{RESET} --topic jobs --to-earliest", ""),
+    (LOOK, "kafka-share-groups", f"{RESET} --topic jobs --to-current --dry-run", ""),
+    (LOOK, "kafka-share-groups", f"{RESET} --topic unknown --to-latest --execute", ""),
+    (CHANGE, "kafka-share-groups", f"{RESET} --topic jobs --to-offset 3 --execute", ""),
+    (CHANGE, TAKE[0], f"{TAKE[1]} --max-messages 1 --reject", ""),
+    (CHANGE, "kafka-share-groups", f"{RESET} --all-topics --to-earliest --execute", ""),
+    (LOOK, "kafka-share-groups", "--describe --group workers", ""),
+    (CHANGE, TAKE[0], f"{TAKE[1]} --max-messages 4 {ALL_PARTS}", ""),
+    (LOOK, TAKE[0], f"{TAKE[1]} --timeout-ms 1000", ""),
+    (LOOK, TAKE[0], f"{TAKE[1]} --reject --release", ""),
+    (LOOK, "kafka-share-groups", "--list --state", ""),
+    (LOOK, "kafka-share-groups", "--list --state stable,dead", ""),
+    (LOOK, "kafka-share-groups", "--list --state assigning", ""),
+    (LOOK, "kafka-consumer-groups", "--list --type", ""),
+    (LOOK, "kafka-consumer-groups", "--describe --group workers", ""),
+    (LOOK, "kafka-share-groups", "--describe --all-groups --offsets --verbose", ""),
+    (LOOK, "kafka-share-groups", "--describe --group workers --members", ""),
+    (LOOK, "kafka-share-groups", "--describe --group workers --state", ""),
+    (LOOK, "kafka-share-groups", f"{RESET} --topic jobs:0 --to-offset 99 --dry-run --export", ""),
+    (LOOK, "kafka-share-groups", f"{RESET} --all-topics --to-datetime 2020-01-31T12:00:00.000 --dry-run", ""),
+    (CHANGE, "kafka-share-groups", "--delete-offsets --group unknown --topic jobs", ""),
+    (CHANGE, "kafka-share-groups", "--delete-offsets --group workers --topic jobs --topic unknown", ""),
+    (LOOK, "kafka-share-groups", "--describe --group workers", ""),
+    (LOOK, "kafka-share-groups", f"{RESET} --all-topics --to-latest --dry-run", ""),
+    (CHANGE, "kafka-share-groups", "--delete --group workers --group unknown", ""),
+]
+
 # The differences that are allowed: text of a tool's output that is left out on both sides, and why.
 DIFFERENCES = [
     ("kafka-metadata-quorum", r"(?<=MaxFollowerLagTimeMs:) .*",
@@ -261,7 +298,7 @@ def compare(step, expected, actual, patterns=()):
         fail(f"{step[1]} {step[2]}:\nApache: {expected}\nOttla:  {actual}")
 
 
-def test_tutorial(sides):
+def follow(sides, tutorial):
     """Apache's tools do everything first, and leave nothing behind. Ottla's look at the same things, and
     then do everything again."""
     apache, ottla = sides
@@ -269,7 +306,7 @@ def test_tutorial(sides):
     ottla.run("kafka-consumer-groups", "--describe --group none")
     results = []
     with ThreadPoolExecutor(2) as pool:
-        for kind, steps in itertools.groupby(TUTORIAL, key=lambda step: step[0]):
+        for kind, steps in itertools.groupby(tutorial, key=lambda step: step[0]):
             steps = list(steps)
             if kind == CHANGE:
                 results += [apache.run(*step[1:]) for step in steps]
@@ -278,8 +315,44 @@ def test_tutorial(sides):
             for step, result in zip(steps, found):
                 compare(step, result, ottla.run(*step[1:]))
             results += found
-    for step, result in zip(TUTORIAL, results):
+    for step, result in zip(tutorial, results):
         compare(step, result, ottla.run(*step[1:]), OF_A_RUN)
+
+
+def test_tutorial(sides):
+    follow(sides, TUTORIAL)
+
+
+def test_share_tutorial(share_sides):
+    _, ottla = share_sides
+    ottla.run("kafka-topics", "--create --topic jobs --partitions 1")
+    ottla.run("kafka-console-producer", "--topic jobs", "one\ntwo\nthree\nfour\n")
+    follow(share_sides, SHARE_TUTORIAL)
+    ottla.run("kafka-topics", "--delete --topic jobs")
+
+
+def test_share_group_with_members(share_sides):
+    """Both see a member of each kind, neither changes the group, and a signal ends both alike."""
+    apache, ottla = share_sides
+    ottla.run("kafka-topics", "--create --topic queue --partitions 2")
+    members = [side.start("kafka-console-share-consumer", "--topic queue --group both")
+               for side in share_sides]
+    try:
+        wait_until("both members have partitions", lambda: ottla.run(
+            "kafka-share-groups", "--describe --group both --members")[1].count(" queue:") == 2)
+        for flags in ("--describe --members", "--describe --members --verbose",
+                      "--describe --state --verbose", "--delete", "--delete-offsets --topic queue",
+                      "--reset-offsets --topic queue --to-earliest --execute"):
+            step = (LOOK, "kafka-share-groups", f"{flags} --group both")
+            compare(step, apache.run(*step[1:]), ottla.run(*step[1:]))
+    finally:
+        for member in members:
+            member.terminate()
+            member.communicate()
+    if members[0].returncode != members[1].returncode:
+        fail(f"the members ended with {[member.returncode for member in members]}")
+    ottla.run("kafka-share-groups", "--delete --group both")
+    ottla.run("kafka-topics", "--delete --topic queue")
 
 
 def test_only_what_follows(sides):
@@ -411,14 +484,24 @@ def links(cluster):
     return cluster.data_dir / "bin"
 
 
-@pytest.fixture(scope="module")
-def java(cluster):
-    kafka_classpath()
+def java_with(cluster, libs):
     logging = cluster.data_dir / "log4j2.xml"
     logging.write_text(LOGGING)
     # Classes are only kept if the class path has nothing but jars.
-    java = [*JAVA, f"-Dlog4j2.configurationFile={logging}", "-cp", f"{KAFKA_FOLDER}/libs/*"]
-    return [*java, keep_classes(java, cluster.bootstrap, cluster.data_dir / "classes.jsa")]
+    java = [*JAVA, f"-Dlog4j2.configurationFile={logging}", "-cp", f"{libs}/*"]
+    return [*java, keep_classes(java, cluster.bootstrap, cluster.data_dir / f"{libs.parent.name}.jsa")]
+
+
+@pytest.fixture(scope="module")
+def java(cluster):
+    kafka_classpath()
+    return java_with(cluster, KAFKA_FOLDER / "libs")
+
+
+@pytest.fixture(scope="module")
+def share_sides(cluster, links):
+    """Only Kafka's newest tools for share groups have all the flags."""
+    return tools(java_with(cluster, peers.server_jars(TARGET)), links, cluster.bootstrap)
 
 
 @pytest.fixture(scope="module")

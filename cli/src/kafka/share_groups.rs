@@ -11,6 +11,7 @@ use ottla_views::groups::share;
 
 use super::connection::{BOOTSTRAP, CONFIG_FILE};
 use super::consumer_groups::describe::Shown;
+use super::consumer_groups::errors::PACKAGE;
 use super::consumer_groups::plan_file::Offsets;
 use super::consumer_groups::reset::Reset;
 use super::consumer_groups::table::{self, Column};
@@ -175,11 +176,10 @@ async fn delete_groups(
     for name in names {
         let outcome = match all.iter().find(|it| it.group == name) {
             None => Err(format!(
-                "java.lang.IllegalArgumentException: Group '{name}' is not a share group."
+                "{PACKAGE}.GroupIdNotFoundException: Group '{name}' is not a share group."
             )),
             Some(group) if group.state != "Empty" => Err(format!(
-                "org.apache.kafka.common.errors.GroupNotEmptyException: Share group '{name}' is \
-                 not EMPTY."
+                "{PACKAGE}.GroupNotEmptyException: Share group '{name}' is not EMPTY."
             )),
             Some(_) => {
                 (client.groups().delete(&name).await).map_err(|it| errors::thrown(it.code(), it))

@@ -5,7 +5,7 @@ use ottla_model::ErrorCode;
 
 use crate::exit::CommandError;
 
-const PACKAGE: &str = "org.apache.kafka.common.errors";
+pub const PACKAGE: &str = "org.apache.kafka.common.errors";
 
 /// The exception of an error, without its package, and its message.
 fn exception(code: ErrorCode) -> Option<(&'static str, &'static str)> {
