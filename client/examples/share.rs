@@ -1,5 +1,5 @@
-//! Works off the topic `jobs` as a member of the share group `workers`. Start it several times: each
-//! record goes to one member, however few partitions there are. A new group starts at the end.
+//! Works off the topic `jobs` as a member of the share group `workers`. Start it several times:
+//! each record goes to one member, however few partitions there are. A new group starts at the end.
 
 use std::time::Duration;
 

@@ -92,7 +92,8 @@ impl<'a> Redrive<'a> {
             let known = committed.get(&(topic.clone(), partition));
             if let Some(known) = known.filter(|it| it.offset < first) {
                 output::note(format_args!(
-                    "warning: offsets {} to {} of {topic}-{partition} were deleted before a redrive",
+                    "warning: offsets {} to {} of {topic}-{partition} were deleted before a \
+                     redrive",
                     known.offset,
                     first - 1
                 ));

@@ -307,7 +307,8 @@ fn settings_take_units_and_a_misspelt_one_changes_nothing() {
 fn kafkas_tools_take_records_and_manage_share_groups() {
     let cluster = queue("a\nb\nc\n");
     cluster.ok("consume t --group plain --from-beginning -n 1", "");
-    let take = "kafka-console-share-consumer --topic t --group g --max-messages 1 --property print.delivery=true";
+    let take = "kafka-console-share-consumer --topic t --group g --max-messages 1 \
+                --property print.delivery=true";
     let long = "--value-deserializer org.apache.kafka.common.serialization.LongDeserializer";
     let groups = "kafka-share-groups --group g";
     for (line, out) in [
