@@ -185,8 +185,8 @@ TUTORIAL = [
 ]
 
 TAKE = ("kafka-console-share-consumer",
-        "--topic jobs --group workers --formatter-property print.delivery=true "
-        "--command-property share.acquire.mode=record_limit --command-property max.poll.records=1")
+        ("--topic jobs --group workers --formatter-property print.delivery=true "
+         "--command-property share.acquire.mode=record_limit --command-property max.poll.records=1"))
 RESET = "--reset-offsets --group workers"
 SHARE_TUTORIAL = [
     (LOOK, "kafka-share-groups", "--list", ""),
@@ -199,7 +199,7 @@ SHARE_TUTORIAL = [
     (CHANGE, "kafka-share-groups", f"{RESET} --all-topics --to-earliest --execute", ""),
     (LOOK, "kafka-share-groups", "--describe --group workers", ""),
     (CHANGE, TAKE[0], f"{TAKE[1]} --max-messages 4 {ALL_PARTS}", ""),
-    (LOOK, TAKE[0], f"{TAKE[1]} --timeout-ms 1000", ""),
+    (CHANGE, TAKE[0], f"{TAKE[1]} --timeout-ms 1000", ""),
     (LOOK, TAKE[0], f"{TAKE[1]} --reject --release", ""),
     (LOOK, "kafka-share-groups", "--list --state", ""),
     (LOOK, "kafka-share-groups", "--list --state stable,dead", ""),
