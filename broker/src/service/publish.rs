@@ -64,7 +64,9 @@ pub async fn publish(
     broker.pause_before(caller, key, request.timeout).await;
     for (index, share) in split(found, request)? {
         let id = TopicIdPartition::new(found.id, index);
-        let first = append(broker, caller, request, id, &share).await?;
+        let records = share.iter().map(|it| it.1);
+        let batch = batch(records, Compression::None, broker.clock.wall())?;
+        let first = append(broker, caller, request, id, batch).await?;
         for (offset, (place, _)) in (first.0..).zip(&share) {
             placed[*place] = Some((index, Offset(offset)));
         }
@@ -156,15 +158,14 @@ fn bytes_at_most(record: &PlainRecord<'_>) -> usize {
     key + value + headers.sum::<usize>() + 70
 }
 
-/// Appends one share, here or at the partition's leader. Returns the offset of its first record.
-async fn append(
+/// Appends one batch, here or at the partition's leader. Returns the offset of its first record.
+pub(super) async fn append(
     broker: &Arc<Broker>,
     caller: &Caller,
     request: &Publish<'_>,
     id: TopicIdPartition,
-    share: &Share<'_, '_>,
+    batch: Bytes,
 ) -> Result<Offset, ApiError> {
-    let batch = batch(share, broker.clock.wall())?;
     if let Place::At(mut leader) = broker.route(id, caller)? {
         let at = At {
             id,
@@ -201,10 +202,14 @@ async fn append(
     }
 }
 
-fn batch(share: &Share<'_, '_>, now: TimestampMs) -> Result<Bytes, ApiError> {
-    let mut builder = BatchBuilder::new(Compression::None);
+pub(super) fn batch<'a>(
+    records: impl IntoIterator<Item = &'a PlainRecord<'a>>,
+    compression: Compression,
+    now: TimestampMs,
+) -> Result<Bytes, ApiError> {
+    let mut builder = BatchBuilder::new(compression);
     let invalid = |message: String| ApiError::new(ErrorCode::InvalidRecord, message);
-    for (_, record) in share {
+    for record in records {
         let new = NewRecord {
             timestamp: record.timestamp.unwrap_or(now),
             key: record.key,
@@ -235,8 +240,9 @@ mod tests {
                 })
                 .collect();
             let estimated: usize = records.iter().map(bytes_at_most).sum();
-            let share = records.iter().enumerate().collect();
-            let bytes = batch(&share, TimestampMs(0)).unwrap().len();
+            let bytes = batch(&records, Compression::None, TimestampMs(0))
+                .unwrap()
+                .len();
             assert!(bytes <= estimated + HEADER_BYTES, "{bytes} {estimated}");
         }
     }

@@ -195,9 +195,9 @@ async fn redrive(args: RedriveArgs) -> CommandResult {
     if !report.records.is_empty() {
         output::note("every group that reads these topics gets the records, not only this one");
     }
-    if !report.executed {
+    if !report.executed && !report.records.is_empty() {
         output::note("nothing was sent; add --execute to send the records");
-    } else if report.skipped > 0 {
+    } else if report.executed && report.skipped > 0 {
         let reason = anyhow::anyhow!(
             "{} could not be sent",
             output::counted(report.skipped, "dead letter")

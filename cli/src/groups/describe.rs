@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_model::config::shown_value;
 use ottla_views::groups::describe::Described;
+use ottla_views::groups::share::State;
 use ottla_views::text::age;
 use serde::Serialize;
 
@@ -131,6 +132,11 @@ fn share_partitions(group: &Described) -> String {
         if let Some(error) = &share.dead_letter_error {
             errors +=
                 &format!("\nThe dead letters of {topic}-{partition} cannot be written: {error}\n");
+        } else if group.members.is_empty() && share.count(State::Archiving) > 0 {
+            errors += &format!(
+                "\nIf the leader of {topic}-{partition} has changed, its dead letters are written \
+                 once a member fetches.\n"
+            );
         }
     }
     let mut text = partitions.render();

@@ -13,6 +13,7 @@ use futures::FutureExt as _;
 use ottla_client::{
     Client, ConsumedRecord, ProduceError, Producer, ProducerConfig, ProducerRecord,
 };
+use ottla_model::compression::Compression;
 use ottla_views::groups::partitions;
 use ottla_views::place::places;
 use ottla_views::position::Position;
@@ -165,7 +166,14 @@ impl<'a> Redrive<'a> {
     /// after an error. A signal ends it between two batches.
     pub async fn run(&mut self, executes: bool) -> CommandResult {
         let mut stop = signals::stop()?;
-        let producer = executes.then(|| self.client.producer(ProducerConfig::default()));
+        let producers = executes.then(|| {
+            [Compression::None, Compression::Zstd].map(|compression| {
+                self.client.producer(ProducerConfig {
+                    compression,
+                    ..ProducerConfig::default()
+                })
+            })
+        });
         let topic = self.report.dead_letter_topic.clone();
         self.report.executed = executes;
         for (partition, (mut progress, end)) in std::mem::take(&mut self.partitions) {
@@ -178,7 +186,7 @@ impl<'a> Redrive<'a> {
                 }
                 letters.retain(|it| self.is_due(it, &progress));
                 let records = self.records(&letters).await?;
-                let (outcomes, failure) = self.send(producer.as_ref(), records).await;
+                let (outcomes, failure) = self.send(producers.as_ref(), records).await;
                 progress.advance(&outcomes, scan.left.start);
                 self.commit(partition, &progress).await?;
                 if let Some(error) = failure {
@@ -233,14 +241,17 @@ impl<'a> Redrive<'a> {
     /// Produces and counts records. Returns whether each was acknowledged, and the first error.
     async fn send(
         &mut self,
-        producer: Option<&Producer>,
+        producers: Option<&[Producer; 2]>,
         records: Vec<(i64, ProducerRecord)>,
     ) -> (Vec<(i64, bool)>, Option<ProduceError>) {
         let mut deliveries = Vec::new();
         for (offset, record) in records {
             let topic = record.topic.to_string();
-            let delivery = match producer {
-                Some(producer) => Some(producer.send(record).await),
+            let delivery = match producers {
+                Some([_, compressing]) if letter::is_large(&record) => {
+                    Some(compressing.send(record).await)
+                }
+                Some([plain, _]) => Some(plain.send(record).await),
                 None => None,
             };
             deliveries.push((offset, topic, delivery));

@@ -366,6 +366,35 @@ def test_a_record_stays_unfinished_until_its_dead_letter_is_written(cluster, que
     assert not queue.describe().dead_letter_error
 
 
+def test_a_record_that_fits_only_compressed_has_a_dead_letter_and_is_redriven(cluster, queue):
+    queue.add_dead_letter_topic()
+    value = "x" * 3_000_000
+    queue.write([value], **{"compression.type": "zstd", "message.max.bytes": 5_000_000})
+    consumer = queue.join(Librdkafka)
+    consumer.work(1, REJECT)
+    queue.reaches((1, 0))
+    cluster.run("group", "redrive", queue.name, "--execute")
+    assert consumer.work(1) == [Job(0, 1, value, 1)]
+
+
+def test_dead_letters_do_not_go_round_in_their_own_topic(cluster, queue):
+    queue.add_dead_letter_topic()
+    queue.side.write(queue.dead_letter_topic, [0])
+    cluster.local("kafka-console-share-consumer", "--bootstrap-server", cluster.bootstrap, "--group", queue.name,
+                  "--topic", queue.dead_letter_topic, "--reject", "--max-messages", "1")
+    wait_for("the error", lambda: "that the group reads" in queue.describe().dead_letter_error, TIMEOUT)
+    assert queue.side.values(queue.dead_letter_topic) == ["0"]
+
+
+def test_the_first_receive_after_a_reset_succeeds(queue):
+    queue.write(range(3))
+    consumer = queue.join(Grpc)
+    consumer.answer(consumer.receive()[1:], ACCEPT)
+    consumer.close()
+    queue.admin("alter-offset", (queue.name, 0))
+    assert consumer.receive() == jobs(range(3))
+
+
 def test_acknowledgements_survive_a_crash_of_all_nodes(cluster, queue):
     queue.write(range(5))
     consumer = queue.join(Java)

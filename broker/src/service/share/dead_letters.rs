@@ -11,8 +11,10 @@ use ottla_broker_core::share::{DeadLetter, Span, State, check_dead_letter_topic}
 use ottla_metadata::TopicImage;
 use ottla_model::admin::{AdminRequest, CreateTopic};
 use ottla_model::batch::{BatchHeader, Record, read_stored_batch};
+use ottla_model::compression::Compression;
+use ottla_model::error::ApiError;
 use ottla_model::limits::DECOMPRESSED_BYTES_MAX;
-use ottla_model::{ErrorCode, Offset, PartitionIndex, TopicName};
+use ottla_model::{ErrorCode, Offset, PartitionIndex, TopicIdPartition, TopicName};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::at;
@@ -23,7 +25,7 @@ use crate::base::{Caller, Isolation, Listener};
 use crate::service::Broker;
 use crate::service::admin::change;
 use crate::service::fetch::{Fetch, FetchPart, fetch};
-use crate::service::publish::{PlainRecord, Publish, fits, publish};
+use crate::service::publish::{PlainRecord, Publish, append, batch, fits, publish};
 
 const PARTITIONS_AT_ONCE: usize = 4;
 /// Letters gather for so long.
@@ -104,6 +106,11 @@ async fn write_all(broker: &Arc<Broker>, led: &Led) -> Result<(), String> {
     if led.await_stored(version).await.is_err() {
         return Ok(());
     }
+    if name == source.name.as_str() {
+        return Err(format!(
+            "the dead-letter topic {name} is the one that the group reads; name another one"
+        ));
+    }
     let topic = dead_letter_topic(broker, name).await?;
     let (mut letters, mut originals, mut result) = (Vec::new(), Originals::default(), Ok(()));
     for span in spans {
@@ -136,9 +143,10 @@ async fn write_all(broker: &Arc<Broker>, led: &Led) -> Result<(), String> {
                 }
             }
             if !fits(&topic, &letter.record()) {
-                result = Err(format!(
-                    "the dead letter of offset {offset} exceeds max.message.bytes of {name}"
-                ));
+                // No further one is compressed in vain.
+                if result.is_ok() {
+                    result = write_compressed(broker, led, &topic, letter).await;
+                }
                 continue;
             }
             letters.push(letter);
@@ -160,29 +168,60 @@ async fn write(
     if letters.is_empty() {
         return Ok(());
     }
-    let request = Publish {
-        topic: topic.name.as_str(),
-        partition: Some(PartitionIndex(
-            led.id().partition.0 % topic.partition_count().max(1) as i32,
-        )),
-        records: letters.iter().map(Letter::record).collect(),
-        acks: Acks::All,
-        timeout: WRITE_TIMEOUT,
-        trace: None,
-    };
+    let request = request(led, topic, letters.iter().map(Letter::record).collect());
     let published = publish(broker, &writer(), &request).await;
-    published.map_err(|it| {
-        format!(
-            "the dead-letter topic {} cannot be written: {it}",
-            topic.name
-        )
-    })?;
+    published.map_err(|it| unwritten(topic, &it))?;
     led.step(|core, now| {
         letters
             .iter()
             .for_each(|it| core.archived(now.config, it.offset..it.offset + 1))
     });
     Ok(())
+}
+
+/// Writes a letter that is too large as it is. Its record may have been compressed, too.
+async fn write_compressed(
+    broker: &Arc<Broker>,
+    led: &Led,
+    topic: &TopicImage,
+    letter: Letter,
+) -> Result<(), String> {
+    let (offset, now) = (letter.offset, broker.clock.wall());
+    let built = read_blocking(move || batch([&letter.record()], Compression::Zstd, now)).await;
+    let built = built.flatten().map_err(|it| unwritten(topic, &it))?;
+    if built.len() > topic.config.max_message_bytes {
+        return Err(format!(
+            "the dead letter of offset {offset} has {} bytes; raise max.message.bytes of {}, or \
+             turn errors.deadletterqueue.copy.record.enable off",
+            built.len(),
+            topic.name
+        ));
+    }
+    let id = TopicIdPartition::new(topic.id, partition(led, topic));
+    let appended = append(broker, &writer(), &request(led, topic, vec![]), id, built).await;
+    appended.map_err(|it| unwritten(topic, &it))?;
+    led.step(|core, now| core.archived(now.config, offset..offset + 1));
+    Ok(())
+}
+
+fn partition(led: &Led, topic: &TopicImage) -> PartitionIndex {
+    PartitionIndex(led.id().partition.0 % topic.partition_count().max(1) as i32)
+}
+
+fn request<'a>(led: &Led, topic: &'a TopicImage, records: Vec<PlainRecord<'a>>) -> Publish<'a> {
+    Publish {
+        topic: topic.name.as_str(),
+        partition: Some(partition(led, topic)),
+        records,
+        acks: Acks::All,
+        timeout: WRITE_TIMEOUT,
+        trace: None,
+    }
+}
+
+fn unwritten(topic: &TopicImage, error: &ApiError) -> String {
+    let name = &topic.name;
+    format!("the dead-letter topic {name} cannot be written: {error}")
 }
 
 async fn dead_letter_topic(broker: &Broker, name: &str) -> Result<TopicImage, String> {
@@ -225,7 +264,8 @@ struct Originals {
 }
 
 impl Originals {
-    /// `None` if retention or compaction has removed the record, or its batch cannot be decompressed.
+    /// `None` if retention or compaction has removed the record, or its batch cannot be
+    /// decompressed.
     async fn get(
         &mut self,
         broker: &Broker,

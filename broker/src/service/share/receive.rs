@@ -29,6 +29,7 @@ use crate::service::lookup::{self, PartitionRef, TopicRef};
 use crate::service::{Broker, groups};
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
+const RELOADS_MAX: u32 = 3;
 /// More than a record takes in a response besides its key, value, headers and topic.
 const RECORD_OVERHEAD_BYTES: usize = 64;
 
@@ -98,7 +99,7 @@ pub async fn receive(
             None => acquire_here(broker, caller, key, wanted).await,
         }
     };
-    let mut round = 0;
+    let (mut round, mut reloads) = (0, 0);
     loop {
         let mut leaders = Vec::from_iter(by_leader(broker, ids.iter().copied(), |it| *it));
         let first = env::random_range(0..leaders.len().max(1) as i32);
@@ -123,6 +124,10 @@ pub async fn receive(
         drop(unread);
         let left = deadline.saturating_duration_since(Instant::now());
         match failed {
+            // The leader has only now learnt that the offsets were altered, and loads them anew.
+            Some(error) if error.code == ErrorCode::FencedStateEpoch && reloads < RELOADS_MAX => {
+                reloads += 1;
+            }
             Some(error)
                 if answered.is_empty() && (left.is_zero() || !error.code.is_retriable()) =>
             {

@@ -28,8 +28,8 @@ const MEMBER_ID_CHARS_MAX: usize = 36;
 pub struct Request {
     pub key: SessionKey,
     pub epoch: i32,
-    /// Each partition with its acknowledgements, or with what is wrong about them. A fetch adds them
-    /// to the session.
+    /// Each partition with its acknowledgements, or with what is wrong about them. A fetch adds
+    /// them to the session.
     pub partitions: Vec<(TopicIdPartition, Result<Vec<Acknowledgement>, ApiError>)>,
     pub forgotten: Vec<TopicIdPartition>,
     pub is_fetch: bool,

@@ -8,6 +8,8 @@ use ottla_client::{ConsumedRecord, ProducerRecord};
 
 /// The prefix of the headers that describe a dead letter.
 const PREFIX: &str = "__dlq.errors.";
+/// Half of the default of `max.message.bytes`.
+const LARGE_BYTES: usize = 512 << 10;
 
 /// Where the record of a dead letter was.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +47,12 @@ pub fn source(letter: &ConsumedRecord) -> Option<Source> {
 /// Whether a dead letter has the key, value and headers of its record.
 pub fn is_copy(letter: &ConsumedRecord) -> bool {
     letter.key.is_some() || letter.value.is_some()
+}
+
+/// Whether a record may have fitted into its topic only because it was compressed.
+pub fn is_large(record: &ProducerRecord) -> bool {
+    let parts = [&record.key, &record.value].into_iter().flatten();
+    parts.map(|it| it.len()).sum::<usize>() > LARGE_BYTES
 }
 
 /// The record to produce: to its source, or by its key to another topic. It gets a new timestamp,

@@ -123,7 +123,7 @@ pub async fn execute(client: &Client, plan: &mut Plan) -> Result<(), ResetError>
     let new = (plan.offsets.iter()).map(|it| ((it.topic.clone(), it.partition), it.to));
     let moved = set_offsets(client, &plan.group, plan.share, new.collect()).await;
     moved.map_err(|error| match error.code() {
-        Some(ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup) => ResetError::HasMembers {
+        Some(ErrorCode::UnknownMemberId) => ResetError::HasMembers {
             group: plan.group.clone(),
             error,
         },

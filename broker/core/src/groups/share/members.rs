@@ -38,7 +38,7 @@ impl ShareHeartbeat {
             .chain(&self.rack)
             .all(is_id)
         {
-            "the ids of the group, the member and its rack must have 1 to 32767 bytes"
+            "the group id, the member id and any rack must have 1 to 32767 bytes"
         } else if self.epoch < LEAVES {
             "a member epoch must be at least -1"
         } else if self.epoch == 0 && topics.is_empty() {
