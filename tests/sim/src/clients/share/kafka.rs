@@ -245,11 +245,11 @@ impl Worker {
         let response: ShareAcknowledgeResponse =
             self.client.call(session.node, VERSION, request).await?;
         self.note_response(session, ("ShareAcknowledge", response.error_code), asked_at)?;
-        self.note_acknowledged(
-            session,
-            &topics,
-            response.responses[0].partitions[0].error_code,
-        );
+        // A partition without acknowledgements is not in the response.
+        if !topics[0].partitions[0].acknowledgement_batches.is_empty() {
+            let code = response.responses[0].partitions[0].error_code;
+            self.note_acknowledged(session, &topics, code);
+        }
         Ok(())
     }
 
