@@ -221,8 +221,8 @@ pub const APIS: &[Api] = apis! {
         beside streams_groups::update_description,
 };
 
-/// Hands records or acknowledgements to the partitions before the next request is read. The response
-/// follows when they are stored.
+/// Hands records or acknowledgements to the partitions before the next request is read. The
+/// response follows when they are stored.
 fn in_order<M, F>(
     call: Call,
     reader: Reader,

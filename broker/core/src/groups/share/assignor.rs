@@ -1,5 +1,5 @@
-//! Kafka's `simple` assignment: each partition has about ⌈members ÷ partitions⌉ members, each member
-//! about as many partitions as the others, and members keep what they can.
+//! Kafka's `simple` assignment: each partition has about ⌈members ÷ partitions⌉ members, each
+//! member about as many partitions as the others, and members keep what they can.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -57,8 +57,8 @@ impl ShareGroup {
         self.write(ShareRecord::State(id, Some(state)), effects);
     }
 
-    /// Gives the partitions of a topic a state. One that was added since the group began to read the
-    /// topic starts at its first record, which `latest` would skip.
+    /// Gives the partitions of a topic a state. One that was added since the group began to read
+    /// the topic starts at its first record, which `latest` would skip.
     pub(super) fn initialize(
         &mut self,
         context: &Context<'_>,
@@ -95,7 +95,8 @@ impl ShareGroup {
         !ids.is_empty()
     }
 
-    /// A read is a write, too: it fences earlier leaders, and a replaced coordinator cannot commit it.
+    /// A read is a write, too: it fences earlier leaders, and a replaced coordinator cannot commit
+    /// it.
     fn call(&mut self, call: StateCall, effects: &mut Effects) -> StateReply {
         let known = self
             .states

@@ -79,7 +79,8 @@ proptest! {
             match step {
                 Step::Fetch(member, most, is_strict) => {
                     let in_flight = model.values().filter(|it| it.0 > 0).count();
-                    let first = model.iter().find(|(_, it)| it.1.is_none() && (it.0 > 0 || in_flight < 100)).map(|it| *it.0);
+                    let mut free = model.iter().filter(|(_, it)| it.1.is_none());
+                    let first = free.find(|(_, it)| it.0 > 0 || in_flight < 100).map(|it| *it.0);
                     let mut demand = demand(member, most, is_strict);
                     let acquired = plain(&leader.acquire(&mut demand));
                     assert_eq!(acquired.first().map(|it| it.0.start), first);
@@ -87,14 +88,16 @@ proptest! {
                     for (offsets, count) in acquired {
                         assert!(count < LIMIT || demand.taken == 1);
                         for offset in offsets {
-                            let before = model.insert(offset, (count, Some((member, leader.time + LOCK))));
+                            let lock = Some((member, leader.time + LOCK));
+                            let before = model.insert(offset, (count, lock));
                             assert_eq!(before, Some((count - 1, None)));
                         }
                     }
                 }
                 Step::Ack(member, from, count, kind) => {
                     let from = from + leader.start_and_lag().0;
-                    acknowledge(&mut model, &mut leader, (member, from..from + count, kind), log_start);
+                    let ack = (member, from..from + count, kind);
+                    acknowledge(&mut model, &mut leader, ack, log_start);
                 }
                 Step::Crash(crashed) => {
                     leader.crash(crashed);

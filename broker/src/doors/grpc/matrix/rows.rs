@@ -2,6 +2,8 @@
 
 #![allow(clippy::too_many_lines, reason = "its functions are tables")]
 
+mod share;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -85,46 +87,6 @@ fn mirror_rows() -> Vec<(&'static str, Row)> {
         .collect()
 }
 
-fn share_rows() -> [(&'static str, Row); 6] {
-    use Operation::{Delete, Describe, Read};
-    let of_group = |operation| {
-        [
-            (operation, ResourceKind::Group, "g"),
-            (Read, ResourceKind::Topic, "t"),
-        ]
-    };
-    let (group, member) = (|| "g".to_owned(), || "m".to_owned());
-    let receive = v1::ReceiveRequest {
-        group: group(),
-        member: member(),
-        topics: vec!["t".to_owned()],
-        ..Default::default()
-    };
-    // All requests begin with the group.
-    let named = v1::DescribeShareGroupRequest { group: group() };
-    let refused = |rights: &[Right]| row(Stranger::IsRefused, rights, &named);
-    [
-        (
-            "ShareService/Receive",
-            row(Stranger::IsRefused, &of_group(Read), &receive),
-        ),
-        ("ShareService/Acknowledge", refused(&of_group(Read))),
-        (
-            "ShareService/LeaveShareGroup",
-            refused(&of_group(Read)[..1]),
-        ),
-        (
-            "ShareService/DescribeShareGroup",
-            refused(&of_group(Describe)[..1]),
-        ),
-        ("ShareService/AlterShareOffsets", refused(&of_group(Read))),
-        (
-            "ShareService/DeleteShareOffsets",
-            refused(&of_group(Delete)),
-        ),
-    ]
-}
-
 pub fn rows() -> BTreeMap<&'static str, Row> {
     let mut all = BTreeMap::new();
     all.extend(drill_rows());
@@ -133,7 +95,7 @@ pub fn rows() -> BTreeMap<&'static str, Row> {
     all.extend(admin_rows());
     all.extend(cluster_rows());
     all.extend(group_rows());
-    all.extend(share_rows());
+    all.extend(share::rows());
     all.extend(transaction_rows());
     all.extend(access_rows());
     all.extend(operations_rows());
