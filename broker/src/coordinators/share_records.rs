@@ -150,6 +150,8 @@ mod tests {
     use super::super::group_records::from_wire;
     use super::*;
 
+    type Parts<'a> = &'a [&'a [u8]];
+
     #[test]
     fn records_keep_their_bytes() {
         let (topic, id) = (TopicId::from_bytes([7; 16]), &[7_u8; 16][..]);
@@ -187,8 +189,7 @@ mod tests {
             epoch: 3,
             topics: [(topic, 2)].into(),
         };
-        type Parts<'a> = &'a [&'a [u8]];
-        let all: [(ShareRecord, Parts, Parts); 3] = [
+        let all: [(ShareRecord, Parts<'_>, Parts<'_>); 3] = [
             (
                 ShareRecord::Group(Some(group)),
                 &[b"OU\0\x01g"],
