@@ -69,11 +69,8 @@ async fn work(
         };
         note_delivery(client, partition, &wire.into(), delivery);
         if let Some(kind) = verdict(offset) {
-            client
-                .run
-                .shares
-                .borrow_mut()
-                .let_go((partition, offset), 0, kind == ACCEPT);
+            let mut shares = client.run.shares.borrow_mut();
+            shares.let_go((partition, offset), 0, kind == ACCEPT);
             finished.extend((kind != RELEASE).then_some((partition, offset)));
             acknowledgements.push(v1::Acknowledgement {
                 topic: it.topic,

@@ -62,19 +62,13 @@ pub async fn run(mut client: Client, number: usize) {
     }
 }
 
-async fn configure(client: &mut Client) {
-    let (lock_ms, is_committed) = (dice::pick(&[1_000_u64, 4_000]), dice::percent(50));
-    let of_cluster = [
-        ("group.share.min.record.lock.duration.ms", "1000".to_owned()),
-        ("group.share.heartbeat.interval.ms", "500".to_owned()),
-        ("group.share.session.timeout.ms", "6000".to_owned()),
-    ];
+fn group_settings(lock_ms: u64, is_committed: bool) -> [(&'static str, String); 8] {
     let isolation = if is_committed {
         "read_committed"
     } else {
         "read_uncommitted"
     };
-    let of_group = [
+    [
         ("share.auto.offset.reset", "earliest".to_owned()),
         ("share.isolation.level", isolation.to_owned()),
         ("share.record.lock.duration.ms", lock_ms.to_string()),
@@ -92,7 +86,17 @@ async fn configure(client: &mut Client) {
             "errors.deadletterqueue.copy.record.enable",
             dice::percent(50).to_string(),
         ),
+    ]
+}
+
+async fn configure(client: &mut Client) {
+    let (lock_ms, is_committed) = (dice::pick(&[1_000_u64, 4_000]), dice::percent(50));
+    let of_cluster = [
+        ("group.share.min.record.lock.duration.ms", "1000".to_owned()),
+        ("group.share.heartbeat.interval.ms", "500".to_owned()),
+        ("group.share.session.timeout.ms", "6000".to_owned()),
     ];
+    let of_group = group_settings(lock_ms, is_committed);
     for (resource_type, name, configs) in [
         (CLUSTER_RESOURCE, "", &of_cluster[..]),
         (GROUP_RESOURCE, GROUP, &of_group[..]),
