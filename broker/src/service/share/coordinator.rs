@@ -26,7 +26,6 @@ type Results = Vec<Result<(), ErrorCode>>;
 fn unavailable(group: &str, code: ErrorCode) -> ApiError {
     let message = match code {
         ErrorCode::NotCoordinator => format!("this broker does not coordinate group {group}"),
-        ErrorCode::GroupAuthorizationFailed => format!("no ACL allows describing group {group}"),
         _ => format!("the coordinator of group {group} is not available"),
     };
     ApiError::new(code, message)
@@ -141,6 +140,7 @@ pub fn describe(
     caller: &Caller,
     group: &Name,
 ) -> Result<GroupDescription, ApiError> {
+    broker.permit(caller, Operation::Describe, Resource::group(group))?;
     let found = groups::describe(broker, caller, group).map_err(|code| unavailable(group, code))?;
     found
         .filter(|it| it.summary.kind == GroupKind::Share)
