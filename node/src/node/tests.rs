@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ottla_client::{
     Client, ClientConfig, GroupConsumerConfig, NewTopic, Producer, ProducerConfig, ProducerRecord,
+    ShareConsumerConfig,
 };
 use ottla_model::{NodeId, PartitionIndex};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -158,6 +159,11 @@ fn exported(text: &str) -> BTreeMap<String, (String, Option<String>, String)> {
 async fn the_page_of_metrics_names_what_a_node_exports() {
     let dir = tempfile::tempdir().unwrap();
     let (node, client) = used_node(dir.path()).await;
+    let start = vec![("orders".to_owned(), 0, 0)];
+    let groups = client.groups();
+    groups.alter_share_offsets("workers", start).await.unwrap();
+    let mut worker = client.share_consumer(ShareConsumerConfig::new("workers", ["orders"]));
+    assert!(!worker.receive(PATIENCE).await.unwrap().is_empty());
     let _source = mirrored_node(&dir.path().join("source"), &client).await;
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md");
     let page = std::fs::read_to_string(path).unwrap();
