@@ -116,6 +116,9 @@ registry! {
         key("share.assignment.interval.ms", "1000", int_from(0),
             "assignments are computed at once.")
             .inherits(&[("group.share.assignment.interval.ms", 1)]);
+        key("share.assignor.offload.enable", "true", Kind::Boolean,
+            "the coordinator computes assignments itself.")
+            .inherits(&[("group.share.assignor.offload.enable", 1)]);
         key("consumer.assignment.interval.ms", "1000", int_from(0),
             "assignments are computed at once.")
             .inherits(&[("group.consumer.assignment.interval.ms", 1)]);

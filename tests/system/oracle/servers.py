@@ -72,7 +72,7 @@ SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
 # What that Kafka has, by its file or as a default that it stores.
 AS_KAFKA = {"min.insync.replicas": "1", "group.initial.rebalance.delay.ms": "0",
             "group.consumer.assignment.interval.ms": "0", "group.consumer.assignor.offload.enable": "false",
-            "group.share.assignment.interval.ms": "0"}
+            "group.share.assignment.interval.ms": "0", "group.share.assignor.offload.enable": "false"}
 
 
 until = functools.partial(wait_for, within=TIMEOUT, interval=0.002)
