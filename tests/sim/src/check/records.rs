@@ -253,6 +253,13 @@ impl Records {
         record.value_bytes.is_none() || self.records.iter().filter(replaces).any(is_later)
     }
 
+    /// Whether some replica may have compacted away a record that was read.
+    pub fn may_be_replaced(&self, partition: Partition, offset: i64) -> bool {
+        let id = (self.logs.get(&partition)).and_then(|it| it.records.get(&offset));
+        partition.kind == TopicKind::Compacted
+            && id.is_some_and(|id| self.may_be_compacted(self.get(*id), offset))
+    }
+
     pub fn check_gaps(&self) {
         for (partition, log) in &self.logs {
             for ((from, to, is_committed), ms) in &log.gaps {

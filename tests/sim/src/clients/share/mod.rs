@@ -240,7 +240,9 @@ pub async fn finish(client: &mut Client) {
             Ok(())
         })
         .await;
-        cursor.delivered.retain(|it| *it < start);
+        // An earlier leader may have compacted what this one still has.
+        let is_replaced = |offset| (client.run.records.borrow()).may_be_replaced(partition, offset);
+        (cursor.delivered).retain(|it| *it < start && !is_replaced(*it));
         client
             .run
             .shares
