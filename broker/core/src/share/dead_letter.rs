@@ -37,15 +37,18 @@ impl DeadLetter<'_> {
     }
 }
 
-/// Why a topic cannot take dead letters. `config` is `None` if it does not exist; it may be created
-/// if the check passes.
+/// Why a topic cannot take the dead letters of `source`. `config` is `None` if it does not exist;
+/// it may be created if the check passes.
 pub fn check_dead_letter_topic(
     name: &str,
+    source: &str,
     config: Option<&TopicConfig>,
     cluster: &ClusterConfig,
 ) -> Result<(), String> {
     let prefix = &cluster.dead_letter_prefix;
     let problem = match config {
+        // Each rejection would add a record to reject.
+        _ if name == source => "is the one that the group reads; name another one".to_owned(),
         _ if !name.starts_with(prefix) => {
             format!("does not begin with '{prefix}' (errors.deadletterqueue.topic.name.prefix)")
         }

@@ -376,7 +376,7 @@ fn a_record_is_unfinished_until_its_dead_letter_is_committed() {
 fn a_dead_letter_topic_needs_the_prefix_and_its_own_consent() {
     let check = |name, settings: Option<&[(&str, &str)]>| {
         let config = settings.map(|it| TopicConfig::resolve(it.iter().copied()));
-        check_dead_letter_topic(name, config.as_ref(), &ClusterConfig::default())
+        check_dead_letter_topic(name, "dlq.s", config.as_ref(), &ClusterConfig::default())
     };
     let consent = ("errors.deadletterqueue.group.enable", "true");
     assert_eq!(check("dlq.t", Some(&[consent])), Ok(()));
@@ -388,6 +388,7 @@ fn a_dead_letter_topic_needs_the_prefix_and_its_own_consent() {
             "compact",
         ),
         (check("dlq.t", None), "does not exist"),
+        (check("dlq.s", Some(&[consent])), "that the group reads"),
     ] {
         assert!(refused.unwrap_err().contains(hint));
     }

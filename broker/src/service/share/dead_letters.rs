@@ -106,12 +106,7 @@ async fn write_all(broker: &Arc<Broker>, led: &Led) -> Result<(), String> {
     if led.await_stored(version).await.is_err() {
         return Ok(());
     }
-    if name == source.name.as_str() {
-        return Err(format!(
-            "the dead-letter topic {name} is the one that the group reads; name another one"
-        ));
-    }
-    let topic = dead_letter_topic(broker, name).await?;
+    let topic = dead_letter_topic(broker, name, source.name.as_str()).await?;
     let (mut letters, mut originals, mut result) = (Vec::new(), Originals::default(), Ok(()));
     for span in spans {
         let State::Archiving(cause) = span.state else {
@@ -224,10 +219,15 @@ fn unwritten(topic: &TopicImage, error: &ApiError) -> String {
     format!("the dead-letter topic {name} cannot be written: {error}")
 }
 
-async fn dead_letter_topic(broker: &Broker, name: &str) -> Result<TopicImage, String> {
+async fn dead_letter_topic(
+    broker: &Broker,
+    name: &str,
+    source: &str,
+) -> Result<TopicImage, String> {
     let image = broker.image.current();
     let known = image.topic_by_name(name);
-    check_dead_letter_topic(name, known.map(|it| &*it.config), image.cluster_config())?;
+    let config = known.map(|it| &*it.config);
+    check_dead_letter_topic(name, source, config, image.cluster_config())?;
     if let Some(known) = known {
         return Ok(known.clone());
     }
