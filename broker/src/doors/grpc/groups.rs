@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
+use ottla_access::{Operation, Resource};
 use ottla_broker_core::groups::{
     Beat, Beaten, Commit, GroupDescription, GroupKind, GroupSummary, LEAVES, MemberDescription,
     MemberRef, Name, NewOffset, Partitions,
@@ -384,7 +385,10 @@ impl GroupService for GroupRpc {
     ) -> Result<Response<v1::DeleteGroupResponse>, Status> {
         let caller = caller(&request, Listener::Client);
         let group = Name::from(request.into_inner().group);
-        let deleted = groups::delete(self.broker()?, &caller, &group).await;
+        let broker = self.broker()?;
+        let permitted = broker.permit(&caller, Operation::Delete, Resource::group(&group));
+        permitted.map_err(|error| to_status(&error))?;
+        let deleted = groups::delete(broker, &caller, &group).await;
         deleted.map_err(|code| refused(&group, code))?;
         Ok(Response::new(v1::DeleteGroupResponse {}))
     }

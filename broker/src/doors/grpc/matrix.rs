@@ -163,6 +163,20 @@ async fn nobody_learns_what_exists_from_a_refusal() {
 }
 
 #[tokio::test]
+async fn a_refused_deletion_of_a_group_names_the_user() {
+    let lone = LoneBroker::start().await;
+    lone.set_access([allow((Operation::Read, ResourceKind::Topic, "unrelated"))]);
+    let (name, routes) = ("GroupService/DeleteGroup", lone.routes());
+    let seen = call(&routes, name, &rows()[name].request, Some("stranger")).await;
+    assert!(
+        has(&seen, b"stranger"),
+        "{}",
+        String::from_utf8_lossy(&seen)
+    );
+    lone.stop().await;
+}
+
+#[tokio::test]
 async fn the_settings_of_a_topic_need_describe_configs() {
     let lone = LoneBroker::start().await;
     let (routes, name) = (lone.routes(), "AdminService/DescribeTopic");
