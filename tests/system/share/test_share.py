@@ -2,6 +2,7 @@
 
 import contextlib
 import time
+import urllib.request
 
 import pytest
 from clients import logins
@@ -384,6 +385,23 @@ def test_dead_letters_do_not_go_round_in_their_own_topic(cluster, queue):
                   "--topic", queue.dead_letter_topic, "--reject", "--max-messages", "1")
     wait_for("the error", lambda: "that the group reads" in queue.describe().dead_letter_error, TIMEOUT)
     assert queue.side.values(queue.dead_letter_topic) == ["0"]
+
+
+@pytest.mark.parametrize("change", ["delete", "delete-offsets", "alter-offset"])
+def test_blocked_dead_letters_end_with_the_offsets_of_their_group(cluster, queue, change):
+    def is_blocked():
+        series = f'ottla_share_dead_letter_blocked_partitions{{group="{queue.name}"}} 1'
+        return any(series in urllib.request.urlopen(f"http://{it['client']}/metrics", timeout=TIMEOUT).read().decode()
+                   for it in cluster.nodes)
+
+    queue.configure({"errors.deadletterqueue.topic.name": queue.dead_letter_topic})
+    queue.write([0])
+    consumer = queue.join(Grpc)
+    consumer.work(1, REJECT)
+    queue.leave(consumer)
+    wait_for("the gauge to rise", is_blocked, TIMEOUT)
+    queue.admin(change, {"delete-offsets": queue.name, "alter-offset": (queue.name, 1)}.get(change))
+    wait_for("the gauge to fall", lambda: not is_blocked(), TIMEOUT)
 
 
 def test_the_first_receive_after_a_reset_succeeds(queue):

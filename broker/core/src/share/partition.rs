@@ -168,6 +168,11 @@ impl SharePartition {
         std::mem::take(&mut self.has_news)
     }
 
+    /// Raises the version. Only a write shows that the group's offsets were altered or deleted.
+    pub fn store_again(&mut self) {
+        self.version += 1;
+    }
+
     /// Notes that a member asks for records. Returns whether it is new. Then the version rises: the
     /// group's offsets may have been altered before it joined, which only a write shows.
     pub fn attend(&mut self, now: Instant, member: &Name) -> bool {

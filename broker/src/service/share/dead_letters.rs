@@ -43,6 +43,10 @@ pub(super) async fn run(broker: &Arc<Broker>, group: &LedGroup) {
         let partitions = futures::stream::iter(broker.shares.partitions_of(&group.name));
         let written = partitions.for_each_concurrent(PARTITIONS_AT_ONCE, |led| async move {
             let error = Box::pin(write_all(broker, &led)).await.err();
+            if error.is_some() {
+                // Otherwise the attempts would outlive a group that is deleted or reset.
+                led.step(|core, _| core.store_again());
+            }
             let mut inner = led.inner.lock();
             if let Some(error) = error.as_ref().filter(|_| inner.dead_letter_error.is_none()) {
                 tracing::warn!(group = &*group.name, partition = %led.id(), error, "cannot write dead letters; their records stay unfinished");
