@@ -3,7 +3,7 @@ servers. Then Ottla's memory with a backlog and with a tenth of it. Each cluster
 
     bench/run share [--ottla target/release/ottla] [--quick]
 
-Takes about four minutes. Needs Java 17 with Maven, Go, and 5 GiB of free space."""
+Takes about ten minutes. Needs Java 17 with Maven, Go, and 5 GiB of free space."""
 
 import argparse
 import select
@@ -151,7 +151,7 @@ def main() -> None:
     parser.add_argument("--backlog", type=int, default=5_000_000, help="jobs of 100 bytes")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=3, help="the length of a turn")
-    parser.add_argument("--warm-ups", type=int, default=3, help="the most turns of a shape that warm Kafka up")
+    parser.add_argument("--warm-ups", type=int, default=40, help="the most turns of a shape that warm Kafka up")
     parser.add_argument("--quick", action="store_true", help="only try it out: a small backlog and a cold JVM")
     if parser.parse_args().quick:
         parser.set_defaults(backlog=200_000, rounds=1, warm_ups=0)
