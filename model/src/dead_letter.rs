@@ -1,41 +1,9 @@
-//! Where dead letters may go, and what they say (KIP-1191).
+//! Where the dead letters of share groups may go, and how their headers are named (KIP-1191).
 
-use ottla_model::config::{ClusterConfig, TopicConfig};
-use ottla_model::{Offset, PartitionIndex};
+use crate::config::{ClusterConfig, TopicConfig};
 
-use super::Cause;
-
-/// A record that a share group has given up.
-#[derive(Debug, Clone, Copy)]
-pub struct DeadLetter<'a> {
-    pub group: &'a str,
-    pub topic: &'a str,
-    pub partition: PartitionIndex,
-    pub offset: Offset,
-    pub delivery_count: i16,
-    pub cause: Cause,
-}
-
-impl DeadLetter<'_> {
-    /// Kafka's headers.
-    pub fn headers(&self) -> [(&'static str, String); 6] {
-        let message = match self.cause {
-            Cause::Rejected => "Offset rejected by client.",
-            Cause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
-        };
-        [
-            ("__dlq.errors.topic", self.topic.to_owned()),
-            ("__dlq.errors.partition", self.partition.to_string()),
-            ("__dlq.errors.offset", self.offset.to_string()),
-            ("__dlq.errors.group", self.group.to_owned()),
-            (
-                "__dlq.errors.delivery.count",
-                self.delivery_count.to_string(),
-            ),
-            ("__dlq.errors.message", message.to_owned()),
-        ]
-    }
-}
+/// The prefix of the headers that describe a dead letter.
+pub const HEADER_PREFIX: &str = "__dlq.errors.";
 
 /// Why a topic cannot take the dead letters of `source`. `config` is `None` if it does not exist;
 /// it may be created if the check passes.
@@ -63,4 +31,31 @@ pub fn check_dead_letter_topic(
         _ => return Ok(()),
     };
     Err(format!("the dead-letter topic {name} {problem}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dead_letter_topic_needs_the_prefix_and_its_own_consent() {
+        let check = |name, settings: Option<&[(&str, &str)]>| {
+            let config = settings.map(|it| TopicConfig::resolve(it.iter().copied()));
+            check_dead_letter_topic(name, "dlq.s", config.as_ref(), &ClusterConfig::default())
+        };
+        let consent = ("errors.deadletterqueue.group.enable", "true");
+        assert_eq!(check("dlq.t", Some(&[consent])), Ok(()));
+        for (refused, hint) in [
+            (check("t", Some(&[consent])), "'dlq.'"),
+            (check("dlq.t", Some(&[])), consent.0),
+            (
+                check("dlq.t", Some(&[consent, ("cleanup.policy", "compact")])),
+                "compact",
+            ),
+            (check("dlq.t", None), "does not exist"),
+            (check("dlq.s", Some(&[consent])), "that the group reads"),
+        ] {
+            assert!(refused.unwrap_err().contains(hint));
+        }
+    }
 }

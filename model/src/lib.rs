@@ -8,6 +8,7 @@ pub mod batch;
 pub mod checksum;
 pub mod compression;
 pub mod config;
+pub mod dead_letter;
 pub mod drill;
 pub mod error;
 pub mod ids;

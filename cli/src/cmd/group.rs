@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use ottla_client::Client;
-use ottla_model::config::Scope;
-use ottla_views::groups::reset;
+use ottla_model::config::{DEAD_LETTER_TOPIC, Scope};
+use ottla_views::groups::{reset, share};
 use ottla_views::position::Position;
 
 use super::topic::{names, pairs, refused_in};
@@ -171,12 +171,19 @@ async fn alter(args: AlterArgs) -> CommandResult {
         "unset": unset,
     });
     let settings: Vec<_> = names(&set).chain(unset.clone()).collect();
+    let dead_letter_topic = set.iter().find(|(name, _)| name == DEAD_LETTER_TOPIC);
+    let dead_letter_topic = dead_letter_topic.map(|(_, topic)| topic.clone());
     if let Err(error) = client
         .admin()
         .alter_group_configs(&args.name, set, unset)
         .await
     {
         return Err(refused_in(Scope::Group, &client, error, &settings).await);
+    }
+    if let Some(topic) = dead_letter_topic.filter(|it| !it.is_empty())
+        && let Some(problem) = share::dead_letter_topic_problem(&client, &topic).await
+    {
+        output::note(format_args!("warning: {problem}"));
     }
     Ok(output::print(args.request.output.output, &altered, |_| {
         format!("group {} altered\n", args.name)

@@ -40,8 +40,10 @@ pub fn text(
         true => ("share group", share_partitions(group)),
         false => ("group", partitions(group)),
     };
+    let reason = group.not_ready_reason.as_ref();
+    let reason = reason.map(|it| format!("{it}\n")).unwrap_or_default();
     let mut text = format!(
-        "{kind} {}: {}, epoch {}\n\n{}\n{partitions}",
+        "{kind} {}: {}, epoch {}\n{reason}\n{}\n{partitions}",
         group.name,
         group.state,
         group.epoch,
@@ -157,6 +159,7 @@ mod tests {
         let group = Described {
             name: "g".to_owned(),
             state: "Stable".to_owned(),
+            not_ready_reason: None,
             protocol: "consumer".to_owned(),
             assignor: "uniform".to_owned(),
             epoch: 2,

@@ -235,7 +235,9 @@ fn from_beginning_applies_only_to_a_group_without_offsets() {
     cluster.ok("consume t --group plain --from-beginning -n 1", "");
     let taken = cluster.run("consume t --share-group plain -n 1", "");
     assert!(
-        taken.code != Some(0) && taken.err.contains("plain"),
+        taken.code == Some(1)
+            && taken.err.contains("not a share group")
+            && !taken.err.contains("starts at its end"),
         "{taken:?}"
     );
 }
@@ -301,6 +303,24 @@ fn settings_take_units_and_a_misspelt_one_changes_nothing() {
     assert!(unused.err.contains(&format!("{lock}=20000")), "{unused:?}");
     cluster.ok(&format!("group alter g --delete-config {lock}"), "");
     assert!(!cluster.run("group describe g", "").err.contains(lock));
+}
+
+#[test]
+fn an_unusable_dead_letter_topic_draws_a_warning_when_it_is_set() {
+    let cluster = Cluster::start();
+    cluster.ok("topic create dlq.plain", "");
+    cluster.ok(
+        "topic create dlq.t --config errors.deadletterqueue.group.enable=true",
+        "",
+    );
+    let warning = |topic| {
+        let line = format!("group alter g --config errors.deadletterqueue.topic.name={topic}");
+        cluster.ok(&line, "").err
+    };
+    assert!(warning("t").contains("does not begin with 'dlq.'"));
+    assert!(warning("dlq.missing").contains("does not exist"));
+    assert!(warning("dlq.plain").contains("needs the setting"));
+    assert_eq!(warning("dlq.t"), "");
 }
 
 #[test]

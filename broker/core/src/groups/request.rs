@@ -237,6 +237,8 @@ pub struct GroupDescription {
     pub protocol: Name,
     pub members: Vec<MemberDescription>,
     pub history: Vec<HistoryEntry>,
+    /// Why a streams group cannot run.
+    pub not_ready_reason: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -203,6 +203,7 @@ impl Groups {
                 protocol: Name::from(group.assignor().name()),
                 members: group.members(),
                 history: self.histories.of(name),
+                not_ready_reason: None,
             },
             Some(Group::Classic(group)) => GroupDescription {
                 summary,
@@ -215,6 +216,7 @@ impl Groups {
                     .map(|it| described(it, group.protocol.as_ref()))
                     .collect(),
                 history: self.histories.of(name),
+                not_ready_reason: None,
             },
             Some(Group::Share(group)) => GroupDescription {
                 summary,
@@ -223,6 +225,7 @@ impl Groups {
                 protocol: Name::from("simple"),
                 members: group.described_members(),
                 history: self.histories.of(name),
+                not_ready_reason: None,
             },
             Some(Group::Streams(group)) => group.describe(summary, self.histories.of(name), topics),
             None => GroupDescription {
@@ -232,6 +235,7 @@ impl Groups {
                 protocol: Name::from(""),
                 members: Vec::new(),
                 history: self.histories.of(name),
+                not_ready_reason: None,
             },
         })
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_model::batch::{BatchBuilder, Ending, Marker, NewRecord, empty_batches, stamp};
 use ottla_model::compression::Compression;
-use ottla_model::config::{ClusterConfig, GroupConfig, TopicConfig};
+use ottla_model::config::GroupConfig;
 use ottla_model::{
     ErrorCode, Instant, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId,
     TimestampMs, TopicId, TopicIdPartition,
@@ -370,28 +370,6 @@ fn a_record_is_unfinished_until_its_dead_letter_is_committed() {
     leader.config.dead_letter_topic = None;
     leader.pass(Duration::ZERO);
     assert_eq!(leader.start_and_lag(), (2, 0));
-}
-
-#[test]
-fn a_dead_letter_topic_needs_the_prefix_and_its_own_consent() {
-    let check = |name, settings: Option<&[(&str, &str)]>| {
-        let config = settings.map(|it| TopicConfig::resolve(it.iter().copied()));
-        check_dead_letter_topic(name, "dlq.s", config.as_ref(), &ClusterConfig::default())
-    };
-    let consent = ("errors.deadletterqueue.group.enable", "true");
-    assert_eq!(check("dlq.t", Some(&[consent])), Ok(()));
-    for (refused, hint) in [
-        (check("t", Some(&[consent])), "'dlq.'"),
-        (check("dlq.t", Some(&[])), consent.0),
-        (
-            check("dlq.t", Some(&[consent, ("cleanup.policy", "compact")])),
-            "compact",
-        ),
-        (check("dlq.t", None), "does not exist"),
-        (check("dlq.s", Some(&[consent])), "that the group reads"),
-    ] {
-        assert!(refused.unwrap_err().contains(hint));
-    }
 }
 
 #[test]

@@ -488,6 +488,7 @@ pub(super) fn description(
     v1::DescribeGroupResponse {
         epoch: found.epoch,
         assignment_epoch: found.assignment_epoch,
+        not_ready_reason: found.not_ready_reason.unwrap_or_default(),
         assignor: found.protocol.to_string(),
         members: found.members.into_iter().map(member).collect(),
         history: found.history.into_iter().map(event).collect(),

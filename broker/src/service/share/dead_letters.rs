@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use ottla_broker_core::partition::Acks;
-use ottla_broker_core::share::{DeadLetter, Span, State, check_dead_letter_topic};
+use ottla_broker_core::share::{DeadLetter, Span, State};
 use ottla_metadata::TopicImage;
 use ottla_model::admin::{AdminRequest, CreateTopic};
 use ottla_model::batch::{BatchHeader, Record, read_stored_batch};
 use ottla_model::compression::Compression;
+use ottla_model::dead_letter::check_dead_letter_topic;
 use ottla_model::error::ApiError;
 use ottla_model::limits::DECOMPRESSED_BYTES_MAX;
 use ottla_model::{ErrorCode, Offset, PartitionIndex, TopicIdPartition, TopicName};
@@ -67,7 +68,7 @@ fn writer() -> Caller {
 
 struct Letter {
     offset: Offset,
-    headers: [(&'static str, String); 6],
+    headers: [(String, String); 6],
     original: Option<Record>,
 }
 
@@ -83,7 +84,7 @@ impl Letter {
         let own = self
             .headers
             .iter()
-            .map(|(key, value)| (*key, Some(value.as_bytes())));
+            .map(|(key, value)| (key.as_str(), Some(value.as_bytes())));
         PlainRecord {
             key: self.original.as_ref().and_then(|it| it.key.as_deref()),
             value: self.original.as_ref().and_then(|it| it.value.as_deref()),

@@ -12,7 +12,7 @@ use ottla_views::place::places;
 use ottla_views::position::Position;
 
 use super::printer::{Format, Printer};
-use crate::exit::{CommandError, CommandResult};
+use crate::exit::{CommandError, CommandResult, Exit};
 use crate::output;
 use crate::signals::{self, StopSignals};
 
@@ -57,6 +57,14 @@ pub async fn choose_start(client: &Client, worker: &Worker, from_beginning: bool
         Some(configs.into_iter().find(|it| it.name == AUTO_RESET)?.value)
     };
     let known = started().await?;
+    if known.is_empty()
+        && let Ok(found) = client.groups().describe(group).await
+        && let Some(other) = found.summary.filter(|it| it.protocol != share::PROTOCOL)
+    {
+        let reason = anyhow::anyhow!("{group} is a {} group, not a share group", other.protocol);
+        return Err(CommandError::new(Exit::Failure, reason)
+            .advised("choose another name, or read with --group"));
+    }
     if !from_beginning {
         if known.is_empty() && auto_reset().await.is_none_or(|it| it == "latest") {
             output::note(format_args!(

@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use ottla_client::v1::CommittedOffset;
 use ottla_client::{ConsumedRecord, ProducerRecord};
+use ottla_model::dead_letter::HEADER_PREFIX;
 
-/// The prefix of the headers that describe a dead letter.
-const PREFIX: &str = "__dlq.errors.";
 /// Half of the default of `max.message.bytes`.
 const LARGE_BYTES: usize = 512 << 10;
 
@@ -21,7 +20,7 @@ pub struct Source {
 
 fn header<'a>(letter: &'a ConsumedRecord, name: &str) -> Option<&'a str> {
     let mut headers = letter.headers.iter();
-    let header = headers.find(|it| it.key.strip_prefix(PREFIX) == Some(name))?;
+    let header = headers.find(|it| it.key.strip_prefix(HEADER_PREFIX) == Some(name))?;
     std::str::from_utf8(header.value.as_deref()?).ok()
 }
 
@@ -61,7 +60,7 @@ pub fn resent(content: &ConsumedRecord, source: &Source, to_topic: Option<&str>)
     let headers = content
         .headers
         .iter()
-        .filter(|it| !it.key.starts_with(PREFIX));
+        .filter(|it| !it.key.starts_with(HEADER_PREFIX));
     ProducerRecord {
         topic: to_topic.map_or_else(|| Arc::clone(&source.topic), Arc::from),
         partition: to_topic
@@ -127,7 +126,7 @@ mod tests {
 
     fn letter(headers: &[(&str, &'static str)]) -> ConsumedRecord {
         let headers = headers.iter().map(|(name, value)| RecordHeader {
-            key: name.replace('~', PREFIX),
+            key: name.replace('~', HEADER_PREFIX),
             value: Some((*value).into()),
         });
         ConsumedRecord {

@@ -19,6 +19,9 @@ const OLDEST_PATIENCE: Duration = Duration::from_secs(2);
 pub struct Described {
     pub name: String,
     pub state: String,
+    /// Why a streams group is `NotReady`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_ready_reason: Option<String>,
     pub protocol: String,
     pub assignor: String,
     pub epoch: i32,
@@ -127,6 +130,7 @@ pub async fn describe(client: &Client, name: String) -> Result<Described, Client
         partitions,
         name,
         state: summary.state,
+        not_ready_reason: Some(found.not_ready_reason).filter(|it| !it.is_empty()),
         protocol: summary.protocol,
         assignor: found.assignor,
         epoch: found.epoch,

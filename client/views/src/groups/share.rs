@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use ottla_client::v1::in_flight_records::State as WireState;
 use ottla_client::{Client, ClientError, OffsetSpec, v1};
 use ottla_model::ErrorCode;
+use ottla_model::config::{ClusterConfig, TopicConfig};
+use ottla_model::dead_letter::check_dead_letter_topic;
 use serde::Serialize;
 
 use super::describe::Partition;
@@ -116,6 +118,22 @@ pub async fn find(
             _ => Err(error),
         },
     }
+}
+
+/// Why a topic cannot take dead letters now. Also `None` if the settings cannot be read.
+pub async fn dead_letter_topic_problem(client: &Client, topic: &str) -> Option<String> {
+    fn pairs(configs: &[v1::DescribedConfig]) -> impl Iterator<Item = (&str, &str)> {
+        configs.iter().map(|it| (&*it.name, &*it.value))
+    }
+    let config = match client.admin().describe_topic(topic).await {
+        Ok(found) if found.configs.is_empty() => return None,
+        Ok(found) => Some(TopicConfig::resolve(pairs(&found.configs))),
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => None,
+        Err(_) => return None,
+    };
+    let cluster = client.admin().cluster_configs().await.ok()?;
+    let cluster = ClusterConfig::resolve(pairs(&cluster));
+    check_dead_letter_topic(topic, "", config.as_ref(), &cluster).err()
 }
 
 /// The start offsets that a group has.

@@ -272,6 +272,7 @@ impl Page for Group {
                     (self.described.state) ", protocol " (self.described.protocol)
                     ", epoch " (self.described.epoch)
                 }
+                @if let Some(reason) = &self.described.not_ready_reason { p { (reason) } }
                 (share::dead_letter_errors(&self.described))
                 (self.lag())
                 @if let Some(charts) = &self.charts { (charts.section()) }
@@ -384,6 +385,7 @@ mod tests {
         let described = Described {
             name: "g".to_owned(),
             state: String::new(),
+            not_ready_reason: None,
             protocol: String::new(),
             assignor: String::new(),
             epoch: 1,

@@ -180,6 +180,9 @@ fn the_group_follows_its_topics() {
         [StatusCode::MissingSourceTopics]
     );
     assert_eq!(described(coordinator).state, GroupState::NotReady);
+    let found = coordinator.groups.describe(&name("g"), &coordinator.topics);
+    let reason = found.unwrap().not_ready_reason;
+    assert_eq!(reason.as_deref(), Some("Source topics t are missing."));
     coordinator.topics.0.insert("t".into(), 2);
     let missing = client.send(coordinator, |_| {}).unwrap().missing_topics;
     assert_eq!(missing, [internal("log", 2)]);

@@ -124,7 +124,13 @@ impl StreamsGroup {
             target: self.read_by(&it.target, topics),
             ..MemberDescription::default()
         });
+        let topology = self
+            .topology
+            .as_ref()
+            .filter(|_| summary.state == GroupState::NotReady);
+        let not_ready = topology.and_then(|it| it.layout(topics).err());
         GroupDescription {
+            not_ready_reason: not_ready.map(|it| it.status.detail),
             summary,
             epoch: self.value.epoch,
             assignment_epoch: self.target_epoch,
