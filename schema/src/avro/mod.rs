@@ -1,0 +1,126 @@
+//! Avro. Schemas are accepted, printed and compared as Apache's Java library does, for which they
+//! are kept as they were written. `apache-avro` decodes and encodes their records.
+
+mod compatibility;
+mod decode;
+mod encode;
+mod parse;
+mod print;
+
+use std::sync::OnceLock;
+
+use crate::json::Json;
+
+/// Attributes that the specification does not define, such as `logicalType`.
+type Properties = Vec<(String, Json)>;
+
+pub struct Avro {
+    root: Type,
+    /// All named types; those of the references come first.
+    named: Vec<Named>,
+    /// How many of them the references define.
+    imported: usize,
+    codec: OnceLock<Result<apache_avro::Schema, String>>,
+}
+
+struct Type {
+    kind: Kind,
+    /// Those of a named type are in its definition.
+    properties: Properties,
+}
+
+enum Kind {
+    Primitive(&'static str),
+    Array(Box<Type>),
+    Map(Box<Type>),
+    Union(Vec<Type>),
+    Named(usize),
+}
+
+struct Named {
+    name: String,
+    /// Empty for none.
+    namespace: String,
+    doc: Option<String>,
+    /// Full names.
+    aliases: Vec<String>,
+    properties: Properties,
+    body: Body,
+}
+
+enum Body {
+    Record {
+        is_error: bool,
+        fields: Vec<Field>,
+    },
+    Enum {
+        symbols: Vec<String>,
+        default: Option<String>,
+    },
+    Fixed(u64),
+}
+
+struct Field {
+    name: String,
+    of: Type,
+    doc: Option<String>,
+    default: Option<Json>,
+    order: Option<String>,
+    aliases: Vec<String>,
+    properties: Properties,
+}
+
+fn full_name(namespace: &str, name: &str) -> String {
+    match namespace {
+        "" => name.to_owned(),
+        _ => format!("{namespace}.{name}"),
+    }
+}
+
+impl Named {
+    fn full_name(&self) -> String {
+        full_name(&self.namespace, &self.name)
+    }
+}
+
+impl Avro {
+    pub fn name(&self) -> Option<String> {
+        match self.root.kind {
+            Kind::Named(index) => Some(self.named[index].full_name()),
+            _ => None,
+        }
+    }
+
+    /// What a union knows a type by.
+    fn branch_name(&self, of: &Type) -> String {
+        match &of.kind {
+            Kind::Primitive(name) => (*name).to_owned(),
+            Kind::Array(_) => "array".to_owned(),
+            Kind::Map(_) => "map".to_owned(),
+            Kind::Union(_) => "union".to_owned(),
+            Kind::Named(index) => self.named[*index].full_name(),
+        }
+    }
+
+    /// A type, for messages.
+    fn describe(&self, of: &Type) -> String {
+        match &of.kind {
+            Kind::Union(branches) => {
+                let names = Vec::from_iter(branches.iter().map(|it| self.branch_name(it)));
+                format!("[{}]", names.join(", "))
+            }
+            _ => self.branch_name(of),
+        }
+    }
+
+    /// The scale, if the type is a decimal.
+    fn decimal_scale(&self, of: &Type) -> Option<usize> {
+        let properties = match of.kind {
+            Kind::Named(index) => &self.named[index].properties,
+            _ => &of.properties,
+        };
+        let get = |name| properties.iter().find(|it| it.0 == name).map(|it| &it.1);
+        let scale = get("scale").map_or(Some(0), |it| it.as_number()?.as_u64())?;
+        (get("logicalType")?.as_str() == Some("decimal") && scale <= 38).then_some(scale as usize)
+    }
+}

@@ -1,0 +1,130 @@
+use ottla_schema::Format::Avro;
+
+use super::*;
+
+fn record(fields: &str) -> Schema {
+    parse(
+        Avro,
+        &format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#),
+    )
+}
+
+#[test]
+fn schemas_are_printed_as_java_does() {
+    assert_eq!(
+        parse(Avro, r#"{"type":"string"}"#).text(false),
+        r#""string""#
+    );
+    let written = r#"/* "licence" */ {"name":"a.b.R","type":"record","x":1,"fields":[ // why
+        {"type":{"type":"fixed","name":"F","namespace":"a.b","size":2},"name":"f","doc":"a // b"},
+        {"name":"g","type":"a.b.F","default":"ab","order":"ascending"}]}"#;
+    let printed = r#"{"type":"record","name":"R","namespace":"a.b","fields":[{"name":"f","type":{"type":"fixed","name":"F","size":2},"doc":"a // b"},{"name":"g","type":"F","default":"ab"}],"x":1}"#;
+    assert_eq!(parse(Avro, written).text(false), printed);
+}
+
+#[test]
+fn referenced_types_stay_names() {
+    let address =
+        r#"{"type":"record","name":"x.Address","fields":[{"name":"city","type":"string"}]}"#;
+    let text =
+        r#"{"type":"record","name":"R","fields":[{"name":"at","type":["null","x.Address"]}]}"#;
+    assert!(refusal(Avro, text).contains("'x.Address' is not defined"));
+    let schema = parse_with(Avro, text, &[("x.Address", address)]).unwrap();
+    assert_eq!(schema.text(false), text);
+    let json = r#"{"at":{"city":"Oslo"}}"#;
+    assert_eq!(round_trip(&schema, json, None).unwrap(), json);
+}
+
+#[test]
+fn an_incompatibility_names_the_field_the_reason_and_the_remedy() {
+    let old = record(r#"{"name":"a","type":"long"}"#);
+    let added = problems(&record(r#"{"name":"b","type":"int"}"#), &old);
+    assert!(
+        added.starts_with("R.b: new has no default") && added.contains("alias"),
+        "{added}"
+    );
+    let narrowed = problems(&record(r#"{"name":"a","type":["null","int"]}"#), &old);
+    assert!(
+        narrowed.starts_with("R.a: old writes long, which new cannot read as [null, int]"),
+        "{narrowed}"
+    );
+    assert_eq!(
+        problems(
+            &record(r#"{"name":"b","aliases":["a"],"type":"double"}"#),
+            &old
+        ),
+        ""
+    );
+}
+
+#[test]
+fn records_are_plain_json() {
+    let schema = record(
+        r#"{"name":"größe","type":["null","float"]},{"name":"e","type":{"type":"enum","name":"E","symbols":["X","Y"]}},
+        {"name":"price","type":{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}},
+        {"name":"cents","type":{"type":"fixed","name":"F","size":3,"logicalType":"decimal","precision":5}},
+        {"name":"raw","type":"bytes","default":"\u00ff"},{"name":"m","type":{"type":"map","values":["R","E"]},"default":{}}"#,
+    );
+    let shown = r#"{"größe":0.1,"e":"Y","price":"-1.28","cents":"128","raw":"/w==","m":{"k":"X"}}"#;
+    assert_eq!(round_trip(&schema, shown, None).unwrap(), shown);
+    let wrapped =
+        r#"{"größe":{"float":0.1},"e":"Y","price":-1.28,"cents":128,"m":{"k":{"E":"X"}}}"#;
+    assert_eq!(round_trip(&schema, wrapped, None).unwrap(), shown);
+    for (from, to, said) in [
+        ("-1.28", "1.234", "the field price is no valid bytes"),
+        ("\"Y\"", "\"Z\"", "the field e is no valid E"),
+        ("\"e\"", "\"f\"", "no field f"),
+        ("\"e\":\"Y\",", "", "the field e is missing"),
+    ] {
+        let error = round_trip(&schema, &shown.replace(from, to), None).unwrap_err();
+        assert!(error.contains(said), "{error}");
+    }
+}
+
+#[test]
+fn payloads_that_lie_about_their_size_are_refused() {
+    let nulls = parse(Avro, r#"{"type":"array","items":"null"}"#);
+    assert!(
+        nulls
+            .validate(&framed(b"\0\0\0\0\x01\xfe\xff\xff\xff\x07\0"))
+            .is_err()
+    );
+    assert!(
+        nulls
+            .validate(&framed(b"\0\0\0\0\x01\0\0"))
+            .unwrap_err()
+            .contains("1 bytes follow")
+    );
+    let list = record(r#"{"name":"next","type":["null","R"]}"#);
+    assert!(
+        list.validate(&framed(&[&b"\0\0\0\0\x01"[..], &[2; 100_000]].concat()))
+            .is_err()
+    );
+    assert!(
+        record(r#"{"name":"s","type":"string"}"#)
+            .validate(&framed(b"\0\0\0\0\x01\x08ab"))
+            .is_err()
+    );
+}
+
+#[test]
+fn a_long_chain_of_types_ends_in_a_refusal() {
+    let chain = (1..5_000).map(|it| {
+        format!(
+            r#",{{"type":"record","name":"A{it}","fields":[{{"name":"a","type":"A{}"}}]}}"#,
+            it - 1
+        )
+    });
+    let types = format!(
+        r#"[{{"type":"fixed","name":"A0","size":1}}{}]"#,
+        String::from_iter(chain)
+    );
+    let schema = parse_with(Avro, r#""A4999""#, &[("all", &types)]).unwrap();
+    assert!(problems(&schema, &schema).contains("too deeply nested"));
+    assert!(
+        schema
+            .validate(&framed(b"\0\0\0\0\x01a"))
+            .unwrap_err()
+            .contains("nested deeper")
+    );
+}
