@@ -20,6 +20,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "ottla/v1/log.proto",
         "ottla/v1/mirror.proto",
         "ottla/v1/operations.proto",
+        "ottla/v1/schema.proto",
         "ottla/v1/share.proto",
         "ottla/v1/transaction.proto",
         "google/protobuf/any.proto",
@@ -43,6 +44,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "MirrorLag",
         "MirrorPartition",
         "MirrorTopic",
+        "SchemaViolation",
         "SwitchMirrorResponse",
     ];
     let ordered = [

@@ -16,7 +16,7 @@ use ottla_views::nearest::nearest;
 
 use crate::cmd::{
     acl, bench, broker, certs, client, cluster, completion, consume, dev, drill, explain, group,
-    log, metadata, mirror, produce, quorum, quota, reassign, server, topic, txn, user,
+    log, metadata, mirror, produce, quorum, quota, reassign, schema, server, topic, txn, user,
 };
 use crate::duration;
 use crate::kafka;
@@ -105,6 +105,9 @@ pub enum Command {
     /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(txn::TransactionCommand),
+    /// Register, inspect, compare and import the schemas of the schema registry
+    #[command(subcommand)]
+    Schema(schema::SchemaCommand),
     /// Copy topics from Kafka or another Ottla cluster with their offsets, and switch over
     #[command(subcommand)]
     Mirror(mirror::MirrorCommand),

@@ -170,6 +170,13 @@ fn exit_for(error: &anyhow::Error) -> Exit {
         if cause.is::<InvalidSetting>() || cause.is::<FolderError>() {
             return Exit::Usage;
         }
+        if let Some(error) = cause.downcast_ref::<ottla_schema::Error>() {
+            return match error.error_code {
+                _ if error.is_not_found() => Exit::NotFound,
+                ottla_schema::Code::TIMEOUT | ottla_schema::Code::NO_LEADER => Exit::TimedOut,
+                _ => Exit::Failure,
+            };
+        }
         match cause.downcast_ref::<LabError>() {
             Some(LabError::Usage(_)) => return Exit::Usage,
             Some(LabError::TimedOut(_)) => return Exit::TimedOut,

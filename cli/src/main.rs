@@ -94,6 +94,7 @@ async fn run(command: Command) -> CommandResult {
         Command::Quota(command) => cmd::quota::run(command).await,
         Command::Group(command) => cmd::group::run(command).await,
         Command::Txn(command) => cmd::txn::run(command).await,
+        Command::Schema(command) => cmd::schema::run(command).await,
         Command::Mirror(command) => cmd::mirror::run(command).await,
         Command::Quorum(command) => cmd::quorum::run(command).await,
         Command::Cluster(command) => cmd::cluster::run(command).await,

@@ -24,6 +24,7 @@ use crate::mirrors::Mirrors;
 use crate::operations::Operations;
 use crate::producer::{Producer, ProducerConfig};
 use crate::retry::{Call, is_unknown_topic};
+use crate::schemas::Schemas;
 use crate::security::Proxy;
 use crate::share::{ShareConsumer, ShareConsumerConfig};
 use crate::transactions::{TransactionalConfig, TransactionalProducer, Transactions};
@@ -101,6 +102,11 @@ impl Client {
     /// The calls of the drill with this id, which is chosen at random and not 0.
     pub fn drill(&self, id: u64) -> Drill {
         Drill::new(self.clone(), id)
+    }
+
+    /// The schema registry.
+    pub fn schemas(&self) -> Schemas {
+        Schemas::new(self.clone())
     }
 
     /// Mirrors of other clusters.

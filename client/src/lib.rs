@@ -42,6 +42,7 @@
 //! | manage groups and their offsets | [`Groups`] |
 //! | list and abort transactions | [`Transactions`] |
 //! | manage permissions, users and quotas | [`Access`] |
+//! | call the schema registry | [`Schemas`] |
 //! | move partitions, and upgrade a cluster | [`Operations`] |
 //!
 //! A [`Client`] owns the connections and follows the cluster's metadata, so that producers and
@@ -96,6 +97,7 @@ mod mirrors;
 mod operations;
 mod producer;
 mod retry;
+mod schemas;
 mod security;
 mod share;
 mod stream;
@@ -137,6 +139,7 @@ pub use ottla_proto::v1;
 pub use producer::{
     Acks, Delivered, DeliveryFuture, Producer, ProducerConfig, ProducerRecord, RecordHeader,
 };
+pub use schemas::Schemas;
 pub use security::{Credentials, Proxy, Security, TlsFiles};
 pub use share::{
     AcknowledgeError, AcknowledgeType, FailedAcknowledgements, ShareConsumer, ShareConsumerConfig,

@@ -12,6 +12,7 @@ mod scope;
 mod tiering;
 mod topic;
 mod typed;
+mod validation;
 
 pub use cluster::{ClusterConfig, REFILL_RATE, TRANSACTION_MIN_ISR};
 pub use group::{DEAD_LETTER_TOPIC, GroupConfig};
@@ -22,3 +23,4 @@ pub use scope::{ConfigError, Overrides, Scope, Setting, Synonym};
 pub use tiering::{DEFAULT_REMOTE_STORAGE, REMOTE_STORAGE, Retention};
 pub use topic::{CleanupPolicy, TimestampType, TopicConfig};
 pub use typed::{shown_value, typed_value};
+pub use validation::{SchemaValidation, SubjectStrategy};

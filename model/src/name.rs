@@ -29,11 +29,14 @@ pub enum TopicNameError {
     Reserved,
 }
 
+/// The topic of the schema registry. Other registries on the same cluster use `_schemas`.
+pub const SCHEMAS_TOPIC: &str = "__schema_registry";
+
 /// Whether this is the name of a topic for the brokers' own records, here or in Kafka.
 pub fn is_internal_topic(name: &str) -> bool {
     matches!(
         name,
-        "__consumer_offsets" | "__transaction_state" | "__share_group_state"
+        "__consumer_offsets" | "__transaction_state" | "__share_group_state" | SCHEMAS_TOPIC
     )
 }
 

@@ -106,6 +106,7 @@ fn cores_know_neither_clock_nor_thread_nor_file() {
         "controller/core/src",
         "broker/core/src",
         "model/src",
+        "schema/src",
         "security/access/src",
         "security/auth/src",
         "proto/kafka/src",

@@ -24,16 +24,16 @@ pub fn known<T>(number: i8, what: &str, from: fn(u8) -> Option<T>) -> Result<T, 
     known.ok_or_else(|| invalid(format!("there is no {what} with the number {number}")))
 }
 
+pub fn resource_kind(number: u8) -> Option<ResourceKind> {
+    ResourceKind::from_number(number).filter(|it| it.is_in_kafka())
+}
+
 pub fn rule(wire: &CreatableAcl) -> Result<Rule, ApiError> {
     let who = Who::parse(&wire.principal);
     let host = Host::parse(&wire.host);
     Ok(Rule {
         pattern: Pattern {
-            resource: known(
-                wire.resource_type,
-                "resource type",
-                ResourceKind::from_number,
-            )?,
+            resource: known(wire.resource_type, "resource type", resource_kind)?,
             kind: known(
                 wire.resource_pattern_type,
                 "pattern type for an ACL",

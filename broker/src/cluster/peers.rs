@@ -2,6 +2,7 @@
 
 mod backup;
 mod mirrors;
+mod schemas;
 pub mod share;
 mod sizes;
 mod transactions;

@@ -46,6 +46,8 @@ pub enum ReadFault {
     Batch(#[from] RecordsError),
     #[error("a record is malformed: {0}")]
     Record(#[from] ottla_kafka::DecodeError),
+    #[error("a record is malformed: {0}")]
+    Json(#[from] serde_json::Error),
 }
 
 /// A replicated state machine over the partitions of an internal topic.

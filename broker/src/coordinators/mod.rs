@@ -1,11 +1,12 @@
 //! Replicated state machines over the partitions of internal topics. The leader of a partition
-//! coordinates what it stands for: groups, or transactions. A request yields records and a reply,
-//! and the reply leaves when the records are committed. Followers apply the same records as they
-//! are committed, so that one of them can take over at once.
+//! coordinates what it stands for: groups, transactions, or schemas. A request yields records and a
+//! reply, and the reply leaves when the records are committed. Followers apply the same records as
+//! they are committed, so that one of them can take over at once.
 
 mod group_records;
 mod groups;
 mod machine;
+mod schemas;
 mod shard;
 mod share_records;
 pub mod streams_records;
@@ -25,6 +26,7 @@ use tokio::task::JoinHandle;
 use crate::cluster::image::ImageStore;
 use crate::partitions::manager::ReplicaManager;
 pub use machine::{Machine, Moment};
+pub use schemas::SchemaCoordinator;
 pub use shard::Shard;
 pub use topics::{ImageTopics, classic_assignment};
 pub use transactions::Coordinator;

@@ -181,6 +181,16 @@ impl<M: Machine> Shard<M> {
         Ok(read(&inner.machine))
     }
 
+    /// Reads the state if all of it is committed.
+    pub fn look_committed<T>(
+        &self,
+        read: impl FnOnce(&M) -> Option<T>,
+    ) -> Result<Option<T>, ErrorCode> {
+        let inner = self.inner.lock();
+        self.check_serving(&inner)?;
+        Ok((inner.pending == 0).then(|| read(&inner.machine)).flatten())
+    }
+
     /// Changes whenever there may be something new to learn from the state.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.news.subscribe()

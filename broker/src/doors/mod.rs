@@ -2,4 +2,5 @@
 //! call of a service, and its result into bytes.
 
 pub mod grpc;
+pub mod http;
 pub mod kafka;

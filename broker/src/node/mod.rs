@@ -24,6 +24,7 @@ use ottla_proto::v1::log_service_server::LogServiceServer;
 use ottla_proto::v1::mirror_service_server::MirrorServiceServer;
 use ottla_proto::v1::operations_service_server::OperationsServiceServer;
 use ottla_proto::v1::replica_service_server::ReplicaServiceServer;
+use ottla_proto::v1::schema_service_server::SchemaServiceServer;
 use ottla_proto::v1::share_peer_service_server::SharePeerServiceServer;
 use ottla_proto::v1::share_service_server::ShareServiceServer;
 use ottla_proto::v1::transaction_service_server::TransactionServiceServer;
@@ -42,8 +43,8 @@ use crate::base::stop::Stop;
 use crate::base::{Caller, Fatal, Listener};
 use crate::doors::grpc::{
     AccessRpc, AdminRpc, ClusterRpc, Counted, DrillRpc, GroupRpc, Health, HoldUntilSent,
-    Identified, LogRpc, MirrorRpc, OperationsRpc, Paced, ProbeIdentity, ReplicaRpc, SharePeerRpc,
-    ShareRpc, TransactionRpc, Watches,
+    Identified, LogRpc, MirrorRpc, OperationsRpc, Paced, ProbeIdentity, ReplicaRpc, SchemaRpc,
+    SharePeerRpc, ShareRpc, TransactionRpc, Watches,
 };
 use crate::doors::kafka;
 use crate::partitions::dirs::LogDirs;
@@ -72,6 +73,11 @@ impl Visit {
     /// Refuses a visitor that may not see the node's state, or change it.
     pub fn admit(&self, changes: bool) -> Result<(), ApiError> {
         self.broker.admit(&self.caller, changes)
+    }
+
+    /// The schema registry, with the visitor's permissions.
+    pub fn schema_registry(self) -> Arc<dyn ottla_schema_rest::Registry> {
+        crate::doors::http::registry(&self.broker, self.caller)
     }
 
     /// Opens a session, and says how long it lasts, in seconds.
@@ -195,6 +201,8 @@ impl BrokerNode {
         let mirrors = MirrorServiceServer::new(MirrorRpc(cell.clone()))
             .max_decoding_message_size(ADMIN_MESSAGE_BYTES_MAX);
         let shares = HoldUntilSent::new(ShareServiceServer::new(ShareRpc(cell.clone())));
+        let schemas = SchemaServiceServer::new(SchemaRpc(cell.clone()))
+            .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX / 2);
         let log = self.log_service(Listener::Client);
         routes
             .add_service(self.for_clients(log))
@@ -204,6 +212,7 @@ impl BrokerNode {
             .add_service(self.for_clients(drills))
             .add_service(self.for_clients(groups))
             .add_service(self.for_clients(mirrors))
+            .add_service(self.for_clients(schemas))
             .add_service(self.for_clients(shares))
             .add_service(self.for_clients(transactions))
             .add_service(self.for_clients(operations));

@@ -94,9 +94,7 @@ impl Starter {
         let (logs, logs_after) = (dirs.ids().len(), began.elapsed());
         // Set once, by this thread.
         let _ = self.dirs.set(Arc::clone(&dirs));
-        let image = ImageStore::open(Arc::clone(&config.disk), dir, config.identity.clone());
-        let image = Arc::new(image);
-        let controllers = self.controllers(&image);
+        let (image, controllers) = self.metadata();
         let clean_epoch = take_clean_epoch(&*config.disk, dir);
         let registration = Arc::new(Registration::new(config.clone(), clean_epoch));
         let streams = config.machine.replication_streams();
@@ -128,6 +126,7 @@ impl Starter {
             clock: context.clock,
             coordinators: Coordinators::new(context.clock, &image, &manager),
             transactions: Coordinators::new(context.clock, &image, &manager),
+            schema_coordinators: Coordinators::new(context.clock, &image, &manager),
             image,
             manager,
             controllers,
@@ -139,6 +138,7 @@ impl Starter {
             disk_reads,
             mirrors: Links::default(),
             shares: Shares::default(),
+            schemas: Default::default(),
             peers: Peers::new(config.dialer.clone()),
             measures,
             meters: Meters::default(),
@@ -177,11 +177,18 @@ impl Starter {
         })
     }
 
-    fn controllers(&self, image: &Arc<ImageStore>) -> Arc<Controllers> {
-        let config = &self.config;
+    /// The saved metadata, and the controllers that have the rest.
+    fn metadata(&self) -> (Arc<ImageStore>, Arc<Controllers>) {
+        let (config, disk) = (&self.config, Arc::clone(&self.config.disk));
+        let image = Arc::new(ImageStore::open(
+            disk,
+            &config.data_dir,
+            config.identity.clone(),
+        ));
         let (all, dialer) = (config.controllers.clone(), config.dialer.clone());
         let runtime = self.runtimes.control.clone();
-        Arc::new(Controllers::new(all, Arc::clone(image), dialer, runtime))
+        let controllers = Controllers::new(all, Arc::clone(&image), dialer, runtime);
+        (image, Arc::new(controllers))
     }
 
     /// The handles of the broker's metrics, which the stores use from now on.
@@ -352,6 +359,7 @@ impl Starter {
         spawn(background.spawn(coordinators.run()));
         let coordinators = Arc::clone(&broker.transactions);
         spawn(background.spawn(coordinators.run()));
+        spawn(background.spawn(Arc::clone(&broker.schema_coordinators).run()));
         spawn(background.spawn(markers::run(Arc::clone(broker))));
         spawn(background.spawn(Shares::run(Arc::clone(broker))));
         spawn(background.spawn(backup::points::run(Arc::clone(broker))));

@@ -15,6 +15,7 @@ use super::identify::KnownPasswords;
 use super::lag::LogEnds;
 use super::logins::Logins;
 use super::mirrors::Links;
+use super::schemas::Schemas;
 use super::share::Shares;
 use super::timeseries::Recorder;
 use super::validation::Validators;
@@ -27,7 +28,7 @@ use crate::cluster::image::ImageStore;
 use crate::cluster::peers::Peers;
 use crate::cluster::producer_ids::ProducerIds;
 use crate::cluster::registration::Registration;
-use crate::coordinators::{Coordinator, Coordinators};
+use crate::coordinators::{Coordinator, Coordinators, SchemaCoordinator};
 use crate::partitions::disk_reads::DiskReads;
 use crate::partitions::manager::ReplicaManager;
 use crate::partitions::replication::LeaderLinks;
@@ -41,6 +42,7 @@ pub struct Broker {
     pub manager: Arc<ReplicaManager>,
     pub coordinators: Arc<Coordinators<Groups>>,
     pub transactions: Arc<Coordinators<Coordinator>>,
+    pub schema_coordinators: Arc<Coordinators<SchemaCoordinator>>,
     pub controllers: Arc<Controllers>,
     pub registration: Arc<Registration>,
     pub leader_links: Arc<LeaderLinks>,
@@ -55,6 +57,7 @@ pub struct Broker {
     pub disk_reads: Arc<DiskReads>,
     pub mirrors: Links,
     pub shares: Shares,
+    pub schemas: Schemas,
     /// `None` without an object store.
     pub tiering: Option<Arc<Tiering>>,
     pub measures: Arc<Measures>,

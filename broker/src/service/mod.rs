@@ -34,6 +34,7 @@ pub mod quotas;
 pub mod reassignments;
 pub mod records;
 pub mod router;
+pub mod schemas;
 pub mod settings;
 pub mod share;
 pub mod shown;

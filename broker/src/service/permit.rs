@@ -122,9 +122,10 @@ fn denied(caller: &Caller, operation: Operation, resource: Resource<'_>) -> ApiE
         ResourceKind::Topic => ErrorCode::TopicAuthorizationFailed,
         ResourceKind::Group => ErrorCode::GroupAuthorizationFailed,
         ResourceKind::TransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
-        ResourceKind::Cluster | ResourceKind::DelegationToken | ResourceKind::User => {
-            ErrorCode::ClusterAuthorizationFailed
-        }
+        ResourceKind::Cluster
+        | ResourceKind::Subject
+        | ResourceKind::DelegationToken
+        | ResourceKind::User => ErrorCode::ClusterAuthorizationFailed,
     };
     let name = match resource.kind {
         ResourceKind::Cluster => "the cluster".to_owned(),

@@ -19,6 +19,7 @@ use super::Broker;
 use super::joining::{InTransaction, join};
 use super::lookup::{PartitionError, PartitionRef};
 use super::records::RefusedRecord;
+use super::schemas::check_batch;
 use super::traced::ProduceTrace;
 use crate::base::traffic::Traffic;
 use crate::base::{Caller, TraceContext};
@@ -229,17 +230,31 @@ async fn admit(
         found.map(|(_, config)| (part.batch.clone(), config))
     });
     let batches = batches.collect();
-    let validated = broker
-        .validators
-        .validate(batches, broker.clock.wall())
-        .await?;
-    let results = parts.iter_mut().zip(replicas).zip(validated.batches);
-    let accepted = results.map(|((part, replica), valid)| {
-        let (batch, header) = valid?;
-        part.batch = batch;
-        Ok((replica.ok_or_else(stopping)?, header))
-    });
-    let accepted = accepted.collect();
+    let now = broker.clock.wall();
+    let validated = broker.validators.validate(batches, now).await?;
+    let mut accepted = Vec::with_capacity(parts.len());
+    // After one batch has waited for the schema registry in vain, the others do not.
+    let mut registry_error: Option<ApiError> = None;
+    for ((part, replica), valid) in parts.iter_mut().zip(replicas).zip(validated.batches) {
+        let checked = async {
+            let (batch, header, ids) = valid?;
+            if let Some(ids) = ids {
+                registry_error.clone().map_or(Ok(()), Err)?;
+                let topic = super::lookup::topic(image, part.at.topic)?;
+                let checked =
+                    Box::pin(check_batch(broker, caller, topic, (&batch, ids), now)).await;
+                registry_error = checked
+                    .as_ref()
+                    .err()
+                    .map(|it| it.error.clone())
+                    .filter(|it| it.code.is_retriable());
+                checked?;
+            }
+            part.batch = batch;
+            Ok((replica.ok_or_else(stopping)?, header))
+        };
+        accepted.push(checked.await);
+    }
     let bytes = parts.iter().map(|part| part.batch.len()).sum();
     let granted = reserve(broker, caller, bytes).await?;
     drop(validated.worker);

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use ottla_model::TimestampMs;
 use ottla_model::batch::{
-    BatchHeader, ProducedError, TimestampWindow, UnpackedBatch, validate_produced,
+    BatchHeader, ProducedError, RecordVisitor, TimestampWindow, UnpackedBatch, validate_and_visit,
 };
 use ottla_model::config::TopicConfig;
 use ottla_model::error::ApiError;
@@ -28,8 +28,9 @@ pub fn validate(
     batch: &mut Bytes,
     config: &TopicConfig,
     now: TimestampMs,
+    visitor: RecordVisitor<'_>,
 ) -> Result<BatchHeader, PartitionError> {
-    validate_produced(batch, config, now).map_err(|error| {
+    validate_and_visit(batch, config, now, visitor).map_err(|error| {
         let records = match error.is_about_single_records() {
             true => at_fault(batch, config, now),
             false => Vec::new(),
@@ -91,7 +92,7 @@ mod tests {
 
     fn require_keys(batch: &Bytes) -> Result<BatchHeader, PartitionError> {
         let config = TopicConfig::resolve([("cleanup.policy", "compact")]);
-        validate(&mut batch.clone(), &config, TimestampMs(0))
+        validate(&mut batch.clone(), &config, TimestampMs(0), None)
     }
 
     fn indexes(refused: &PartitionError) -> Vec<i32> {
@@ -122,7 +123,7 @@ mod tests {
         for compression in Compression::ALL {
             let times = [1_000, 899, 900, -1, 1_100, 1_101];
             let mut batch = batch(compression, &times.map(|time| (None, time)));
-            let refused = validate(&mut batch, &config, TimestampMs(1_000)).unwrap_err();
+            let refused = validate(&mut batch, &config, TimestampMs(1_000), None).unwrap_err();
             assert_eq!(refused.error.code, ErrorCode::InvalidTimestamp);
             assert_eq!(indexes(&refused), [1, 5]);
             let message = &refused.records[1].message;

@@ -11,6 +11,7 @@ use ottla_model::config::TopicConfig;
 use ottla_model::error::ApiError;
 use ottla_model::limits::PRODUCE_MESSAGE_BYTES_MAX;
 use ottla_model::{ErrorCode, TimestampMs};
+use ottla_schema::validation::Ids;
 use ottla_shell::env::{self, BlockingError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -24,8 +25,8 @@ const WORKER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A batch and the settings of its topic, or why it is refused already.
 pub type Unvalidated = Result<(Bytes, Arc<TopicConfig>), PartitionError>;
-/// A batch as it is to be stored.
-pub type Valid = Result<(Bytes, BatchHeader), PartitionError>;
+/// A batch as it is to be stored, with its schemas if the topic validates them.
+pub type Valid = Result<(Bytes, BatchHeader, Option<Ids>), PartitionError>;
 
 /// The results for a request's batches, in order.
 pub struct Validated {
@@ -55,21 +56,32 @@ impl Validators {
         if !candidates.any(|(batch, config)| is_costly_to_validate(batch, config)) {
             return Ok(validate_all(batches, now, None));
         }
+        self.run(move |worker| validate_all(batches, now, Some(worker)))
+            .await
+    }
+
+    /// Runs work on a thread that may block, once a worker is free.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(OwnedSemaphorePermit) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
         let worker = tokio::time::timeout(WORKER_TIMEOUT, Arc::clone(&self.0).acquire_owned());
         let Ok(Ok(worker)) = worker.await else {
-            let message = "too many batches are waiting to be decompressed; this request was not \
-                           appended, try again in a moment";
+            let message = "too many batches or schemas are waiting to be validated; nothing was \
+                           written, try again in a moment";
             return Err(ApiError::new(ErrorCode::ThrottlingQuotaExceeded, message));
         };
-        let validated = env::spawn_blocking(move || validate_all(batches, now, Some(worker)));
-        validated.await.map_err(|error| match error {
-            BlockingError::Panicked(_) => {
-                ApiError::new(ErrorCode::InvalidRecord, "a batch cannot be decompressed")
-            }
-            BlockingError::Cancelled => {
-                ApiError::new(ErrorCode::NodeShuttingDown, "the broker is shutting down")
-            }
-        })
+        env::spawn_blocking(move || work(worker))
+            .await
+            .map_err(|error| match error {
+                BlockingError::Panicked(_) => ApiError::new(
+                    ErrorCode::InvalidRecord,
+                    "a batch cannot be decompressed or decoded",
+                ),
+                BlockingError::Cancelled => {
+                    ApiError::new(ErrorCode::NodeShuttingDown, "the broker is shutting down")
+                }
+            })
     }
 }
 
@@ -90,9 +102,18 @@ fn validate_all(
             return Err(ApiError::new(ErrorCode::ThrottlingQuotaExceeded, message).into());
         }
         let bytes = batch.len();
-        let header = validate(&mut batch, &config, now)?;
+        let mut ids = config.validates_schemas().then(Ids::default);
+        let header = match &mut ids {
+            Some(ids) => validate(
+                &mut batch,
+                &config,
+                now,
+                Some(&mut |it| ids.note(&config, it)),
+            ),
+            None => validate(&mut batch, &config, now, None),
+        }?;
         (sent, stored) = (sent + bytes, stored + batch.len());
-        Ok((batch, header))
+        Ok((batch, header, ids))
     });
     Validated {
         batches: batches.collect(),

@@ -10,6 +10,7 @@ mod reads;
 mod rewrite;
 mod round;
 mod schedule;
+mod schemas;
 mod search;
 mod sharing;
 mod status;

@@ -101,7 +101,8 @@ impl Tiering {
                 .delete_if(&folder, parse_key, |it| it.offset < before)
                 .await
         })
-        .await
+        .await?;
+        self.delete_schemas(before).await
     }
 
     pub async fn check_manifest(self: &Arc<Self>, partition: TierChange) -> Result<(), ApiError> {

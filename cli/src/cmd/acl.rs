@@ -48,6 +48,9 @@ pub struct Resources {
     /// A transactional id; * for every one
     #[arg(long = "transactional-id", value_name = "ID")]
     transactional_ids: Vec<String>,
+    /// A subject of the schema registry; * for every one
+    #[arg(long = "subject", value_name = "SUBJECT")]
+    subjects: Vec<String>,
     /// The cluster itself
     #[arg(long)]
     cluster: bool,
@@ -76,6 +79,9 @@ pub struct Named {
     /// All transactional ids that begin with this
     #[arg(long = "transactional-id-prefix", value_name = "BEGINNING")]
     transactional_id_prefixes: Vec<String>,
+    /// All subjects of the schema registry that begin with this
+    #[arg(long = "subject-prefix", value_name = "BEGINNING")]
+    subject_prefixes: Vec<String>,
     /// All names are prefixes: --topic orders- stands for orders-eu, too
     #[arg(long)]
     prefixed: bool,
@@ -159,10 +165,10 @@ fn operation(text: &str) -> Result<Operation, String> {
     })
 }
 
-/// The resources with these names: topics, groups and transactional ids.
-fn named<'n>(names: [&'n [String]; 3]) -> impl Iterator<Item = Resource<'n>> {
-    use ResourceKind::{Group, Topic, TransactionalId};
-    let kinds = [Topic, Group, TransactionalId].into_iter();
+/// The resources with these names: topics, groups, transactional ids and subjects.
+fn named<'n>(names: [&'n [String]; 4]) -> impl Iterator<Item = Resource<'n>> {
+    use ResourceKind::{Group, Subject, Topic, TransactionalId};
+    let kinds = [Topic, Group, TransactionalId, Subject].into_iter();
     kinds.zip(names).flat_map(|(kind, names)| {
         let names = names.iter();
         names.map(move |name| Resource { kind, name })
@@ -171,7 +177,12 @@ fn named<'n>(names: [&'n [String]; 3]) -> impl Iterator<Item = Resource<'n>> {
 
 impl Resources {
     fn each(&self) -> impl Iterator<Item = Resource<'_>> {
-        let named = named([&self.topics, &self.groups, &self.transactional_ids]);
+        let named = named([
+            &self.topics,
+            &self.groups,
+            &self.transactional_ids,
+            &self.subjects,
+        ]);
         named.chain(self.cluster.then(Resource::cluster))
     }
 }
@@ -195,6 +206,7 @@ impl Named {
             &self.topic_prefixes,
             &self.group_prefixes,
             &self.transactional_id_prefixes,
+            &self.subject_prefixes,
         ]);
         let prefixes = prefixes.map(|resource| (resource, PatternKind::Prefixed));
         let names = self.resources.each().map(|resource| {
@@ -225,7 +237,7 @@ impl Named {
         }
         if patterns.is_empty() {
             return Err(CommandError::usage(
-                "name a resource with --topic, --group, --transactional-id or --cluster",
+                "name a resource with --topic, --group, --transactional-id, --subject or --cluster",
             ));
         }
         patterns.iter().try_for_each(check_name)?;
@@ -385,7 +397,7 @@ async fn explain(args: ExplainArgs) -> CommandResult {
     let resources: Vec<Resource<'_>> = args.resources.each().collect();
     if resources.is_empty() {
         return Err(CommandError::usage(
-            "name a resource with --topic, --group, --transactional-id or --cluster",
+            "name a resource with --topic, --group, --transactional-id, --subject or --cluster",
         ));
     }
     let client = session::open(&args.request).await?;

@@ -1,5 +1,6 @@
 //! `ottla consume`: writes a topic's records to standard output.
 
+mod decoding;
 mod lookup;
 pub mod member;
 mod options;
@@ -25,7 +26,7 @@ pub use self::printer::Format;
 pub use self::reading::Reading;
 
 use self::lookup::Lookup;
-use self::printer::Printer;
+use self::printer::{Printer, Printing};
 use self::search::{Followed, Searches};
 use self::unreadable::Unreadable;
 use crate::exit::CommandResult;
@@ -60,20 +61,25 @@ pub async fn run(args: ConsumeArgs) -> CommandResult {
     if let Some(membership) = args.membership() {
         let client = session::connect(&args.connect, REQUEST_TIMEOUT).await?;
         session::check_topic(&client, &membership.topic).await?;
-        return member::run(&client, membership, args.format()).await.1;
+        return member::run(&client, membership, args.printing(&client))
+            .await
+            .1;
     }
     if let Some(worker) = args.worker() {
         let client = session::connect(&args.connect, REQUEST_TIMEOUT).await?;
         session::check_topic(&client, &worker.topic).await?;
         share::choose_start(&client, &worker, args.from_beginning).await?;
-        return match share::run(&client, &worker, args.format()).await.1? {
+        return match share::run(&client, &worker, args.printing(&client))
+            .await
+            .1?
+        {
             share::End::Idle(timeout) => member::idle(timeout, worker.max_messages),
             share::End::Enough | share::End::Signal(_) => Ok(()),
         };
     }
     let wanted = args.wanted()?;
     let client = session::connect(&args.connect, REQUEST_TIMEOUT).await?;
-    let mut reading = open(&client, wanted, args.format()).await?;
+    let mut reading = open(&client, wanted, args.printing(&client)).await?;
     if args.reads_nothing() {
         output::note(
             "nothing to read: reading starts at the end of the topic, where --until-end stops; add \
@@ -109,7 +115,7 @@ async fn tell_what_waits(client: &Client, topic: &str) -> CommandResult {
 }
 
 /// Assigns the partitions whose start is known, and starts looking up the others.
-pub async fn open(client: &Client, wanted: Wanted, format: Format) -> CommandResult<Reading> {
+pub async fn open(client: &Client, wanted: Wanted, printing: Printing) -> CommandResult<Reading> {
     let (id, partitions) = partitions(client, &wanted).await?;
     let lookup = Lookup {
         client: client.clone(),
@@ -156,7 +162,7 @@ pub async fn open(client: &Client, wanted: Wanted, format: Format) -> CommandRes
     });
     Ok(Reading {
         consumer,
-        printer: Printer::new(io::stdout(), format),
+        printer: Printer::new(io::stdout(), printing),
         searches,
         followed,
         asked: partitions.len(),

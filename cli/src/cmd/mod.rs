@@ -21,6 +21,7 @@ pub mod produce;
 pub mod quorum;
 pub mod quota;
 pub mod reassign;
+pub mod schema;
 pub mod server;
 pub mod topic;
 pub mod trim;

@@ -1,5 +1,6 @@
 //! `ottla produce`: writes records from standard input to a topic.
 
+mod encoding;
 mod failure;
 mod input;
 mod progress;
@@ -23,6 +24,7 @@ use tokio::sync::mpsc;
 
 pub use self::input::read_input;
 
+use self::encoding::{Encoding, EncodingArgs};
 use self::failure::Failure;
 use self::input::{CHUNK_RECORDS, Chunk};
 use self::progress::Progress;
@@ -94,6 +96,8 @@ pub struct ProduceArgs {
         requires = "transactional_id"
     )]
     transaction_timeout: Duration,
+    #[command(flatten)]
+    encoding: EncodingArgs,
     #[command(flatten)]
     request: RequestArgs,
 }
@@ -188,6 +192,7 @@ pub async fn run(args: ProduceArgs) -> CommandResult {
         return Err(CommandError::usage("a transaction needs --acks all"));
     }
     let client = session::open(&args.request).await?;
+    let encoding = args.encoding.load(&client).await?;
     let mut transactional = match &args.transactional_id {
         Some(id) => Some(
             client
@@ -220,7 +225,7 @@ pub async fn run(args: ProduceArgs) -> CommandResult {
     let producer = sending.producer.clone();
     let mut stop = signals::stop()?;
     let outcome = tokio::select! {
-        outcome = sending.all(&args, &mut chunks) => outcome,
+        outcome = sending.all(&args, &encoding, &mut chunks) => outcome,
         never = waiting.tell(&producer) => match never {},
         signal = stop.wait() => end_of_input(signal, is_typed),
     };
@@ -316,6 +321,7 @@ impl Sending {
     async fn all(
         &mut self,
         args: &ProduceArgs,
+        encoding: &Encoding,
         chunks: &mut mpsc::Receiver<Chunk>,
     ) -> CommandResult {
         while let Some(chunk) = self.next_chunk(chunks).await {
@@ -323,7 +329,14 @@ impl Sending {
                 self.tally.refused += u64::from(error.number().is_some());
             })?;
             for input in chunk {
-                self.send(args.record(input)).await;
+                let mut record = args.record(input);
+                if let Err(error) = encoding.encode(&mut record) {
+                    self.tally.refused += 1;
+                    return Err(error
+                        .context(format!("record {}", self.tally.sent + 1))
+                        .into());
+                }
+                self.send(record).await;
                 if self.failure.is_some() {
                     return Ok(());
                 }

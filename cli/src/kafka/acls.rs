@@ -142,6 +142,7 @@ fn check(given: &Given) -> CommandResult {
 async fn list(client: &Client, wanted: &Wanted) -> CommandResult {
     let mut rules = access::rules(client).await?;
     let resources = wanted.resources();
+    rules.retain(|rule| rule.pattern.resource.is_in_kafka());
     rules.retain(|rule| {
         resources.is_empty() || resources.iter().any(|resource| resource.matches(rule))
     });

@@ -91,12 +91,13 @@ pub async fn run(arguments: &[String]) -> CommandResult {
     let skips = given.has("skip-message-on-error");
     let format = format(&client, message, skips, &wanted.topic).await?;
     if let Some(group) = group {
-        let (printed, outcome) = member::run(&client, membership(group, wanted), format).await;
+        let (printed, outcome) =
+            member::run(&client, membership(group, wanted), format.into()).await;
         processed(printed);
         return outcome;
     }
     let mut stop = crate::signals::stop()?;
-    let mut reading = consume::open(&client, wanted, format).await?;
+    let mut reading = consume::open(&client, wanted, format.into()).await?;
     let outcome = tokio::select! {
         outcome = output::while_read(reading.run()) => outcome,
         signal = stop.wait() => {

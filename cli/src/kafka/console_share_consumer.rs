@@ -56,7 +56,7 @@ pub async fn run(arguments: &[String]) -> CommandResult {
     let message = Message::of(&given)?;
     let client = Client::connect(config).await?;
     let format = format(&client, message, false, &worker.topic).await?;
-    let (taken, end) = share::run(&client, &worker, format).await;
+    let (taken, end) = share::run(&client, &worker, format.into()).await;
     if let Ok(End::Idle(timeout)) = end {
         output::note(format_args!(
             "no record arrived for {}",

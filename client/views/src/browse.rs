@@ -1,16 +1,18 @@
 //! Reads a few records for people to look at: from a position, in the order of their timestamps,
-//! and only those that contain a text.
+//! and only those that contain a text or have a field with a value.
 
+use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::time::Duration;
 
 use ottla_client::{Client, ConsumeError, ConsumedRecord, Consumer, ConsumerConfig};
 use ottla_model::{Offset, PartitionIndex};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::place::{Place, places};
 use crate::position::{Extent, Position};
+use crate::schemas::{Decoded, Decoder, FieldFilter};
 
 /// The most bytes of records that are kept while they are sorted.
 const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -45,8 +47,9 @@ pub struct Wanted {
     pub from: From,
     /// The most records to return.
     pub limit: usize,
-    /// Only records whose key, value or headers contain this text.
+    /// Only records whose key, value or headers contain this text, also when decoded.
     pub filter: Option<Vec<u8>>,
+    pub field: Option<FieldFilter>,
     /// Whether to wait for a record if there is none yet.
     pub waits: bool,
     /// How long reading may take.
@@ -74,7 +77,11 @@ pub struct Found {
 ///
 /// # Errors
 /// If the topic does not exist, or nothing of it can be read.
-pub async fn browse(client: &Client, wanted: &Wanted) -> Result<Found, ConsumeError> {
+pub async fn browse(
+    client: &Client,
+    wanted: &Wanted,
+    decoder: &mut Decoder,
+) -> Result<Found, ConsumeError> {
     let position = match &wanted.from {
         From::Position(position) => *position,
         From::Newest | From::Offsets(_) | From::Before(_) => Position::Latest,
@@ -104,7 +111,7 @@ pub async fn browse(client: &Client, wanted: &Wanted) -> Result<Found, ConsumeEr
         (PartitionIndex(*partition), Offset(at.unwrap_or_default()))
     });
     consumer.resume(&wanted.topic, starts.collect()).await?;
-    reading.read(&mut consumer, wanted).await?;
+    reading.read(&mut consumer, wanted, decoder).await?;
     Ok(reading.found(wanted))
 }
 
@@ -143,7 +150,12 @@ struct Reading {
 }
 
 impl Reading {
-    async fn read(&mut self, consumer: &mut Consumer, wanted: &Wanted) -> Result<(), ConsumeError> {
+    async fn read(
+        &mut self,
+        consumer: &mut Consumer,
+        wanted: &Wanted,
+        decoder: &mut Decoder,
+    ) -> Result<(), ConsumeError> {
         let deadline = Instant::now() + wanted.patience;
         while !self.open.is_empty() && self.kept_bytes < KEPT_BYTES_MAX {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -151,7 +163,15 @@ impl Reading {
                 break;
             }
             match consumer.poll(left).await {
-                Ok(records) => records.into_iter().for_each(|it| self.take(it, wanted)),
+                Ok(records) => {
+                    if wanted.filter.is_some() || wanted.field.is_some() {
+                        // Without the registry, records are searched as bytes.
+                        let _ = timeout_at(deadline, decoder.learn(&mut records.iter())).await;
+                    }
+                    records
+                        .into_iter()
+                        .for_each(|it| self.take(it, wanted, &|it| decoder.decode(it)));
+                }
                 // What was read until then is of use.
                 Err(_) if !self.matching.is_empty() => break,
                 Err(error) => return Err(error),
@@ -164,7 +184,12 @@ impl Reading {
         Ok(())
     }
 
-    fn take(&mut self, record: ConsumedRecord, wanted: &Wanted) {
+    fn take(
+        &mut self,
+        record: ConsumedRecord,
+        wanted: &Wanted,
+        decode: &dyn Fn(&ConsumedRecord) -> Decoded,
+    ) {
         let partition = record.partition.0;
         if let From::Before(offsets) = &wanted.from
             && offsets
@@ -179,10 +204,15 @@ impl Reading {
         }
         self.examined += 1;
         self.examined_to.insert(partition, record.offset.next().0);
+        let decoded = LazyCell::new(|| decode(&record));
         if wanted
             .filter
             .as_ref()
-            .is_none_or(|text| contains(&record, text))
+            .is_none_or(|text| contains(&record, text) || has_text(&decoded, text))
+            && wanted
+                .field
+                .as_ref()
+                .is_none_or(|it| it.matches(&record, &decoded))
         {
             let bytes = |part: &Option<bytes::Bytes>| part.as_ref().map_or(0, |it| it.len());
             self.kept_bytes += bytes(&record.key) + bytes(&record.value);
@@ -277,6 +307,14 @@ fn merged(
     taken
 }
 
+fn has_text(decoded: &Decoded, text: &[u8]) -> bool {
+    let parts = [&decoded.key, &decoded.value].into_iter().flatten();
+    let text = String::from_utf8_lossy(text);
+    parts
+        .flat_map(|it| &it.json)
+        .any(|it| it.to_string().contains(&*text))
+}
+
 fn contains(record: &ConsumedRecord, text: &[u8]) -> bool {
     let is_in = |bytes: &[u8]| bytes.windows(text.len().max(1)).any(|it| it == text);
     let headers = record.headers.iter();
@@ -314,6 +352,7 @@ mod tests {
             from,
             limit,
             filter: None,
+            field: None,
             waits: false,
             patience: Duration::ZERO,
         }
@@ -334,7 +373,8 @@ mod tests {
         ];
         let wanted = wanted(From::Position(Position::Earliest), 2);
         let mut reading = Reading::default();
-        all.iter().for_each(|it| reading.take(it.clone(), &wanted));
+        all.iter()
+            .for_each(|it| reading.take(it.clone(), &wanted, &|_| Decoded::default()));
         let found = reading.found(&wanted);
         assert_eq!(offsets(&found), [(0, 0), (1, 0)]);
         assert_eq!(found.next, BTreeMap::from([(0, 1), (1, 1)]));
@@ -346,7 +386,7 @@ mod tests {
         let wanted = wanted(From::Position(Position::Earliest), 2);
         let mut reading = Reading::default();
         for it in [record(0, 0, 50), record(0, 1, 10), record(1, 0, 60)] {
-            reading.take(it, &wanted);
+            reading.take(it, &wanted, &|_| Decoded::default());
         }
         let found = reading.found(&wanted);
         assert_eq!(offsets(&found), [(0, 0), (0, 1)]);
@@ -363,7 +403,7 @@ mod tests {
             record(1, 7, 20),
             record(1, 8, 30),
         ] {
-            reading.take(it, &wanted);
+            reading.take(it, &wanted, &|_| Decoded::default());
         }
         let found = reading.found(&wanted);
         assert_eq!(offsets(&found), [(1, 8), (0, 6)]);
@@ -398,7 +438,7 @@ mod tests {
                 let here = all.iter().filter(|it| it.partition.0 == partition);
                 // The last poll returns more than what is wanted.
                 let polled = here.filter(|it| it.offset >= at && it.offset.0 < end.0 + 2);
-                polled.for_each(|it| reading.take(it.clone(), &wanted));
+                polled.for_each(|it| reading.take(it.clone(), &wanted, &|_| Decoded::default()));
             }
             let found = reading.found(&wanted);
             read.extend(offsets(&found));

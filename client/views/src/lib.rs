@@ -17,6 +17,7 @@ pub mod observe;
 pub mod place;
 pub mod position;
 pub mod record;
+pub mod schemas;
 pub mod text;
 pub mod timeseries;
 pub mod timestamp;

@@ -1,7 +1,7 @@
 //! Changes of permissions, credentials and quotas.
 
-use ottla_access::{Access, AccessChange};
-use ottla_metadata::{AccessChanged, ChangeAuthored, LEVEL_0_2};
+use ottla_access::{Access, AccessChange, ResourceKind};
+use ottla_metadata::{AccessChanged, ChangeAuthored, LEVEL_0_2, LEVEL_0_3};
 use ottla_model::ErrorCode;
 use ottla_model::admin::AdminReply;
 use ottla_model::error::ApiError;
@@ -29,6 +29,10 @@ pub(crate) fn alter(
             let error = ApiError::new(ErrorCode::InvalidRequest, message);
             error.in_field(format!("changes[{index}]"))
         };
+        if matches!(&change, AccessChange::AddRule(it) if it.pattern.resource == ResourceKind::Subject)
+        {
+            check_nodes(draft.image(), LEVEL_0_3, "ACLs on subjects")?;
+        }
         let access = &draft.image().access;
         check(access, &change).map_err(refused)?;
         if access.has(&change) {

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::{LEVEL_0_2, MetadataImage, TopicImage};
+use ottla_metadata::{LEVEL_0_2, LEVEL_0_3, MetadataImage, TopicImage};
 use ottla_model::admin::{AdminReply, AlterTopic, TopicCreated};
 use ottla_model::config::{ClusterConfig, Overrides, TRANSACTION_MIN_ISR, TopicConfig};
 use ottla_model::error::ApiError;
-use ottla_model::name::TopicName;
+use ottla_model::name::{SCHEMAS_TOPIC, TopicName};
 use ottla_model::{ErrorCode, NodeId, TopicId};
 
 use crate::draft::Draft;
@@ -24,6 +24,8 @@ struct InternalTopic {
     name: &'static str,
     /// What it is for.
     keeps: &'static str,
+    /// The feature level that it came with.
+    level: u16,
     partitions: fn(&ClusterConfig) -> usize,
     configs: &'static [(&'static str, &'static str)],
 }
@@ -38,14 +40,28 @@ const INTERNAL_TOPICS: &[InternalTopic] = &[
     InternalTopic {
         name: "__consumer_offsets",
         keeps: "consumer groups",
+        level: LEVEL_0_2,
         partitions: |cluster| cluster.offsets_partitions,
         configs: OF_COORDINATORS,
     },
     InternalTopic {
         name: TRANSACTIONS,
         keeps: "transactions",
+        level: LEVEL_0_2,
         partitions: |cluster| cluster.transactions_partitions,
         configs: OF_COORDINATORS,
+    },
+    InternalTopic {
+        name: SCHEMAS_TOPIC,
+        keeps: "the schema registry",
+        level: LEVEL_0_3,
+        partitions: |_| 1,
+        // A leader that lacks records would give their ids out again.
+        configs: &[
+            OF_COORDINATORS[0],
+            OF_COORDINATORS[1],
+            ("unclean.leader.election.enable", "false"),
+        ],
     },
 ];
 
@@ -65,7 +81,7 @@ pub(crate) fn create(
         let message = format!("topic {name} exists already");
         return Err(ApiError::new(ErrorCode::TopicAlreadyExists, message).in_field("name"));
     }
-    check_level(image, LEVEL_0_2, wanted.keeps)?;
+    check_level(image, wanted.level, wanted.keeps)?;
     let factor = replication_factor(image, name).unwrap_or(1);
     check_replication_factor(image, factor)?;
     let partitions = (wanted.partitions)(image.cluster_config());

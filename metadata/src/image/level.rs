@@ -56,6 +56,7 @@ pub const LEVELS: &[Level] = &[
             "mirrors of other clusters",
             "tiered storage",
             "share groups and streams groups",
+            "the schema registry",
         ],
     },
 ];

@@ -23,12 +23,16 @@ pub use foreign::{adopt_batch, skipped_batches};
 pub use header::{Attributes, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, stamp};
 pub use headers::first_headers;
 pub use marker::{Ending, Marker};
-pub use produced::{ProducedError, TimestampWindow, is_costly_to_validate, validate_produced};
+pub use produced::{
+    ProducedError, TimestampWindow, is_costly_to_validate, validate_and_visit, validate_produced,
+};
 pub use read::{StoredBatchError, UnpackableBatch, read_stored_batch};
 pub use records::{Header, Record, RecordsError, decode_records};
 pub use rewrite::{RecordView, UnpackedBatch, empty_batches};
 pub use stored::validate_stored_batch;
-pub use validate::{BatchError, TimeSpan, next_batch, validate_batch};
+pub use validate::{
+    BatchError, ProducedRecord, RecordVisitor, TimeSpan, next_batch, validate_batch,
+};
 
 use bytes::{Bytes, BytesMut};
 

@@ -11,7 +11,7 @@ use std::io::Read as _;
 use bytes::Bytes;
 
 use super::header::{BatchHeader, CRC_START, HEADER_BYTES};
-use super::validate::{BatchError, RecordWalk, TimeSpan, examine};
+use super::validate::{BatchError, RecordVisitor, RecordWalk, TimeSpan, examine};
 use crate::checksum::crc32c;
 use crate::compression::{Compression, DecompressError};
 use crate::config::{TimestampType, TopicConfig};
@@ -199,7 +199,10 @@ fn must_decompress(header: &BatchHeader, config: &TopicConfig) -> bool {
     let is_dated = TimestampMs::NONE < base && base <= max;
     let is_undated = base == TimestampMs::NONE && max == TimestampMs::NONE;
     let has_times = is_dated || is_undated || config.timestamp_type != TimestampType::CreateTime;
-    config.validates_compressed || config.cleanup.compact || !has_times
+    config.validates_compressed
+        || config.cleanup.compact
+        || config.validates_schemas()
+        || !has_times
 }
 
 /// Checks that `batch` is exactly one batch that a producer may write to the topic. Corrects its
@@ -209,8 +212,18 @@ pub fn validate_produced(
     config: &TopicConfig,
     now: TimestampMs,
 ) -> Result<BatchHeader, ProducedError> {
+    validate_and_visit(batch, config, now, None)
+}
+
+/// Like [`validate_produced`]. If the topic validates schemas, the visitor sees every record.
+pub fn validate_and_visit(
+    batch: &mut Bytes,
+    config: &TopicConfig,
+    now: TimestampMs,
+    mut visitor: RecordVisitor<'_>,
+) -> Result<BatchHeader, ProducedError> {
     check_size(batch.len(), config, "")?;
-    let (mut header, mut walk) = examine(batch)?;
+    let (mut header, mut walk) = examine(batch, &mut visitor)?;
     if header.base_offset != Offset::ZERO {
         let base_offset = header.base_offset;
         return Err(ProducedError::BaseOffset { base_offset });
@@ -223,7 +236,8 @@ pub fn validate_produced(
     let codec = recompression(&header, config);
     let mut records = batch.slice(HEADER_BYTES..);
     if walk.is_none() && (codec.is_some() || must_decompress(&header, config)) {
-        let (walked, kept) = walk_compressed(&records, &header, config, codec.is_some())?;
+        let (walked, kept) =
+            walk_compressed(&records, &header, config, codec.is_some(), &mut visitor)?;
         walk = Some(walked);
         records = kept.map_or(records, Bytes::from);
     }
@@ -265,6 +279,7 @@ fn walk_compressed(
     header: &BatchHeader,
     config: &TopicConfig,
     keeps: bool,
+    visitor: &mut RecordVisitor<'_>,
 ) -> Result<(RecordWalk, Option<Vec<u8>>), ProducedError> {
     let compression = header.attributes.compression().unwrap_or_default();
     let mut decoder = compression.decoder(records, DECOMPRESSED_BYTES_MAX)?;
@@ -282,7 +297,7 @@ fn walk_compressed(
             return Err(DecompressError::TooLarge { compression, limit }.into());
         }
         left = walk
-            .take(&buffer[buffer.len() - left - read..], header)?
+            .take(&buffer[buffer.len() - left - read..], header, visitor)?
             .len();
         let (bytes, limit) = (walk.largest, config.max_decompressed_record_bytes);
         if bytes > limit {

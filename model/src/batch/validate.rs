@@ -68,6 +68,34 @@ pub struct TimeSpan {
     pub latest: TimestampMs,
 }
 
+/// A record of a batch that is being validated.
+#[derive(Debug, Clone, Copy)]
+pub struct ProducedRecord<'a> {
+    pub index: i32,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+    /// Their valid encoding, without the count.
+    headers: &'a [u8],
+}
+
+impl<'a> ProducedRecord<'a> {
+    /// The value of the last header with this name.
+    #[inline]
+    pub fn header(&self, name: &str) -> Option<&'a [u8]> {
+        let (mut rest, mut found) = (self.headers, None);
+        while !rest.is_empty() {
+            let (key, value) = (take_nullable(&mut rest)??, take_nullable(&mut rest)?);
+            if key == name.as_bytes() {
+                found = value;
+            }
+        }
+        found
+    }
+}
+
+/// Who looks at each record while its batch is validated.
+pub type RecordVisitor<'v> = Option<&'v mut dyn FnMut(&ProducedRecord<'_>)>;
+
 /// Checks the structure of a batch's records, so that readers can decode them, and notes what a
 /// topic's rules look at.
 #[derive(Debug, Clone, Copy)]
@@ -98,6 +126,7 @@ impl RecordWalk {
         &mut self,
         mut bytes: &'a [u8],
         header: &BatchHeader,
+        visitor: &mut RecordVisitor<'_>,
     ) -> Result<&'a [u8], BatchError> {
         while self.count < header.record_count {
             let malformed = BatchError::Record { index: self.count };
@@ -112,10 +141,13 @@ impl RecordWalk {
                 break;
             };
             let record = walk_record(&mut body, header.base_timestamp, self.count);
-            let (time, has_key) = record.filter(|_| body.is_empty()).ok_or(malformed)?;
+            let (time, record) = record.filter(|_| body.is_empty()).ok_or(malformed)?;
+            if let Some(visit) = visitor {
+                visit(&record);
+            }
             self.span.earliest = self.span.earliest.min(time);
             self.span.latest = self.span.latest.max(time);
-            self.has_keyless |= !has_key;
+            self.has_keyless |= record.key.is_none();
             self.count += 1;
             bytes = rest;
         }
@@ -136,7 +168,7 @@ impl RecordWalk {
 /// codec and record count, and the structure of uncompressed records. Compressed records are not
 /// unpacked.
 pub fn validate_batch(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
-    examine(bytes).map(|(header, _)| header)
+    examine(bytes, &mut None).map(|(header, _)| header)
 }
 
 /// Checks everything but the records: length, version, checksum and codec. Returns the codec.
@@ -168,7 +200,10 @@ pub(super) fn is_whole(bytes: &[u8], header: &BatchHeader) -> Result<Compression
 }
 
 /// Like [`validate_batch`]; also returns what it saw of uncompressed records.
-pub(super) fn examine(bytes: &[u8]) -> Result<(BatchHeader, Option<RecordWalk>), BatchError> {
+pub(super) fn examine(
+    bytes: &[u8],
+    visitor: &mut RecordVisitor<'_>,
+) -> Result<(BatchHeader, Option<RecordWalk>), BatchError> {
     let header =
         BatchHeader::decode(bytes).ok_or(BatchError::HeaderCutOff { have: bytes.len() })?;
     let compression = is_whole(bytes, &header)?;
@@ -186,29 +221,35 @@ pub(super) fn examine(bytes: &[u8]) -> Result<(BatchHeader, Option<RecordWalk>),
         return Ok((header, None));
     }
     let mut walk = RecordWalk::new();
-    let left = walk.take(&bytes[HEADER_BYTES..], &header)?;
+    let left = walk.take(&bytes[HEADER_BYTES..], &header, visitor)?;
     Ok((header, Some(walk.end(left.len(), &header)?)))
 }
 
-/// Checks a record with this offset delta, and returns its timestamp and whether it has a key.
-fn walk_record(
-    body: &mut &[u8],
+/// Checks a record with this offset delta, and returns it with its timestamp.
+fn walk_record<'a>(
+    body: &mut &'a [u8],
     base_timestamp: TimestampMs,
     expected: i32,
-) -> Option<(TimestampMs, bool)> {
+) -> Option<(TimestampMs, ProducedRecord<'a>)> {
     *body = body.get(1..)?;
     let timestamp = base_timestamp.0.checked_add(take_varlong(body)?)?;
     if take_varint(body)? != expected {
         return None;
     }
-    let has_key = take_nullable(body)?.is_some();
-    take_nullable(body)?;
-    for _ in 0..u32::try_from(take_varint(body)?).ok()? {
+    let (key, value) = (take_nullable(body)?, take_nullable(body)?);
+    let header_count = u32::try_from(take_varint(body)?).ok()?;
+    let record = ProducedRecord {
+        index: expected,
+        key,
+        value,
+        headers: body,
+    };
+    for _ in 0..header_count {
         // A header has a key, so at least one byte for its length.
         let key = usize::try_from(take_varint(body)?).ok()?;
         std::str::from_utf8(body.get(..key)?).ok()?;
         *body = &body[key..];
         take_nullable(body)?;
     }
-    Some((TimestampMs(timestamp), has_key))
+    Some((TimestampMs(timestamp), record))
 }

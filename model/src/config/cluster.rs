@@ -158,7 +158,7 @@ registry! {
 
         offsets_replication_factor: usize = number,
         key("offsets.topic.replication.factor", "3", REPLICAS,
-            "The replication factor of `__consumer_offsets`. With fewer brokers it has a replica \
+            "The replication factor of `__consumer_offsets` and `__schema_registry`. With fewer brokers it has a replica \
              on each, and grows as brokers join.")
             .at_any_level();
 
@@ -243,6 +243,11 @@ registry! {
         transactional_id_expiration_ms: i64 = number,
         key("transactional.id.expiration.ms", "604800000", int_from(1),
             "How long an unused transactional id is kept. Coordinators look every ten minutes.");
+
+        schemas_bytes_max: usize = number,
+        key("schema.registry.max.bytes", "536870912", long_from(0),
+            "The most bytes of schemas and subjects. Each replica of the registry has them in \
+             memory.");
     }
     without effect {
         key("background.threads", "10", int_from(1),
@@ -290,7 +295,9 @@ impl ClusterConfig {
     /// The replication factor to which an internal topic grows; `None` for other topics.
     pub fn target_replication_factor(&self, topic: &str) -> Option<usize> {
         match topic {
-            "__consumer_offsets" => Some(self.offsets_replication_factor),
+            "__consumer_offsets" | crate::name::SCHEMAS_TOPIC => {
+                Some(self.offsets_replication_factor)
+            }
             "__transaction_state" => Some(self.transactions_replication_factor),
             _ => None,
         }

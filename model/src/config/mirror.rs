@@ -40,6 +40,26 @@ registry! {
         key("sync.quotas.enabled", "true", Kind::Boolean,
             "Whether the source's quotas are copied.");
 
+        syncs_schemas: bool = flag,
+        key("sync.schemas.enabled", "true", Kind::Boolean,
+            "Whether schemas are copied with their ids: from `schema.registry.url`, or else from \
+             the source's own registry if it is Ottla.");
+
+        registry_url: String = str::to_owned,
+        key("schema.registry.url", "", Kind::Text,
+            "The source's schema registry. It gets the credentials of `source.config.file` only if \
+             it is set there.");
+
+        subjects_include: String = str::to_owned,
+        key("subjects.include", ".*", Kind::Text, "The subjects whose schemas are copied.");
+
+        subjects_exclude: String = str::to_owned,
+        key("subjects.exclude", "", Kind::Text, "Subjects to leave out.");
+
+        schemas_interval: Duration = millis,
+        key("sync.schemas.interval.ms", "10000", int_from(100),
+            "The pause between two copies of new schemas.");
+
         commits_max: usize = number,
         key("sync.transactional.ids.max", "1000", between(0, 20_000),
             "How many transactional ids a promotion copies the last commit of, the newest first. \

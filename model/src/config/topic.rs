@@ -2,6 +2,7 @@
 
 use super::key::{Kind, between, entries, int_from, key, long_from};
 use super::registry::{flag, number, optional, registry};
+use super::validation::{STEPS, STRATEGIES, SchemaValidation, SubjectStrategy, TOPIC_NAME};
 use super::{Overrides, REMOTE_STORAGE, Scope, Setting};
 use crate::compression::Compression;
 use crate::limits::{BATCH_BYTES_MAX, ORDINARY_BATCH_BYTES_MAX};
@@ -208,6 +209,34 @@ registry! {
         key("errors.deadletterqueue.group.enable", "false", Kind::Boolean,
             "Whether share groups may use this topic for their dead letters.")
             .at_any_level();
+
+        /// As set; [`TopicConfig::schema_validation`] gives the one in effect.
+        key_validation: SchemaValidation = SchemaValidation::parse,
+        key("key.schema.validation", "off", STEPS,
+            "Refuses keys whose schema is not registered under their subject (`id`), or does not \
+             decode them (`payload`); `report` only counts both. Kafka has no such setting.");
+
+        confluent_key_validation: SchemaValidation = SchemaValidation::parse,
+        key("confluent.key.schema.validation", "false", Kind::Boolean,
+            "Confluent's name for `key.schema.validation=id`.");
+
+        key_strategy: SubjectStrategy = SubjectStrategy::parse,
+        key("confluent.key.subject.name.strategy", TOPIC_NAME, STRATEGIES,
+            "Which subject the schema of a key must be registered under.");
+
+        /// As set; [`TopicConfig::schema_validation`] gives the one in effect.
+        value_validation: SchemaValidation = SchemaValidation::parse,
+        key("value.schema.validation", "off", STEPS,
+            "Refuses values whose schema is not registered under their subject (`id`), or does not \
+             decode them (`payload`); `report` only counts both. Kafka has no such setting.");
+
+        confluent_value_validation: SchemaValidation = SchemaValidation::parse,
+        key("confluent.value.schema.validation", "false", Kind::Boolean,
+            "Confluent's name for `value.schema.validation=id`.");
+
+        value_strategy: SubjectStrategy = SubjectStrategy::parse,
+        key("confluent.value.subject.name.strategy", TOPIC_NAME, STRATEGIES,
+            "Which subject the schema of a value must be registered under.");
     }
     without effect {
         key("compression.lz4.level", "9", between(1, 17), "lz4 has one level here.")

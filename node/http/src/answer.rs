@@ -1,12 +1,12 @@
 //! Answers: pages for people and the same data for programs, files, and errors.
 
+use axum::body::Body;
 use bytes::Bytes;
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderName, LOCATION, REFERRER_POLICY,
     X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
 };
 use http::{HeaderValue, Response, StatusCode};
-use http_body_util::Full;
 use maud::Markup;
 use ottla_client::{ClientError, ConsumeError, ProduceError};
 use ottla_model::ErrorCode;
@@ -93,8 +93,8 @@ impl Answer {
         self
     }
 
-    pub fn into_response(self) -> Response<Full<Bytes>> {
-        let mut response = Response::new(Full::new(self.body));
+    pub fn into_response(self) -> Response<Body> {
+        let mut response = Response::new(Body::from(self.body));
         *response.status_mut() = self.status;
         let headers = response.headers_mut();
         for (name, value) in [
@@ -213,6 +213,17 @@ impl From<ConsumeError> for Failure {
             } => Failure::coded(cause.code, error.to_string()),
             other => Failure::new(StatusCode::CONFLICT, other.to_string()),
         }
+    }
+}
+
+impl From<ottla_schema::Error> for Failure {
+    fn from(error: ottla_schema::Error) -> Failure {
+        let status = StatusCode::from_u16(error.error_code.status()).ok();
+        let status = status.filter(StatusCode::is_client_error);
+        Failure::new(
+            status.unwrap_or(StatusCode::SERVICE_UNAVAILABLE),
+            error.message,
+        )
     }
 }
 

@@ -31,8 +31,9 @@ use crate::console::Consoles;
 use crate::drills::Drills;
 use crate::hosts::Hosts;
 use crate::request::{BODY_BYTES_MAX, Request};
-use crate::router;
+use crate::router::{self, Call};
 use crate::visitor::{Denied, Session, Visitor};
+use crate::{login, node, registry};
 
 /// How long a client may take to send the head of its next request.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -70,6 +71,11 @@ pub trait Node: Send + Sync {
         visitor: &'a Visitor,
         changes: bool,
     ) -> BoxFuture<'a, Result<(), Denied>>;
+    /// The schema registry, with the visitor's permissions.
+    fn schema_registry<'a>(
+        &'a self,
+        visitor: &'a Visitor,
+    ) -> BoxFuture<'a, Result<Arc<dyn ottla_schema_rest::Registry>, Denied>>;
     /// Whether the console's calls with the credentials of `user` name the visitor's address.
     fn forwards_address(&self, visitor: &Visitor, user: Option<&str>) -> Result<bool, Denied>;
     /// Opens a session for a visitor that shows a password.
@@ -87,6 +93,8 @@ pub struct Site {
     /// Whether requests may change something.
     pub(crate) is_writable: bool,
     requests: Semaphore,
+    /// `None` on a port without the schema registry.
+    registry_requests: Option<Semaphore>,
 }
 
 impl Site {
@@ -100,10 +108,20 @@ impl Site {
             hosts: Hosts::new(names),
             is_writable: true,
             requests: Semaphore::new(REQUESTS_MAX),
+            registry_requests: None,
         }
     }
 
-    /// Refuses all changes.
+    /// Adds the REST API of the schema registry.
+    #[must_use]
+    pub fn with_schema_registry(self) -> Site {
+        Site {
+            registry_requests: Some(Semaphore::new(registry::REQUESTS_MAX)),
+            ..self
+        }
+    }
+
+    /// Refuses changes of the node.
     #[must_use]
     pub fn read_only(self) -> Site {
         Site {
@@ -143,7 +161,7 @@ impl Site {
             read.map_err(|failure| Answer::failed(&failure, false))
         };
         // Probes do not wait for people who wait for records.
-        if router::is_probe(request.method(), request.uri().path()) {
+        if node::is_probe(request.method(), request.uri().path()) {
             return Ok((read(request, 0).await?, None));
         }
         let size = request.body().size_hint();
@@ -152,7 +170,7 @@ impl Site {
             match self.node.identify(visitor).await {
                 Ok(_) => return Ok((read(request, BODY_BYTES_MAX).await?, permit)),
                 Err(Denied::Unknown(message)) if size.lower() > LOGIN_BYTES_MAX as u64 => {
-                    return Err(router::unauthorized(&message));
+                    return Err(login::unauthorized(&message));
                 }
                 Err(_) => {}
             }
@@ -161,26 +179,36 @@ impl Site {
         Ok((request, self.requests.acquire().await.ok()))
     }
 
-    async fn answer(&self, connection: Connection, request: hyper::Request<Body>) -> Answer {
-        if !router::is_monitoring(request.method(), request.uri().path())
+    async fn answer(
+        self: &Arc<Site>,
+        connection: Connection,
+        request: hyper::Request<Body>,
+    ) -> axum::response::Response {
+        let visitor = Visitor::new(connection, request.headers());
+        if let Some(permits) = self
+            .registry_requests
+            .as_ref()
+            .filter(|_| registry::is_meant(&request))
+        {
+            return registry::answer(self, permits, &visitor, request)
+                .await
+                .into_response();
+        }
+        if !node::is_monitoring(request.method(), request.uri().path())
             && let Err(failure) = self.hosts.check(request.method(), request.headers())
         {
-            return Answer::failed(&failure, false);
+            return Answer::failed(&failure, false).into_response();
         }
-        let visitor = Visitor::new(connection, request.headers());
-        let (request, _permit) = match self.read(&visitor, request).await {
-            Ok(read) => read,
-            Err(refusal) => return refusal,
-        };
-        let wants_json = request.wants_json;
-        let (requests, api) = (self.node.metrics().requests(), router::api(&request));
-        requests.of("http", api).inc();
-        match router::route(self, &visitor, request).await {
-            Ok(answer) => answer,
-            Err(failure) => {
-                requests.failed("http", api, failure.status.as_str());
-                Answer::failed(&failure, wants_json)
+        match self.read(&visitor, request).await {
+            Ok((request, _permit)) => {
+                router::route(Call {
+                    site: Arc::clone(self),
+                    visitor,
+                    request,
+                })
+                .await
             }
+            Err(refusal) => refusal.into_response(),
         }
     }
 }
@@ -241,9 +269,9 @@ async fn respond(
     let answer = timeout(ANSWER_MAX, site.answer(connection, request)).await;
     let answer = answer.unwrap_or_else(|_| {
         let failure = Failure::too_late("the cluster did not answer in time");
-        Answer::failed(&failure, false)
+        Answer::failed(&failure, false).into_response()
     });
-    answer.into_response().map(|body| match omits_body {
+    answer.map(|body| match omits_body {
         true => Body::empty(),
         false => Body::new(body),
     })

@@ -92,6 +92,11 @@ pub struct Request {
 }
 
 impl Request {
+    /// The segments after the first.
+    pub fn rest(&self) -> Vec<&str> {
+        self.path.iter().skip(1).map(String::as_str).collect()
+    }
+
     pub async fn read(request: hyper::Request<Body>, bytes_max: usize) -> Result<Request, Failure> {
         let (head, body) = request.into_parts();
         let (path, is_api) = segments(head.uri.path())?;

@@ -1,62 +1,148 @@
-//! Which path leads to which page.
+//! Which path leads to which handler, and who gets that far.
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
-use futures::FutureExt as _;
-use http::header::{CONTENT_DISPOSITION, HeaderValue, WWW_AUTHENTICATE};
+use std::sync::{Arc, LazyLock};
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::RawPathParams;
+use axum::response::Response;
+use axum::routing::{MethodFilter, on};
+use futures::future::BoxFuture;
 use http::{Method, StatusCode};
-use ottla_client::Client;
-use ottla_model::ErrorCode;
-use ottla_shell::metrics::{CONTENT_TYPE, Metrics};
+use ottla_shell::metrics::Metrics;
 use ottla_views::timeseries::Scope;
-use serde::Serialize;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use tower::ServiceExt as _;
 
 use crate::answer::{Answer, Failure};
-use crate::console::{Console, Consoles};
 use crate::door::Site;
-use crate::pages::layout::{self, segment};
-use crate::pages::login::Login;
+use crate::login::{ask_to_log_in, log_in, log_out};
+use crate::node::{log, metrics, state};
 use crate::pages::{
-    access, brokers, charts, clients, drills, groups, history, leaders, messages, mirrors,
-    overview, quorum, reassignments, topic, topics, transactions,
+    brokers, clients, drills, groups, history, layout, leaders, messages, mirrors, quorum,
+    reassignments, schemas, topics, transactions,
 };
 use crate::request::{Fields, Request};
-use crate::visitor::{Denied, Visitor, keep};
+use crate::visit::Visit;
+use crate::visitor::Visitor;
 
 const STYLE: &str = include_str!("assets/console.css");
 const SCRIPT: &str = include_str!("assets/console.js");
+/// What is escaped in a segment, so that a path has one spelling.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.');
 
-/// What a probe is told.
-#[derive(Debug, Serialize)]
-struct State {
-    ok: bool,
-    /// Why not.
-    reason: Option<String>,
+type Outcome = Result<Answer, Failure>;
+
+/// A request that is being served.
+pub struct Call {
+    pub site: Arc<Site>,
+    pub visitor: Visitor,
+    pub request: Request,
 }
 
-fn state(state: Result<(), String>) -> Answer {
-    let status = match &state {
-        Ok(()) => StatusCode::OK,
-        Err(_) => StatusCode::SERVICE_UNAVAILABLE,
+type OfNode = for<'c> fn(&'c Call) -> BoxFuture<'c, Outcome>;
+
+#[derive(Clone, Copy)]
+enum Handler {
+    /// For everybody, on every port.
+    Probe(OfNode),
+    /// For whoever may see or change the node.
+    Node(OfNode),
+    /// For everybody, where there is a console.
+    Public(OfNode),
+    /// Like `Node`, in the console. Needs no cluster that answers.
+    Drills(OfNode),
+    /// Calls the cluster as the visitor.
+    Page(for<'v> fn(&'v Visit<'v>) -> BoxFuture<'v, Outcome>),
+}
+
+macro_rules! routes {
+    ($($($method:ident)|+ $($path:literal)|+ => $kind:ident |$call:ident| $outcome:expr;)*) => {
+        &[$((&[$(MethodFilter::$method),+], &[$($path),+], Handler::$kind(|$call| Box::pin(async move { $outcome }))),)*]
     };
-    Answer::json(
-        status,
-        &State {
-            ok: state.is_ok(),
-            reason: state.err(),
-        },
-    )
 }
 
-/// Whether a program asks here for the node's health. That takes neither time nor memory.
-pub fn is_probe(method: &Method, path: &str) -> bool {
-    method == Method::GET && matches!(path, "/livez" | "/startedz" | "/readyz")
-}
+const ROUTES: &[(&[MethodFilter], &[&str], Handler)] = routes! {
+    GET "/livez" => Probe |_it| Ok(state(Ok(())));
+    GET "/startedz" => Probe |it| Ok(state(it.site.node.started()));
+    GET "/readyz" => Probe |it| Ok(state(it.site.node.ready()));
+    GET "/metrics" => Node |it| metrics(&it.site, Metrics::text).await;
+    GET "/metrics/kafka" => Node |it| metrics(&it.site, Metrics::kafka_text).await;
+    GET | POST | PUT | DELETE "/log" => Node |it| log(&it.site, &it.request);
+    GET "/assets/console.css" => Public |_it| Ok(asset("text/css; charset=utf-8", STYLE));
+    GET "/assets/console.js" => Public |_it| Ok(asset("text/javascript; charset=utf-8", SCRIPT));
+    GET | POST "/login" => Public |it| log_in(&it.site, &it.visitor, &it.request).await;
+    POST "/logout" => Public |_it| Ok(log_out());
+    GET | POST "/drills" | "/drills/{*rest}" => Drills |it| drills::answer(it.site.drills.as_ref(), &it.request.rest(), &it.request).await;
 
-/// Whether a request is a probe or a scrape. Those come under any DNS name of the node.
-pub fn is_monitoring(method: &Method, path: &str) -> bool {
-    let is_scrape = method == Method::GET && matches!(path, "/metrics" | "/metrics/kafka");
-    is_scrape || is_probe(method, path)
+    GET "/" => Page |it| it.with_charts(Scope::Cluster).await;
+    GET "/charts" => Page |it| it.charts(Scope::Cluster).await;
+    GET "/brokers" => Page |it| it.page(&brokers::list(it.client));
+    GET "/brokers/{id}" => Page |it| it.with_charts(Scope::Broker(it.number("id")?)).await;
+    GET "/brokers/{id}/charts" => Page |it| it.charts(Scope::Broker(it.number("id")?)).await;
+    GET "/topics" => Page |it| it.page(&topics::list(it.client, it.query())?);
+    GET "/topics/{name}" => Page |it| it.with_charts(Scope::Topic(it.name().into())).await;
+    GET "/topics/{name}/charts" => Page |it| it.charts(Scope::Topic(it.name().into())).await;
+    GET "/topics/{name}/messages" => Page |it| it.page(&messages::load(it.client, it.name(), it.query()).await?);
+    GET "/topics/{name}/messages/{partition}/{offset}" => Page |it| it.page(&it.message().await?);
+    GET "/topics/{name}/messages/{partition}/{offset}/value" => Page |it| it.download().await;
+    GET "/groups" => Page |it| it.page(&groups::list(it.client, it.query()).await?);
+    GET "/groups/{name}" => Page |it| it.with_charts(Scope::Group(it.name().into())).await;
+    GET "/groups/{name}/charts" => Page |it| it.charts(Scope::Group(it.name().into())).await;
+    GET "/groups/{name}/reset" => Page |it| it.page(&groups::reset(it.client, it.name(), it.query(), false).await?);
+    GET "/clients" => Page |it| it.page(&clients::list(it.console, it.client, it.query()).await);
+    GET | POST "/access" | "/access/{*rest}" => Page |it| it.access().await;
+    GET "/history" => Page |it| it.page(&history::load(it.client, it.query()).await?);
+    GET "/leaders" => Page |it| it.page(&leaders::load(it.client, it.query())?);
+    GET "/mirrors" => Page |it| it.page(&mirrors::list(it.client, None).await?);
+    GET "/mirrors/{name}" => Page |it| it.page(&mirrors::list(it.client, Some(it.name())).await?);
+    GET "/quorum" => Page |it| it.page(&quorum::load(it.client).await?);
+    GET "/reassignments" => Page |it| it.page(&reassignments::list(it.client).await?);
+    GET "/registry" => Page |it| it.page(&schemas::list(it.client, it.query()).await?);
+    GET "/registry/{name}" => Page |it| it.page(&schemas::describe(it.client, it.name(), &it.query()).await?);
+    GET "/transactions" => Page |it| it.page(&transactions::list(it.client, it.query()).await?);
+    GET "/transactions/{name}" => Page |it| it.page(&transactions::describe(it.client, it.name()).await?);
+
+    POST "/topics" => Page |it| it.create_topic().await;
+    POST "/topics/{name}/settings" => Page |it| it.alter_topic().await;
+    POST "/topics/{name}/partitions" => Page |it| it.grow_topic().await;
+    POST "/topics/{name}/delete" => Page |it| it.delete_topic().await;
+    POST "/topics/{name}/messages" => Page |it| it.produce().await;
+    POST "/groups/{name}/reset" => Page |it| it.page(&groups::reset(it.client, it.name(), it.form().clone(), true).await?);
+    POST "/groups/{name}/delete" => Page |it| it.delete_group().await;
+    POST "/transactions/{name}/abort" => Page |it| it.abort_transaction().await;
+    POST "/mirrors/{name}/pause" => Page |it| it.pause_mirror(true).await;
+    POST "/mirrors/{name}/resume" => Page |it| it.pause_mirror(false).await;
+    POST "/reassignments/cancel" => Page |it| it.cancel_reassignment().await;
+};
+
+/// Only who may see the console learns what it lacks.
+const UNKNOWN: Handler = Handler::Page(|it| {
+    Box::pin(std::future::ready(Err(match it.request.method {
+        Method::GET | Method::HEAD => Failure::not_found("such page"),
+        Method::POST => Failure::not_found("such change"),
+        _ => Failure::invalid("only GET and POST are served".to_owned()),
+    })))
+});
+
+static ROUTER: LazyLock<Router> = LazyLock::new(|| {
+    let serve = |handler| move |path, request| handle(handler, path, request);
+    let mut router = Router::new();
+    for (methods, paths, handler) in ROUTES {
+        for (path, method) in paths
+            .iter()
+            .flat_map(|path| methods.iter().map(move |it| (path, it)))
+        {
+            router = router.route(path, on(*method, serve(*handler)));
+        }
+    }
+    router
+        .fallback(serve(UNKNOWN))
+        .method_not_allowed_fallback(serve(UNKNOWN))
+});
+
+fn asset(kind: &'static str, content: &'static str) -> Answer {
+    Answer::new(StatusCode::OK, kind, content)
 }
 
 /// The kind of a request, for its metrics.
@@ -69,166 +155,77 @@ pub fn api(request: &Request) -> &'static str {
     }
 }
 
-async fn metrics(site: &Site, text: fn(&Metrics) -> String) -> Result<Answer, Failure> {
-    let metrics = site.node.metrics().clone();
-    // Gathering reads the state of all partitions.
-    let text = ottla_shell::env::spawn_blocking(move || text(&metrics)).await;
-    let text = text.map_err(|_| Failure::unavailable("the metrics cannot be gathered"))?;
-    Ok(Answer::new(StatusCode::OK, CONTENT_TYPE, text))
-}
-
-/// What is logged.
-#[derive(Debug, Serialize)]
-struct Log {
-    filter: String,
-}
-
-/// Shows what the node logs, or changes it until it ends.
-fn log(site: &Site, request: &Request) -> Result<Answer, Failure> {
-    if request.method == Method::POST {
-        if !site.is_writable {
-            return Err(Failure::refused("console.enabled is false".to_owned()));
-        }
-        let filter = request.form.need("filter")?;
-        site.node.set_log_filter(filter).map_err(Failure::invalid)?;
-    }
-    let filter = site.node.log_filter();
-    Ok(Answer::json(StatusCode::OK, &Log { filter }))
-}
-
-/// Leads a browser to the form on which people log in. A program is told what it needs.
-fn ask_to_log_in(request: &Request, denied: &Denied) -> Result<Answer, Failure> {
-    let message = match denied {
-        Denied::Unknown(message) => message,
-        Denied::Forbidden(message) => return Err(Failure::refused(message.clone())),
-        Denied::Unavailable(message) => return Err(Failure::unavailable(message)),
-    };
-    let is_page = api(request) == "console" && request.method == Method::GET;
-    if !is_page {
-        return Ok(unauthorized(message));
-    }
-    let path: Vec<String> = request.path.iter().map(|it| segment(it)).collect();
-    let wanted = format!("/{}{}", path.join("/"), request.query.text());
-    let query = Fields::default().with("to", Some(&wanted));
-    Ok(Answer::see(&format!("/login{query}")))
-}
-
-/// Tells a program that it has to authenticate.
-pub fn unauthorized(message: &str) -> Answer {
-    let challenge = HeaderValue::from_static("Basic realm=\"ottla\"");
-    Answer::json(StatusCode::UNAUTHORIZED, &state_of(message)).with(WWW_AUTHENTICATE, challenge)
-}
-
-fn state_of(reason: &str) -> State {
-    State {
-        ok: false,
-        reason: Some(reason.to_owned()),
-    }
-}
-
-/// Shows the form, checks a password, or ends a session.
-async fn log_in(site: &Site, visitor: &Visitor, request: &Request) -> Result<Answer, Failure> {
-    let fields = match request.method {
-        Method::POST => &request.form,
-        _ => &request.query,
-    };
-    let to = fields.get("to").filter(|to| is_here(to));
-    let to = to.unwrap_or("/").to_owned();
-    if request.method != Method::POST {
-        return Ok(Answer::page(&Login { to, error: None }, request.wants_json));
-    }
-    let (user, password) = (fields.need("user")?, fields.need("password")?);
-    let authorization = BASE64_STANDARD.encode(format!("{user}\0{password}"));
-    let shown = Visitor {
-        authorization: Some(format!("Plain {authorization}")),
-        ..visitor.clone()
-    };
-    match site.node.open_session(&shown).await {
-        Ok(session) => {
-            let answer = Answer::see(&to);
-            Ok(match keep(Some(&session)) {
-                Some((name, value)) => answer.with(name, value),
-                None => answer,
-            })
-        }
-        Err(Denied::Unavailable(message)) => Err(Failure::unavailable(&message)),
-        Err(Denied::Unknown(error) | Denied::Forbidden(error)) => {
-            let error = Some(error);
-            Ok(Answer::page(&Login { to, error }, request.wants_json))
-        }
-    }
-}
-
-/// Whether a link leads to a page of this node. Browsers read `\` as `/`, and skip tabs and line
-/// ends.
-fn is_here(link: &str) -> bool {
-    let is_path = link.starts_with('/') && !link[1..].starts_with(['/', '\\']);
-    is_path && !link.chars().any(char::is_control)
-}
-
-fn log_out() -> Answer {
-    let answer = Answer::see("/login");
-    match keep(None) {
-        Some((name, value)) => answer.with(name, value),
-        None => answer,
-    }
-}
-
 /// Answers a request.
-pub async fn route(site: &Site, visitor: &Visitor, request: Request) -> Result<Answer, Failure> {
-    let path: Vec<&str> = request.path.iter().map(String::as_str).collect();
+pub async fn route(call: Call) -> Response {
+    let segments = call
+        .request
+        .path
+        .iter()
+        .map(|it| utf8_percent_encode(it, ESCAPED).to_string());
+    let path = format!("/{}", Vec::from_iter(segments).join("/"));
+    let request = http::Request::builder()
+        .method(&call.request.method)
+        .uri(path);
+    let Ok(request) = request.extension(Arc::new(call)).body(Body::empty()) else {
+        return Answer::failed(&Failure::invalid("the path is too long".to_owned()), false)
+            .into_response();
+    };
+    let Ok(response) = ROUTER.clone().oneshot(request).await;
+    response
+}
+
+async fn handle(
+    handler: Handler,
+    path: Result<RawPathParams, axum::extract::rejection::RawPathParamsRejection>,
+    request: axum::extract::Request,
+) -> Response {
+    let call: Arc<Call> = request
+        .extensions()
+        .get()
+        .cloned()
+        .expect("`route` has added the call");
+    let path = Fields::of(path.iter().flatten());
+    let (requests, api) = (call.site.node.metrics().requests(), api(&call.request));
+    requests.of("http", api).inc();
+    let answer = admit(handler, &call, path).await.unwrap_or_else(|failure| {
+        requests.failed("http", api, failure.status.as_str());
+        Answer::failed(&failure, call.request.wants_json)
+    });
+    answer.into_response()
+}
+
+/// Runs a handler for those that it is meant for.
+async fn admit(handler: Handler, call: &Call, path: Fields) -> Outcome {
+    let Call {
+        site,
+        visitor,
+        request,
+    } = call;
     let is_read = matches!(request.method, Method::GET | Method::HEAD);
-    if is_read {
-        match path[..] {
-            ["livez"] => return Ok(state(Ok(()))),
-            ["startedz"] => return Ok(state(site.node.started())),
-            ["readyz"] => return Ok(state(site.node.ready())),
-            _ => {}
-        }
-    }
-    if let ["metrics" | "log", ..] | ["drills", ..] = path[..]
+    if let Handler::Node(_) | Handler::Drills(_) = handler
         && let Err(denied) = site.node.admit(visitor, !is_read).await
     {
-        return ask_to_log_in(&request, &denied);
+        return ask_to_log_in(request, &denied);
     }
-    match path[..] {
-        ["metrics"] if is_read => return metrics(site, Metrics::text).await,
-        ["metrics", "kafka"] if is_read => return metrics(site, Metrics::kafka_text).await,
-        ["log"] => return log(site, &request),
-        _ => {}
-    }
-    let Some(consoles) = &site.consoles else {
-        return Err(Failure::not_found(
-            "such page on this port; it has /livez, /readyz, /startedz and /metrics",
-        ));
-    };
-    if is_read {
-        match path[..] {
-            ["assets", "console.css"] => {
-                return Ok(Answer::new(
-                    StatusCode::OK,
-                    "text/css; charset=utf-8",
-                    STYLE,
-                ));
-            }
-            ["assets", "console.js"] => {
-                return Ok(Answer::new(
-                    StatusCode::OK,
-                    "text/javascript; charset=utf-8",
-                    SCRIPT,
-                ));
-            }
-            _ => {}
+    let (consoles, page) = match (handler, &site.consoles) {
+        (Handler::Probe(serve) | Handler::Node(serve), _) | (Handler::Public(serve), Some(_)) => {
+            return serve(call).await;
         }
-    }
-    match path[..] {
-        ["login"] => return log_in(site, visitor, &request).await,
-        ["logout"] if !is_read => return Ok(log_out()),
-        _ => {}
-    }
+        (_, None) => {
+            return Err(Failure::not_found(
+                "such page on this port; it has /livez, /readyz, /startedz and /metrics",
+            ));
+        }
+        (Handler::Drills(serve), Some(consoles)) => (consoles, Err(serve)),
+        (Handler::Page(serve), Some(consoles)) => (consoles, Ok(serve)),
+    };
     let user = match site.node.identify(visitor).await {
         Ok(user) => user,
-        Err(denied) => return ask_to_log_in(&request, &denied),
+        Err(denied) => return ask_to_log_in(request, &denied),
+    };
+    let serve = match page {
+        Ok(serve) => serve,
+        Err(drills) => return layout::for_user(user, drills(call)).await,
     };
     let unknown = Visitor {
         connection: visitor.connection.clone(),
@@ -236,255 +233,26 @@ pub async fn route(site: &Site, visitor: &Visitor, request: Request) -> Result<A
     };
     // Credentials that the node ignores are not sent on.
     let visitor = if user.is_some() { visitor } else { &unknown };
-    layout::for_user(
-        user.clone(),
-        show_or_change(site, consoles, visitor, user.as_deref(), &path, &request),
-    )
-    .await
-}
-
-async fn show_or_change(
-    site: &Site,
-    consoles: &Consoles,
-    visitor: &Visitor,
-    user: Option<&str>,
-    path: &[&str],
-    request: &Request,
-) -> Result<Answer, Failure> {
-    if let ["drills", rest @ ..] = path {
-        // Needs no cluster that answers.
-        return drills::answer(site.drills.as_ref(), rest, request).await;
-    }
-    let user = user.filter(|_| visitor.credentials().is_some());
+    let named = user.as_deref().filter(|_| visitor.credentials().is_some());
     let address = match (
-        site.node.forwards_address(visitor, user),
+        site.node.forwards_address(visitor, named),
         visitor.connection.peer(),
     ) {
         (Ok(forwards), Some(address)) => forwards.then_some(address),
         (Ok(_), None) => return Err(Failure::unavailable("the connection is closed")),
         (Err(denied), _) => return ask_to_log_in(request, &denied),
     };
-    let console = consoles.of(visitor, address);
-    let client = console.client().await?;
-    match request.method {
-        Method::GET | Method::HEAD => show(&console, &client, visitor, path, request).await,
-        Method::POST => change(&client, path, request).await,
-        _ => Err(Failure::invalid("only GET and POST are served".to_owned())),
-    }
-}
-
-async fn show(
-    console: &Console,
-    client: &Client,
-    visitor: &Visitor,
-    path: &[&str],
-    request: &Request,
-) -> Result<Answer, Failure> {
-    let json = request.wants_json;
-    let query = request.query.clone();
-    if let [of @ .., "charts"] = path
-        && let Some(scope) = scope(of)?
-    {
-        let charts = charts::load(console, client, scope, &query).await?;
-        charts.check_group(client).await?;
-        return Ok(Answer::page(&charts, json));
-    }
-    if let Some(scope) = scope(path)? {
-        // Unboxed, the type of the future exceeds the compiler's recursion limit.
-        return show_with_charts(console, client, scope, request)
-            .boxed()
-            .await;
-    }
-    Ok(match *path {
-        ["topics"] => Answer::page(&topics::list(client, query)?, json),
-        ["topics", name, "messages"] => {
-            Answer::page(&messages::load(client, name, query).await?, json)
-        }
-        ["topics", name, "messages", partition, offset] => {
-            let record = message(client, name, partition, offset).await?;
-            Answer::page(&record, json)
-        }
-        ["topics", name, "messages", partition, offset, "value"] => {
-            let messages::Message(record) = message(client, name, partition, offset).await?;
-            let file = format!("attachment; filename=\"{name}-{partition}-{offset}\"");
-            let answer = Answer::new(
-                StatusCode::OK,
-                "application/octet-stream",
-                record.value.unwrap_or_default(),
-            );
-            // Names of topics are plain.
-            match HeaderValue::from_str(&file) {
-                Ok(file) => answer.with(CONTENT_DISPOSITION, file),
-                Err(_) => answer,
-            }
-        }
-        ["groups"] => Answer::page(&groups::list(client, query).await?, json),
-        ["groups", name, "reset"] => {
-            Answer::page(&groups::reset(client, name, query, false).await?, json)
-        }
-        ["clients"] => Answer::page(&clients::list(console, client, query).await, json),
-        ["brokers"] => Answer::page(&brokers::list(client), json),
-        ["access", ref part @ ..] => access::show(client, visitor, part, request).await?,
-        ["history"] => Answer::page(&history::load(client, query).await?, json),
-        ["leaders"] => Answer::page(&leaders::load(client, query)?, json),
-        ["mirrors"] => Answer::page(&mirrors::list(client, None).await?, json),
-        ["mirrors", name] => Answer::page(&mirrors::list(client, Some(name)).await?, json),
-        ["quorum"] => Answer::page(&quorum::load(client).await?, json),
-        ["reassignments"] => Answer::page(&reassignments::list(client).await?, json),
-        ["transactions"] => Answer::page(&transactions::list(client, query).await?, json),
-        ["transactions", id] => Answer::page(&transactions::describe(client, id).await?, json),
-        _ => return Err(Failure::not_found("such page")),
-    })
-}
-
-/// What the page at a path is about, if it has charts.
-fn scope(path: &[&str]) -> Result<Option<Scope>, Failure> {
-    Ok(match *path {
-        [] => Some(Scope::Cluster),
-        ["brokers", id] => Some(Scope::Broker(number(id)?)),
-        ["topics", name] => Some(Scope::Topic(name.to_owned())),
-        ["groups", name] => Some(Scope::Group(name.to_owned())),
-        _ => None,
-    })
-}
-
-async fn show_with_charts(
-    console: &Console,
-    client: &Client,
-    scope: Scope,
-    request: &Request,
-) -> Result<Answer, Failure> {
-    let json = request.wants_json;
-    let charts = charts::within(console, client, scope.clone(), request);
-    Ok(match &scope {
-        Scope::Cluster => match tokio::join!(overview::load(console, client), charts) {
-            (Err(error), _)
-                if !json && error.code() == Some(ErrorCode::ClusterAuthorizationFailed) =>
-            {
-                Answer::page(&overview::Hidden, json)
-            }
-            (page, charts) => Answer::page(&page?.with(charts?), json),
-        },
-        Scope::Broker(id) => {
-            let (page, charts) = tokio::join!(brokers::describe(client, *id), charts);
-            Answer::page(&page?.with(charts?), json)
-        }
-        Scope::Topic(name) => {
-            let (page, charts) = tokio::join!(topic::describe(client, name), charts);
-            Answer::page(&page?.with(charts?), json)
-        }
-        Scope::Group(name) => {
-            let (page, charts) = tokio::join!(groups::describe(console, client, name), charts);
-            Answer::page(&page?.with(charts?), json)
-        }
-    })
-}
-
-async fn message(
-    client: &Client,
-    topic: &str,
-    partition: &str,
-    offset: &str,
-) -> Result<messages::Message, Failure> {
-    let record = messages::one(client, topic, number(partition)?, number(offset)?).await?;
-    Ok(messages::Message(record))
-}
-
-fn number<T: std::str::FromStr>(text: &str) -> Result<T, Failure> {
-    let parsed = text.parse();
-    parsed.map_err(|_| Failure::invalid(format!("'{text}' is no number")))
-}
-
-/// Makes a change. A program gets its result, and a browser is led to the page that shows it.
-async fn change(client: &Client, path: &[&str], request: &Request) -> Result<Answer, Failure> {
-    let (form, json) = (&request.form, request.wants_json);
-    let topic = |name: &str| format!("/topics/{}", segment(name));
-    let shown_at = match *path {
-        ["topics"] => topic(&topics::create(client, form).await?),
-        ["topics", name, "settings"] => {
-            topic::alter(client, name, form).await?;
-            topic(name)
-        }
-        ["topics", name, "partitions"] => {
-            topic::grow(client, name, form).await?;
-            topic(name)
-        }
-        ["topics", name, "delete"] => {
-            confirmed(form, name)?;
-            client.admin().delete_topic(name).await?;
-            "/topics".to_owned()
-        }
-        ["topics", name, "messages"] => {
-            let produced = messages::produce(client, name, form).await?;
-            if json {
-                return Ok(Answer::json(StatusCode::OK, &produced));
-            }
-            format!(
-                "{}/messages/{}/{}",
-                topic(name),
-                produced.partition,
-                produced.offset
-            )
-        }
-        ["groups", name, "reset"] => {
-            let reset = groups::reset(client, name, form.clone(), true).await?;
-            return Ok(Answer::page(&reset, json));
-        }
-        ["groups", name, "delete"] => {
-            client.groups().delete(name).await?;
-            "/groups".to_owned()
-        }
-        ["transactions", id, "abort"] => {
-            transactions::abort(client, id, form).await?;
-            transactions::path(id)
-        }
-        ["mirrors", name, "pause"] => mirrors::set_paused(client, name, form, true).await?,
-        ["mirrors", name, "resume"] => mirrors::set_paused(client, name, form, false).await?,
-        ["reassignments", "cancel"] => {
-            reassignments::cancel(client, form).await?;
-            "/reassignments".to_owned()
-        }
-        ["access", ref part @ ..] => match access::change(client, part, request).await? {
-            access::Outcome::Made(shown_at) => shown_at.to_owned(),
-            access::Outcome::Refused(answer) => return Ok(answer),
-        },
-        _ => return Err(Failure::not_found("such change")),
-    };
-    match json {
-        true => Ok(state(Ok(()))),
-        false => Ok(Answer::see(&shown_at)),
-    }
-}
-
-/// Records are only deleted by somebody who typed the topic's name.
-fn confirmed(form: &Fields, name: &str) -> Result<(), Failure> {
-    match form.get("name") == Some(name) {
-        true => Ok(()),
-        false => Err(Failure::invalid(format!(
-            "nothing was deleted; to delete the topic, type its name, {name}"
-        ))),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn whoever_logs_in_stays_on_this_node() {
-        for link in ["/", "/topics/orders?partition=3", "/topics/a%2F%2Fb"] {
-            assert!(is_here(link), "{link}");
-        }
-        for link in [
-            "",
-            "topics",
-            "https://x.example",
-            "//x.example",
-            "/\\x.example",
-            "/\t/x.example",
-            "/\n\\x.example",
-        ] {
-            assert!(!is_here(link), "{link}");
-        }
-    }
+    let console = &consoles.of(visitor, address);
+    let client = &console.client().await?;
+    layout::for_user(
+        user,
+        serve(&Visit {
+            console,
+            client,
+            visitor,
+            request,
+            path,
+        }),
+    )
+    .await
 }

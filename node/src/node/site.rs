@@ -127,6 +127,20 @@ impl ottla_http::Node for NodeState {
         })
     }
 
+    fn schema_registry<'a>(
+        &'a self,
+        visitor: &'a Visitor,
+    ) -> BoxFuture<'a, Result<Arc<dyn ottla_schema_rest::Registry>, Denied>> {
+        Box::pin(async {
+            let starting = || Denied::Unavailable("the broker is starting".to_owned());
+            Ok(self
+                .visit(visitor)
+                .await?
+                .ok_or_else(starting)?
+                .schema_registry())
+        })
+    }
+
     fn forwards_address(&self, visitor: &Visitor, user: Option<&str>) -> Result<bool, Denied> {
         match self.broker.as_ref().filter(|_| self.is_secured) {
             Some(broker) => broker
@@ -213,7 +227,7 @@ pub fn of_clients(
     listener: &Listener,
     hooks: &Hooks,
 ) -> Site {
-    let site = of_node(state, config);
+    let site = of_node(state, config).with_schema_registry();
     if !config.console.enabled {
         return site.read_only();
     }

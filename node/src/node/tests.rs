@@ -164,6 +164,17 @@ async fn the_page_of_metrics_names_what_a_node_exports() {
     groups.alter_share_offsets("workers", start).await.unwrap();
     let mut worker = client.share_consumer(ShareConsumerConfig::new("workers", ["orders"]));
     assert!(!worker.receive(PATIENCE).await.unwrap().is_empty());
+    let reports = vec![("value.schema.validation".to_owned(), "report".to_owned())];
+    let reported = NewTopic {
+        configs: reports,
+        ..NewTopic::new("reported")
+    };
+    client.admin().create_topic(reported).await.unwrap();
+    let producer = client.producer(ProducerConfig::default());
+    let sent = producer
+        .send(ProducerRecord::new("reported", "plain"))
+        .await;
+    sent.unwrap().await.unwrap();
     let _source = mirrored_node(&dir.path().join("source"), &client).await;
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md");
     let page = std::fs::read_to_string(path).unwrap();

@@ -16,6 +16,8 @@ numbered! {
         TransactionalId = 5 "transactional-id",
         DelegationToken = 6 "delegation-token",
         User = 7 "user",
+        /// Of the schema registry. Its number is outside of Kafka's.
+        Subject = 101 "subject",
     }
 }
 
@@ -51,6 +53,11 @@ numbered! {
 }
 
 impl ResourceKind {
+    /// Whether Kafka's clients know the kind. They fail on others.
+    pub fn is_in_kafka(self) -> bool {
+        self != ResourceKind::Subject
+    }
+
     /// The operations that exist for this kind, in the order of their numbers.
     pub fn operations(self) -> &'static [Operation] {
         use Operation::*;
@@ -78,6 +85,9 @@ impl ResourceKind {
             ResourceKind::TransactionalId => &[Write, Describe, TwoPhaseCommit],
             ResourceKind::DelegationToken => &[Describe],
             ResourceKind::User => &[CreateTokens, DescribeTokens],
+            ResourceKind::Subject => {
+                &[Read, Write, Delete, Describe, DescribeConfigs, AlterConfigs]
+            }
         }
     }
 }
@@ -102,6 +112,11 @@ impl Resource<'_> {
 impl<'a> Resource<'a> {
     pub const fn topic(name: &'a str) -> Resource<'a> {
         let kind = ResourceKind::Topic;
+        Resource { kind, name }
+    }
+
+    pub const fn subject(name: &'a str) -> Resource<'a> {
+        let kind = ResourceKind::Subject;
         Resource { kind, name }
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ottla_access::Mechanism;
 use ottla_auth::{Login, Secret};
+use ottla_java::Stores;
 use ottla_java::client::{ClientSecurity, SaslLogin, resolve};
 use ottla_java::properties::read_file;
 use ottla_kafka::messages::metadata::{MetadataRequest, MetadataResponse};
@@ -21,6 +22,7 @@ use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::SourceError;
+use super::registry::RegistryProperties;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Room for one batch beyond the limit, which stops its topic with a reason.
@@ -54,7 +56,7 @@ impl fmt::Display for Address {
     }
 }
 
-fn failed(reason: impl fmt::Display) -> SourceError {
+pub(super) fn failed(reason: impl fmt::Display) -> SourceError {
     SourceError::Failed(reason.to_string())
 }
 
@@ -73,11 +75,12 @@ impl Open {
 
 /// What a `client.properties` says.
 #[derive(Default)]
-struct Properties {
+pub(super) struct Properties {
     bootstrap: Vec<String>,
     client_id: Option<String>,
-    tls: Option<ClientConfig>,
-    login: Option<Login>,
+    pub tls: Option<ClientConfig>,
+    pub login: Option<Login>,
+    pub registry: RegistryProperties,
 }
 
 impl Properties {
@@ -86,18 +89,12 @@ impl Properties {
         let mut values = read_file(&path.to_string_lossy())?;
         resolve(&mut values)?;
         // A relative path would otherwise depend on where the broker was started.
-        for name in ["ssl.keystore.location", "ssl.truststore.location"] {
-            if let (Some(value), Some(home)) = (values.get_mut(name), path.parent()) {
+        for (name, value) in &mut values {
+            if let Some(home) = path.parent().filter(|_| name.ends_with("store.location")) {
                 *value = home.join(&*value).to_string_lossy().into_owned();
             }
         }
         let ClientSecurity { stores, login } = ClientSecurity::take(&mut values)?;
-        let tls = stores.map(|mut stores| {
-            let checks_names = stores.take_checks_names();
-            let mut files = stores.files(|warning| tracing::debug!(warning))?;
-            files.authorities = files.authorities.or_else(ottla_tls::public_authorities);
-            anyhow::Ok(ottla_tls::kafka_client(&files, checks_names)?)
-        });
         let bootstrap = values.remove("bootstrap.servers").unwrap_or_default();
         let bootstrap = bootstrap
             .split(',')
@@ -106,10 +103,18 @@ impl Properties {
         Ok(Properties {
             bootstrap: bootstrap.map(str::to_owned).collect(),
             client_id: values.remove("client.id"),
-            tls: tls.transpose()?,
+            tls: stores.map(tls).transpose()?,
+            registry: RegistryProperties::of(&values)?,
             login: login.map(sasl),
         })
     }
+}
+
+pub(super) fn tls(mut stores: Stores) -> anyhow::Result<ClientConfig> {
+    let checks_names = stores.take_checks_names();
+    let mut files = stores.files(|warning| tracing::debug!(warning))?;
+    files.authorities = files.authorities.or_else(ottla_tls::public_authorities);
+    Ok(ottla_tls::kafka_client(&files, checks_names)?)
 }
 
 fn sasl(login: SaslLogin) -> Login {
@@ -162,7 +167,7 @@ impl Dialer {
         self.bootstrap == config.bootstrap && self.file == config.config_file
     }
 
-    async fn properties(&self) -> Result<Properties, SourceError> {
+    pub async fn properties(&self) -> Result<Properties, SourceError> {
         if self.file.is_empty() {
             return Ok(Properties::default());
         }

@@ -6,6 +6,7 @@ mod commits;
 mod coordinators;
 mod dial;
 mod groups;
+mod registry;
 mod topics;
 
 use std::collections::BTreeMap;

@@ -228,6 +228,13 @@ impl ReplicaService for ReplicaRpc {
         backup::answer(backup::create_here(&self.cell, request).await)
     }
 
+    async fn forward_schema_request(
+        &self,
+        request: Request<v1::ForwardSchemaRequestRequest>,
+    ) -> Result<Response<v1::ForwardSchemaRequestResponse>, Status> {
+        backup::answer(super::schemas::forwarded(&self.cell, request).await)
+    }
+
     async fn probe(
         &self,
         _request: Request<v1::ProbeRequest>,

@@ -1,8 +1,6 @@
 //! `DescribeAcls`, `CreateAcls` and `DeleteAcls`.
 
-use ottla_access::{
-    AccessChange, Host, Operation, PatternKind, Permission, ResourceKind, Rule, RuleFilter, Who,
-};
+use ottla_access::{AccessChange, Host, Operation, PatternKind, Permission, Rule, RuleFilter, Who};
 use ottla_kafka::Text;
 use ottla_kafka::messages::acls::{
     CreatableAcl, CreateAclsRequest, CreateAclsResponse, CreatedAcl, DeleteAclsRequest,
@@ -15,7 +13,7 @@ use ottla_model::error::ApiError;
 use super::altered::{Entry, alter, checked};
 use super::call::{Answer, Call};
 use super::errors::{self, message, number};
-use crate::base::kafka_access::{known, rule};
+use crate::base::kafka_access::{known, resource_kind, rule};
 use crate::service::access::{self, Part};
 
 /// Kafka's number for every value of a field.
@@ -37,7 +35,7 @@ pub async fn describe(call: Call, request: DescribeAclsRequest) -> Answer {
     let found = access.and_then(|access| {
         let filter = filter(&wanted)?;
         let found = filter.iter().flat_map(|filter| access.rules.find(filter));
-        let found: Vec<&Rule> = found.collect();
+        let found: Vec<&Rule> = found.filter(is_in_kafka).collect();
         let resources = found.chunk_by(|a, b| a.pattern == b.pattern);
         Ok(resources.map(described).collect())
     });
@@ -52,6 +50,10 @@ pub async fn describe(call: Call, request: DescribeAclsRequest) -> Answer {
             ..DescribeAclsResponse::default()
         },
     })
+}
+
+fn is_in_kafka(rule: &&Rule) -> bool {
+    rule.pattern.resource.is_in_kafka()
 }
 
 /// The rules of one pattern.
@@ -96,7 +98,11 @@ pub async fn delete(call: Call, request: DeleteAclsRequest) -> Answer {
     let entry = |wire: &DeletedAclsFilter| {
         let filter = filter(wire)?;
         let found = filter.iter().flat_map(|filter| rules.find(filter));
-        Ok(found.cloned().map(AccessChange::RemoveRule).collect())
+        Ok(found
+            .filter(is_in_kafka)
+            .cloned()
+            .map(AccessChange::RemoveRule)
+            .collect())
     };
     let entries: Vec<Entry> = request.filters.iter().map(entry).collect();
     let errors = alter(&call, Part::Rules, entries.clone()).await;
@@ -149,11 +155,7 @@ fn filter(wire: &DeletedAclsFilter) -> Result<Option<RuleFilter>, ApiError> {
     }
     let matching = wire.pattern_type_filter == MATCH;
     let filter = RuleFilter {
-        resource: wanted(
-            wire.resource_type_filter,
-            "resource type",
-            ResourceKind::from_number,
-        )?,
+        resource: wanted(wire.resource_type_filter, "resource type", resource_kind)?,
         name: wire.resource_name_filter.as_ref().map(ToString::to_string),
         pattern: match matching {
             true => None,
@@ -176,6 +178,8 @@ fn filter(wire: &DeletedAclsFilter) -> Result<Option<RuleFilter>, ApiError> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_access::ResourceKind;
+
     use super::*;
 
     fn everything() -> DeletedAclsFilter {

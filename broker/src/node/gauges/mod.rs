@@ -8,6 +8,7 @@ mod kafka_quotas;
 mod mirrors;
 mod node;
 mod partitions;
+mod schemas;
 mod share;
 mod tiering;
 mod topics;
@@ -40,6 +41,7 @@ pub fn register(metrics: &Metrics, broker: &Arc<Broker>) {
         topics::gather,
         groups::gather,
         mirrors::gather,
+        schemas::gather,
         share::gather,
         tiering::gather,
     ] {

@@ -4,6 +4,7 @@
 pub mod capture;
 pub mod points;
 pub mod restore;
+mod schemas;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -13,6 +13,7 @@ use ottla_model::TopicIdPartition;
 use ottla_model::admin::AdminRequest;
 use ottla_model::backup::{BackupRequest, CaptureStep, Captured, KeptPoints, PointId, RESTORING};
 use ottla_model::error::ApiError;
+use ottla_model::name::SCHEMAS_TOPIC;
 use ottla_shell::env;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -189,7 +190,11 @@ fn check_all(
     otherwise: &str,
     holds: &dyn Fn(TopicIdPartition, &PartitionImage) -> bool,
 ) -> Result<(), ApiError> {
-    let internal = image.topics.iter().filter(|it| it.name.is_internal());
+    // The schema registry is copied afterwards, from whoever leads it.
+    let internal = image
+        .topics
+        .iter()
+        .filter(|it| it.name.is_internal() && it.name.as_str() != SCHEMAS_TOPIC);
     for topic in capture::backed_up(image).chain(internal) {
         if let Some((id, _)) = topic.iter().find(|(id, it)| !holds(*id, it)) {
             return Err(refusal(format!(
@@ -247,6 +252,7 @@ async fn make(broker: &Broker, tiering: &Arc<Tiering>) -> Result<PointId, ApiErr
         groups,
         ..attempt.take(CaptureStep::Upload).await?
     };
+    super::schemas::save(broker, tiering, id, &image).await?;
     let kept = KeptPoints {
         oldest: image.backup.kept.map_or(id, |it| it.oldest),
         newest: id,

@@ -13,7 +13,7 @@ use ottla_model::mirror::{GroupOutcome, MirroredGroup, OffsetSync};
 use ottla_model::{ErrorCode, TimestampMs};
 use tokio::time::{Instant, sleep};
 
-use super::{commit, refusal, tiering};
+use super::{commit, refusal, schemas, tiering};
 use crate::base::Caller;
 use crate::service::audit::audit;
 use crate::service::{Broker, mirrors};
@@ -37,13 +37,22 @@ pub async fn restore(
 ) -> Result<RestorePlan, ApiError> {
     broker.permit(caller, Operation::Alter, Resource::cluster())?;
     broker.permit(caller, Operation::AlterConfigs, Resource::cluster())?;
-    let plan = Box::pin(read(broker, &request))
+    let mut plan = Box::pin(read(broker, &request))
         .await
         .map_err(|it| refusal(it.message))?;
     let image = broker.image.current();
     let topics = plan
         .topic_requests(&image, request.replication_factor_max)
         .map_err(refusal)?;
+    let dumps = schemas::load(tiering(broker)?, &plan).await?;
+    let versions: usize = dumps.iter().map(|it| it.versions.len()).sum();
+    plan.notes.extend(
+        (versions > 0)
+            .then(|| format!("the schema registry is restored, with {versions} versions")),
+    );
+    if image.backup.restore.is_none() {
+        schemas::restore(broker, &dumps, true).await?;
+    }
     if request.validate_only || image.backup.restore.is_some_and(|it| it.is_complete) {
         return Ok(plan);
     }
@@ -56,6 +65,7 @@ pub async fn restore(
     commit_all(vec![plan.progress(false)]).await?;
     // No topic exists without its ACLs, or with a shorter retention.
     commit_all(plan.settings_and_access(&broker.image.current())).await?;
+    schemas::restore(broker, &dumps, false).await?;
     let created = stream::iter(Vec::from_iter(topics.into_iter().map(&commit_all)));
     created.buffered(CALLS_AT_ONCE).try_collect::<()>().await?;
     commit_offsets(broker, &plan.groups, deadline).await?;

@@ -5,6 +5,7 @@ pub mod check;
 pub mod commits;
 pub mod groups;
 mod links;
+mod schemas;
 pub mod status;
 mod survey;
 pub mod switch;
@@ -42,10 +43,11 @@ fn find<'a>(image: &'a MetadataImage, name: &str) -> Result<&'a Arc<MirrorImage>
     })
 }
 
-/// The topics and the groups that a mirror selects.
+/// The topics, the groups and the subjects that a mirror selects.
 struct Filters {
     topics: Filter,
     groups: Filter,
+    subjects: Filter,
 }
 
 impl Filters {
@@ -60,6 +62,11 @@ impl Filters {
         Ok(Filters {
             topics: filter(topics, &config.topics_include, &config.topics_exclude)?,
             groups: filter(groups, &config.groups_include, &config.groups_exclude)?,
+            subjects: filter(
+                "subjects.include or subjects.exclude",
+                &config.subjects_include,
+                &config.subjects_exclude,
+            )?,
         })
     }
 }
@@ -72,6 +79,15 @@ fn checked(given: &Overrides<'_>) -> Result<MirrorConfig, ApiError> {
     }
     let config = MirrorConfig::resolve(given);
     Filters::of(&config)?;
+    if !config.registry_url.is_empty() {
+        let invalid = |why| {
+            ApiError::new(
+                ErrorCode::InvalidConfig,
+                format!("schema.registry.url: {why}"),
+            )
+        };
+        ottla_schema_rest::Url::parse(&config.registry_url).map_err(invalid)?;
+    }
     Ok(config)
 }
 

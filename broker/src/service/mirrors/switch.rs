@@ -130,7 +130,7 @@ impl Mirror<'_> {
         promoted.inspect(|_| self.audit(format_args!("promoted {}", names.join(", "))))
     }
 
-    /// Waits until this cluster has all records and offsets of a source that stands still.
+    /// Waits until this cluster has all records, offsets and schemas of a source that stands still.
     async fn prepare(
         &self,
         source: &Source,
@@ -158,6 +158,15 @@ impl Mirror<'_> {
         };
         let syncing = retried(|| self.sync_coordinators(source, &image, request()));
         let mut switched = this.timely(syncing).await?;
+        let copying = retried(|| async {
+            super::schemas::sync(self.broker, source, &mirror.config, &mut Default::default()).await
+        });
+        // Records with such an id would be decoded with the wrong schema.
+        if let Some(conflict) = this.timely(copying).await?.problems.pop() {
+            return Err(refusal(format!(
+                "{conflict}; subjects.exclude leaves them out"
+            )));
+        }
         let after = this.timely(source_ends(source, &topics)).await?;
         check_all_still(&image, &before, &after)?;
         if Instant::now() < quiet {

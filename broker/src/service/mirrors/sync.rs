@@ -1,6 +1,6 @@
-//! Has a mirror's topics, settings, ACLs, quotas and group offsets follow its source. One broker
-//! does that for each mirror. Two at once do no harm: the controller and the coordinators check
-//! every change against the state of its topic.
+//! Has a mirror's topics, settings, ACLs, quotas, schemas and group offsets follow its source. One
+//! broker does that for each mirror. Two at once do no harm: the controller and the coordinators
+//! check every change against the state of its topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::links::Running;
 use super::status::{Progress, gather};
-use super::{Filters, groups, some_of, survey};
+use super::{Filters, groups, schemas, some_of, survey};
 use crate::base::Isolation;
 use crate::cluster::decisions::decide;
 use crate::cluster::source::{Source, SourceTopic, position};
@@ -46,6 +46,7 @@ const CHECKPOINT_INTERVAL_MIN: Duration = Duration::from_secs(5);
 pub struct Rounds {
     of_topics: Findings,
     of_groups: Findings,
+    of_schemas: Findings,
     /// The topics whose group offsets were copied after they had caught up. `None` unless this
     /// broker syncs the mirror.
     settled: Option<BTreeSet<TopicId>>,
@@ -58,6 +59,7 @@ impl Rounds {
             |it: &BTreeSet<_>| mirroring(image, mirror).any(|topic| !it.contains(&topic.id));
         let mut findings = self.of_topics.clone();
         findings.add(self.of_groups.clone());
+        findings.add(self.of_schemas.clone());
         findings.lacks_offsets = self.settled.as_ref().is_some_and(lacks);
         findings
     }
@@ -73,8 +75,9 @@ fn mirroring<'a>(
 
 /// Runs for the life of the link.
 pub async fn run(broker: Arc<Broker>, running: Arc<Running>) {
-    let ((), ()) = tokio::join!(
+    let ((), (), ()) = tokio::join!(
         follow_topics(&broker, &running),
+        follow_schemas(&broker, &running),
         follow_groups(&broker, &running)
     );
 }
@@ -95,6 +98,33 @@ async fn follow_topics(broker: &Broker, running: &Running) {
         }
         wait(broker, name, &mirror, interval).await;
     }
+}
+
+/// Pauses after the last promotion: the source's registry may then be switched off.
+async fn follow_schemas(broker: &Broker, running: &Running) {
+    let (name, source) = (running.link.name.as_str(), &running.link.source);
+    let (mut copier, mut settings) = (Default::default(), None);
+    loop {
+        let (image, mirror) = my_turn(broker, running).await;
+        if settings.replace(mirror.config.clone()).as_ref() != Some(&mirror.config) {
+            copier = Default::default();
+        }
+        let synced = match is_over(&image, &mirror) {
+            true => Ok(Findings::default()),
+            false => schemas::sync(broker, source, &mirror.config, &mut copier).await,
+        };
+        running.rounds.lock().of_schemas =
+            synced.unwrap_or_else(|it| Findings::problem(it.message));
+        wait(broker, name, &mirror, mirror.config.schemas_interval).await;
+    }
+}
+
+/// Whether the last topic is promoted.
+fn is_over(image: &MetadataImage, mirror: &MirrorImage) -> bool {
+    !mirror.released.is_empty()
+        && image
+            .topics_of(mirror)
+            .all(|(_, it)| it.state.is_writable())
 }
 
 /// A topic that has just caught up gets a round at once: until then its offsets were cut down.
@@ -246,10 +276,7 @@ async fn sync_access(
     image: &MetadataImage,
     (name, mirror): (&str, &MirrorImage),
 ) -> Vec<String> {
-    let is_over = image
-        .topics_of(mirror)
-        .all(|(_, it)| it.state.is_writable());
-    if is_over && !mirror.released.is_empty() {
+    if is_over(image, mirror) {
         return Vec::new();
     }
     let (access, mut notes) = survey::access(source, &mirror.config, &mirror.copied).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_client::{Client, GroupConsumer, GroupConsumerConfig, Rebalance, StartPosition};
 use tokio::time::Instant;
 
-use super::printer::{Format, Printer};
+use super::printer::{Printer, Printing};
 use crate::exit::{CommandError, CommandResult, Exit};
 use crate::output::{self, counted};
 use crate::signals;
@@ -29,9 +29,13 @@ pub struct Membership {
 
 /// Reads and prints until an end is reached or a signal comes. What was printed is committed.
 /// Returns the number of records that were printed, also after an error.
-pub async fn run(client: &Client, membership: Membership, format: Format) -> (u64, CommandResult) {
+pub async fn run(
+    client: &Client,
+    membership: Membership,
+    printing: Printing,
+) -> (u64, CommandResult) {
     let mut printed = 0;
-    let outcome = read_until_stopped(client, membership, format, &mut printed).await;
+    let outcome = read_until_stopped(client, membership, printing, &mut printed).await;
     (printed, outcome)
 }
 
@@ -48,7 +52,7 @@ pub fn idle(timeout: Duration, max_messages: Option<u64>) -> CommandResult {
 async fn read_until_stopped(
     client: &Client,
     membership: Membership,
-    format: Format,
+    printing: Printing,
     printed: &mut u64,
 ) -> CommandResult {
     let mut config = GroupConsumerConfig {
@@ -57,7 +61,7 @@ async fn read_until_stopped(
     };
     config.consumer.read_committed = membership.read_committed;
     let mut consumer = client.group_consumer(config);
-    let mut printer = Printer::new(io::stdout(), format);
+    let mut printer = Printer::new(io::stdout(), printing);
     let mut stop = signals::stop()?;
     let read = tokio::select! {
         read = read(&mut consumer, &membership, &mut printer, printed) => read,
@@ -99,18 +103,19 @@ async fn read(
                 counted(consumer.assignment().len(), "partition"),
             ));
         }
+        let prepared = printer.prepare(&mut records.iter()).await;
         let mut kept = BTreeSet::new();
         for record in &records {
-            if is_enough(*printed) {
+            if is_enough(*printed) || prepared.is_err() {
                 // What is not printed stays for the next run.
                 if kept.insert(record.partition) {
                     consumer.seek(&record.topic, record.partition, record.offset)?;
                 }
                 continue;
             }
-            printer.add(&record.topic, record)?;
-            *printed += 1;
+            *printed += u64::from(printer.add(&record.topic, record)?);
         }
+        prepared?;
         printer.write().await?;
         if !records.is_empty() {
             last = Instant::now();

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use clap::Args;
-use ottla_client::{AcknowledgeType, StartPosition};
+use ottla_client::{AcknowledgeType, Client, StartPosition};
 use ottla_views::position::{Position, Span, Spans};
+use ottla_views::schemas::FieldFilter;
 
 use super::Wanted;
+use super::decoding::Decoding;
 use super::member::Membership;
-use super::printer::Format;
+use super::printer::{Format, Printing};
 use super::share::Worker;
 use crate::args::{ConnectArgs, OutputArgs};
 use crate::duration;
@@ -61,6 +63,14 @@ pub struct ConsumeArgs {
     /// The text to write for a key, value or header value that is null; by default nothing
     #[arg(long, value_name = "TEXT")]
     null_marker: Option<String>,
+    /// Write keys and values that name a schema as JSON. With --output json they are in key_decoded
+    /// and value_decoded
+    #[arg(long)]
+    decode: bool,
+    /// Only records whose decoded or JSON value has this field, such as customer.city=Oslo; can be
+    /// given several times. Implies --decode
+    #[arg(long = "where", value_name = "FIELD=VALUE")]
+    filters: Vec<FieldFilter>,
     /// Read as a member of a consumer group: its members share the partitions, and a later run
     /// continues after the last committed record
     #[arg(short, long, value_name = "NAME", conflicts_with_all = ["offset", "partitions", "until_end"])]
@@ -113,6 +123,11 @@ impl ConsumeArgs {
                 !self.partitions.is_empty(),
                 "--partition",
                 "every member gets records of all partitions",
+            ),
+            (
+                !self.filters.is_empty(),
+                "--where",
+                "the other records would be accepted unseen",
             ),
             (
                 self.until_end,
@@ -183,7 +198,16 @@ impl ConsumeArgs {
     }
 
     /// How to print a record.
-    pub(super) fn format(&self) -> Format {
+    pub(super) fn printing(&self, client: &Client) -> Printing {
+        let decodes = self.decode || !self.filters.is_empty();
+        let is_json = self.output.output == OutputFormat::Json;
+        Printing {
+            format: self.format(),
+            decoding: decodes.then(|| Decoding::new(client, self.filters.clone(), is_json)),
+        }
+    }
+
+    fn format(&self) -> Format {
         if self.output.output == OutputFormat::Json {
             return Box::new(|record, text| {
                 serde_json::to_writer(&mut *text, &record.to_json())?;

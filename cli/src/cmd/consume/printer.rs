@@ -8,36 +8,64 @@ use ottla_client::{ConsumedRecord, ShareRecord};
 use ottla_views::record::RecordView;
 use parking_lot::Mutex;
 
+use super::decoding::Decoding;
 use crate::output::stdout_error;
 
 /// Appends a record to the output.
 pub type Format = Box<dyn Fn(&RecordView<'_>, &mut Vec<u8>) -> anyhow::Result<()> + Send>;
 
+/// How records are printed.
+pub struct Printing {
+    pub format: Format,
+    pub decoding: Option<Decoding>,
+}
+
+impl From<Format> for Printing {
+    fn from(format: Format) -> Printing {
+        Printing {
+            format,
+            decoding: None,
+        }
+    }
+}
+
 /// Formats records and writes them.
 pub struct Printer {
     out: Arc<Mutex<dyn Write + Send>>,
-    format: Format,
+    printing: Printing,
     /// Formatted text that is not written yet: at most the records of one poll.
     text: Vec<u8>,
 }
 
 impl Printer {
-    pub fn new(out: impl Write + Send + 'static, format: Format) -> Printer {
+    pub fn new(out: impl Write + Send + 'static, printing: Printing) -> Printer {
         Printer {
             out: Arc::new(Mutex::new(out)),
-            format,
+            printing,
             text: Vec::new(),
         }
     }
 
-    /// Formats a record for the next write.
-    pub fn add(&mut self, topic: &str, record: &ConsumedRecord) -> anyhow::Result<()> {
+    /// Fetches the schemas of records that are about to be added, if they are decoded.
+    pub async fn prepare(
+        &mut self,
+        records: &mut (dyn Iterator<Item = &ConsumedRecord> + Send),
+    ) -> anyhow::Result<()> {
+        match &mut self.printing.decoding {
+            Some(decoding) => Ok(decoding.decoder.learn(records).await?),
+            None => Ok(()),
+        }
+    }
+
+    /// Formats a record for the next write. Returns false if a filter leaves it out.
+    pub fn add(&mut self, topic: &str, record: &ConsumedRecord) -> anyhow::Result<bool> {
         self.add_counted(topic, record, None)
     }
 
     /// Formats a record of a share group for the next write.
     pub fn add_delivery(&mut self, record: &ShareRecord) -> anyhow::Result<()> {
         self.add_counted(&record.topic, record, Some(record.delivery_count))
+            .map(drop)
     }
 
     /// A record that cannot be formatted leaves no text.
@@ -46,7 +74,7 @@ impl Printer {
         topic: &str,
         record: &ConsumedRecord,
         delivery_count: Option<i32>,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<bool> {
         let view = RecordView {
             topic,
             partition: record.partition.0,
@@ -58,7 +86,12 @@ impl Printer {
             delivery_count,
         };
         let length = self.text.len();
-        (self.format)(&view, &mut self.text).inspect_err(|_| self.text.truncate(length))
+        let Printing { format, decoding } = &mut self.printing;
+        let added = match decoding {
+            Some(decoding) => decoding.add((record, view), format, &mut self.text),
+            None => format(&view, &mut self.text).map(|()| true),
+        };
+        added.inspect_err(|_| self.text.truncate(length))
     }
 
     /// Writes the formatted records and waits until they are written. A slow reader may block that
@@ -112,7 +145,7 @@ mod tests {
             text.extend_from_slice(record.value.unwrap_or_default());
             Ok(())
         });
-        let mut printer = Printer::new(Slow(told), format);
+        let mut printer = Printer::new(Slow(told), format.into());
         let record = ConsumedRecord {
             topic: "t".into(),
             partition: PartitionIndex(0),

@@ -130,17 +130,21 @@ impl Reading {
     }
 
     async fn print(&mut self, records: &[ConsumedRecord]) -> CommandResult {
+        self.printer.prepare(&mut records.iter()).await?;
         for record in records {
             if self.left == Some(0) {
                 break;
             }
             if is_before_end(&self.ends, record) {
-                if let Err(error) = self.printer.add(&self.wanted.topic, record) {
-                    self.printer.write().await?;
-                    return Err(error.into());
-                }
-                self.printed += 1;
-                self.left = self.left.map(|left| left - 1);
+                let added = match self.printer.add(&self.wanted.topic, record) {
+                    Ok(is_added) => u64::from(is_added),
+                    Err(error) => {
+                        self.printer.write().await?;
+                        return Err(error.into());
+                    }
+                };
+                self.printed += added;
+                self.left = self.left.map(|left| left - added);
             }
         }
         self.leave_what_is_read();

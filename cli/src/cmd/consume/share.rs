@@ -11,7 +11,7 @@ use ottla_views::groups::share;
 use ottla_views::place::places;
 use ottla_views::position::Position;
 
-use super::printer::{Format, Printer};
+use super::printer::{Printer, Printing};
 use crate::exit::{CommandError, CommandResult, Exit};
 use crate::output;
 use crate::signals::{self, StopSignals};
@@ -105,7 +105,11 @@ pub async fn choose_start(client: &Client, worker: &Worker, from_beginning: bool
 
 /// Takes and prints records until an end is reached or a signal comes. A record is acknowledged
 /// after it is flushed; all others are released. Also returns the number of acknowledged records.
-pub async fn run(client: &Client, worker: &Worker, format: Format) -> (u64, CommandResult<End>) {
+pub async fn run(
+    client: &Client,
+    worker: &Worker,
+    printing: Printing,
+) -> (u64, CommandResult<End>) {
     let stop = match signals::stop() {
         Ok(stop) => stop,
         Err(error) => return (0, Err(error.into())),
@@ -115,7 +119,7 @@ pub async fn run(client: &Client, worker: &Worker, format: Format) -> (u64, Comm
         worker,
         max_records: config.max_records,
         consumer: client.share_consumer(config),
-        printer: Printer::new(io::stdout(), format),
+        printer: Printer::new(io::stdout(), printing),
         stop,
         taken: 0,
     };
@@ -152,6 +156,9 @@ impl Taking<'_> {
             if records.is_empty() {
                 return Ok(End::Idle(timeout));
             }
+            self.printer
+                .prepare(&mut records.iter().map(|it| &**it))
+                .await?;
             let (kinds, formatted) = self.format(&records);
             tokio::select! {
                 biased;

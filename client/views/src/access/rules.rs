@@ -7,10 +7,11 @@ use ottla_proto::access::rule;
 use serde::Serialize;
 
 /// The resources that people make rules about.
-pub const RESOURCES: [ResourceKind; 4] = [
+pub const RESOURCES: [ResourceKind; 5] = [
     ResourceKind::Topic,
     ResourceKind::Group,
     ResourceKind::TransactionalId,
+    ResourceKind::Subject,
     ResourceKind::Cluster,
 ];
 

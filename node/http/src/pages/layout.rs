@@ -5,11 +5,12 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use crate::answer::Failure;
 
 /// The pages of the menu: title, path, and the key that leads there after `g`.
-const MENU: [(&str, &str, &str); 13] = [
+const MENU: [(&str, &str, &str); 14] = [
     ("Overview", "/", "o"),
     ("Topics", "/topics", "t"),
     ("Groups", "/groups", "g"),
     ("Transactions", "/transactions", "x"),
+    ("Schemas", "/registry", "s"),
     ("Clients", "/clients", "c"),
     ("Brokers", "/brokers", "b"),
     ("Leaders", "/leaders", "l"),

@@ -8,6 +8,7 @@ use ottla_client::{Client, ConsumedRecord, PartitionIndex, ProducerConfig, Produ
 use ottla_views::browse::{self, From, Wanted};
 use ottla_views::position::Position;
 use ottla_views::record::RecordView;
+use ottla_views::schemas::{Decoded, Decoder, Part};
 use ottla_views::text::counted;
 use ottla_views::timestamp;
 use serde::{Serialize, Serializer};
@@ -21,6 +22,7 @@ const LIMIT: usize = 50;
 const LIMIT_MAX: usize = 500;
 /// How long reading may take.
 const PATIENCE: Duration = Duration::from_secs(5);
+const SCHEMAS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How much of a key or a value a page shows. The rest can be downloaded.
 const SHOWN_BYTES_MAX: usize = 16 * 1024;
 const HEX_BYTES_MAX: usize = 512;
@@ -29,8 +31,7 @@ const HEX_BYTES_MAX: usize = 512;
 #[derive(Debug, Serialize)]
 pub struct Messages {
     topic: String,
-    #[serde(serialize_with = "as_objects")]
-    records: Vec<ConsumedRecord>,
+    records: Vec<Message>,
     /// The next offset of each partition, as the field `after` of the next request takes it.
     next: String,
     /// Where older records are, as the field `before` takes it; absent if there are none.
@@ -43,8 +44,14 @@ pub struct Messages {
     query: Fields,
 }
 
-fn as_objects<S: Serializer>(records: &[ConsumedRecord], to: S) -> Result<S::Ok, S::Error> {
-    to.collect_seq(records.iter().map(|record| view(record).to_json()))
+/// Without the registry, records are shown as bytes.
+async fn decoded(mut decoder: Decoder, records: Vec<ConsumedRecord>) -> Vec<Message> {
+    let _ = tokio::time::timeout(SCHEMAS_TIMEOUT, decoder.learn(&mut records.iter())).await;
+    let each = records.into_iter().map(|record| Message {
+        decoded: decoder.decode(&record),
+        record,
+    });
+    each.collect()
 }
 
 fn view(record: &ConsumedRecord) -> RecordView<'_> {
@@ -74,13 +81,19 @@ pub async fn load(client: &Client, topic: &str, query: Fields) -> Result<Message
         from,
         limit: query.parsed("limit")?.unwrap_or(LIMIT).clamp(1, LIMIT_MAX),
         filter: query.get("filter").map(|text| text.as_bytes().to_vec()),
+        field: query
+            .get("where")
+            .map(str::parse)
+            .transpose()
+            .map_err(Failure::invalid)?,
         waits: query.get("wait").is_some(),
         patience: PATIENCE,
     };
-    let found = browse::browse(client, &wanted).await?;
+    let mut decoder = Decoder::new(client);
+    let found = browse::browse(client, &wanted, &mut decoder).await?;
     Ok(Messages {
         topic: topic.to_owned(),
-        records: found.records,
+        records: decoded(decoder, found.records).await,
         next: listed(&found.next),
         previous: found.previous.as_ref().map(listed),
         examined: found.examined,
@@ -119,19 +132,21 @@ pub async fn one(
     topic: &str,
     partition: i32,
     offset: i64,
-) -> Result<ConsumedRecord, Failure> {
+) -> Result<Message, Failure> {
     let wanted = Wanted {
         topic: topic.to_owned(),
         partition: Some(partition),
         from: From::Offsets(BTreeMap::from([(partition, offset)])),
         limit: 1,
         filter: None,
+        field: None,
         waits: false,
         patience: PATIENCE,
     };
-    let found = browse::browse(client, &wanted).await?;
-    let record = found.records.into_iter().next();
-    let record = record.filter(|record| record.offset.0 == offset);
+    let mut decoder = Decoder::new(client);
+    let found = browse::browse(client, &wanted, &mut decoder).await?;
+    let record = decoded(decoder, found.records).await.into_iter().next();
+    let record = record.filter(|it| it.record.offset.0 == offset);
     record.ok_or_else(|| Failure::not_found(&format!("record at offset {offset}")))
 }
 
@@ -179,6 +194,21 @@ fn content(bytes: Option<&[u8]>) -> Markup {
             html! {
                 span.quiet { (counted(bytes.len(), "byte")) }
                 pre { (lines) @if shown.len() < bytes.len() { " …" } }
+            }
+        }
+    }
+}
+
+/// A key or a value as its schema decodes it.
+fn part(bytes: Option<&[u8]>, decoded: Option<&Part>) -> Markup {
+    html! {
+        @match decoded {
+            None => (content(bytes)),
+            Some(Part { id, json: Ok(json) }) => {
+                span.quiet { "schema " (id) } (content(Some(json.to_string().as_bytes())))
+            }
+            Some(Part { json: Err(reason), .. }) => {
+                div.quiet { "not decoded: " (reason) } (content(bytes))
             }
         }
     }
@@ -267,6 +297,9 @@ impl Messages {
                 label { "Contains"
                     input type="search" name="filter" value=[value("filter")];
                 }
+                label { "Field=value"
+                    input name="where" value=[value("where")] placeholder="customer.id=7";
+                }
                 label { "Records"
                     input name="limit" type="number" min="1" max=(LIMIT_MAX)
                         value=(value("limit").unwrap_or("50"));
@@ -276,7 +309,7 @@ impl Messages {
         }
     }
 
-    fn row(&self, record: &ConsumedRecord) -> Markup {
+    fn row(&self, Message { record, decoded }: &Message) -> Markup {
         let at = format!(
             "/topics/{}/messages/{}/{}",
             segment(&self.topic),
@@ -288,8 +321,8 @@ impl Messages {
                 td { (timestamp::show(record.timestamp.0)) }
                 td.n { (record.partition) }
                 td.n { a href=(at) { (record.offset) } }
-                td { (content(record.key.as_deref())) }
-                td { (content(record.value.as_deref())) }
+                td { (part(record.key.as_deref(), decoded.key.as_ref())) }
+                td { (part(record.value.as_deref(), decoded.value.as_ref())) }
                 td { @for header in &record.headers {
                     div { b { (header.key) } ": " (content(header.value.as_deref())) }
                 } }
@@ -350,24 +383,30 @@ impl Page for Messages {
 }
 
 /// One record with all its parts.
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-pub struct Message(#[serde(serialize_with = "as_object")] pub ConsumedRecord);
+#[derive(Debug)]
+pub struct Message {
+    pub record: ConsumedRecord,
+    decoded: Decoded,
+}
 
-fn as_object<S: Serializer>(record: &ConsumedRecord, to: S) -> Result<S::Ok, S::Error> {
-    view(record).to_json().serialize(to)
+impl Serialize for Message {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let mut object = view(&self.record).to_json();
+        self.decoded.add_to(&mut object);
+        object.serialize(to)
+    }
 }
 
 impl Page for Message {
     fn title(&self) -> String {
         format!(
             "Topics: {}-{} offset {}",
-            self.0.topic, self.0.partition, self.0.offset
+            self.record.topic, self.record.partition, self.record.offset
         )
     }
 
     fn html(&self) -> Markup {
-        let record = &self.0;
+        let Message { record, decoded } = self;
         let size = |part: &Option<bytes::Bytes>| part.as_ref().map_or(0, bytes::Bytes::len);
         html! {
             (tabs(&record.topic, "Messages"))
@@ -376,9 +415,9 @@ impl Page for Message {
                 (timestamp::show(record.timestamp.0))
             }
             h2 { "Key (" (counted(size(&record.key), "byte")) ")" }
-            (content(record.key.as_deref()))
+            (part(record.key.as_deref(), decoded.key.as_ref()))
             h2 { "Value (" (counted(size(&record.value), "byte")) ")" }
-            (content(record.value.as_deref()))
+            (part(record.value.as_deref(), decoded.value.as_ref()))
             p { a href={ (record.offset) "/value" } download { "Download the value" } }
             h2 { "Headers" }
             @for header in &record.headers {

@@ -15,6 +15,7 @@ pub mod mirrors;
 pub mod overview;
 pub mod quorum;
 pub mod reassignments;
+pub mod schemas;
 pub mod topic;
 pub mod topics;
 pub mod transactions;

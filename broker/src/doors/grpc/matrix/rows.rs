@@ -2,6 +2,7 @@
 
 #![allow(clippy::too_many_lines, reason = "its functions are tables")]
 
+mod schemas;
 mod share;
 
 use std::collections::BTreeMap;
@@ -95,6 +96,7 @@ pub fn rows() -> BTreeMap<&'static str, Row> {
     all.extend(admin_rows());
     all.extend(cluster_rows());
     all.extend(group_rows());
+    all.extend(schemas::rows());
     all.extend(share::rows());
     all.extend(transaction_rows());
     all.extend(access_rows());

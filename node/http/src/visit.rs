@@ -1,0 +1,209 @@
+//! A request for a page of the console, or for a change that one of its forms makes.
+
+use http::header::{CONTENT_DISPOSITION, HeaderValue};
+use http::{Method, StatusCode};
+use ottla_client::Client;
+use ottla_model::ErrorCode;
+use ottla_views::timeseries::Scope;
+
+use crate::answer::{Answer, Failure, Page};
+use crate::console::Console;
+use crate::node::state;
+use crate::pages::layout::segment;
+use crate::pages::{
+    access, brokers, charts, groups, messages, mirrors, overview, reassignments, topic, topics,
+    transactions,
+};
+use crate::request::{Fields, Request};
+use crate::visitor::Visitor;
+
+type Outcome = Result<Answer, Failure>;
+
+pub struct Visit<'a> {
+    pub console: &'a Console,
+    pub client: &'a Client,
+    pub visitor: &'a Visitor,
+    pub request: &'a Request,
+    /// The parameters of the route.
+    pub path: Fields,
+}
+
+fn topic_path(name: &str) -> String {
+    format!("/topics/{}", segment(name))
+}
+
+impl Visit<'_> {
+    /// What the page is about.
+    pub fn name(&self) -> &str {
+        self.path.get("name").unwrap_or_default()
+    }
+
+    pub fn number<T: std::str::FromStr>(&self, parameter: &str) -> Result<T, Failure> {
+        let text = self.path.get(parameter).unwrap_or_default();
+        text.parse()
+            .map_err(|_| Failure::invalid(format!("'{text}' is no number")))
+    }
+
+    pub fn query(&self) -> Fields {
+        self.request.query.clone()
+    }
+
+    pub fn form(&self) -> &Fields {
+        &self.request.form
+    }
+
+    pub fn page(&self, page: &impl Page) -> Outcome {
+        Ok(Answer::page(page, self.request.wants_json))
+    }
+
+    /// A program gets the result of a change, and a browser is led to the page that shows it.
+    fn changed(&self, shown_at: &str) -> Outcome {
+        Ok(if self.request.wants_json {
+            state(Ok(()))
+        } else {
+            Answer::see(shown_at)
+        })
+    }
+
+    pub async fn charts(&self, scope: Scope) -> Outcome {
+        let charts = charts::load(self.console, self.client, scope, &self.request.query).await?;
+        charts.check_group(self.client).await?;
+        self.page(&charts)
+    }
+
+    pub async fn with_charts(&self, scope: Scope) -> Outcome {
+        let Visit {
+            console,
+            client,
+            request,
+            ..
+        } = *self;
+        let charts = charts::within(console, client, scope.clone(), request);
+        match &scope {
+            Scope::Cluster => match tokio::join!(overview::load(console, client), charts) {
+                (Err(error), _)
+                    if !request.wants_json
+                        && error.code() == Some(ErrorCode::ClusterAuthorizationFailed) =>
+                {
+                    self.page(&overview::Hidden)
+                }
+                (page, charts) => self.page(&page?.with(charts?)),
+            },
+            Scope::Broker(id) => {
+                let (page, charts) = tokio::join!(brokers::describe(client, *id), charts);
+                self.page(&page?.with(charts?))
+            }
+            Scope::Topic(name) => {
+                let (page, charts) = tokio::join!(topic::describe(client, name), charts);
+                self.page(&page?.with(charts?))
+            }
+            Scope::Group(name) => {
+                let (page, charts) = tokio::join!(groups::describe(console, client, name), charts);
+                self.page(&page?.with(charts?))
+            }
+        }
+    }
+
+    pub async fn message(&self) -> Result<messages::Message, Failure> {
+        messages::one(
+            self.client,
+            self.name(),
+            self.number("partition")?,
+            self.number("offset")?,
+        )
+        .await
+    }
+
+    pub async fn download(&self) -> Outcome {
+        let record = self.message().await?.record;
+        let file = format!(
+            "attachment; filename=\"{}-{}-{}\"",
+            self.name(),
+            record.partition,
+            record.offset
+        );
+        let answer = Answer::new(
+            StatusCode::OK,
+            "application/octet-stream",
+            record.value.unwrap_or_default(),
+        );
+        // Names of topics are plain.
+        Ok(match HeaderValue::from_str(&file) {
+            Ok(file) => answer.with(CONTENT_DISPOSITION, file),
+            Err(_) => answer,
+        })
+    }
+
+    pub async fn access(&self) -> Outcome {
+        let part = self.request.rest();
+        if self.request.method != Method::POST {
+            return access::show(self.client, self.visitor, &part, self.request).await;
+        }
+        match access::change(self.client, &part, self.request).await? {
+            access::Outcome::Made(shown_at) => self.changed(shown_at),
+            access::Outcome::Refused(answer) => Ok(answer),
+        }
+    }
+
+    pub async fn create_topic(&self) -> Outcome {
+        self.changed(&topic_path(
+            &topics::create(self.client, self.form()).await?,
+        ))
+    }
+
+    pub async fn alter_topic(&self) -> Outcome {
+        topic::alter(self.client, self.name(), self.form()).await?;
+        self.changed(&topic_path(self.name()))
+    }
+
+    pub async fn grow_topic(&self) -> Outcome {
+        topic::grow(self.client, self.name(), self.form()).await?;
+        self.changed(&topic_path(self.name()))
+    }
+
+    /// Records are only deleted by somebody who typed the topic's name.
+    pub async fn delete_topic(&self) -> Outcome {
+        let name = self.name();
+        if self.form().get("name") != Some(name) {
+            return Err(Failure::invalid(format!(
+                "nothing was deleted; to delete the topic, type its name, {name}"
+            )));
+        }
+        self.client.admin().delete_topic(name).await?;
+        self.changed("/topics")
+    }
+
+    pub async fn produce(&self) -> Outcome {
+        let produced = messages::produce(self.client, self.name(), self.form()).await?;
+        let at = format!(
+            "{}/messages/{}/{}",
+            topic_path(self.name()),
+            produced.partition,
+            produced.offset
+        );
+        Ok(if self.request.wants_json {
+            Answer::json(StatusCode::OK, &produced)
+        } else {
+            Answer::see(&at)
+        })
+    }
+
+    pub async fn delete_group(&self) -> Outcome {
+        self.client.groups().delete(self.name()).await?;
+        self.changed("/groups")
+    }
+
+    pub async fn abort_transaction(&self) -> Outcome {
+        transactions::abort(self.client, self.name(), self.form()).await?;
+        self.changed(&transactions::path(self.name()))
+    }
+
+    pub async fn pause_mirror(&self, is_paused: bool) -> Outcome {
+        self.changed(&mirrors::set_paused(self.client, self.name(), self.form(), is_paused).await?)
+    }
+
+    pub async fn cancel_reassignment(&self) -> Outcome {
+        reassignments::cancel(self.client, self.form()).await?;
+        self.changed("/reassignments")
+    }
+}
