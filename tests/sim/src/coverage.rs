@@ -4,7 +4,7 @@ use crate::faults::Fault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 69] = [
+const RARE_PATHS: [&str; 74] = [
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",
@@ -43,6 +43,11 @@ const RARE_PATHS: [&str; 69] = [
     "share: redelivered under another leader",
     "share: dead letter read",
     "share: received over gRPC",
+    "schemas: deleted",
+    "schemas: record accepted",
+    "schemas: record refused",
+    "schemas: mirrored",
+    "schemas: restored",
     "acknowledgement: INVALID_RECORD_STATE",
     "acknowledgement: COORDINATOR_NOT_AVAILABLE",
     "log: cannot write dead letters",

@@ -15,7 +15,7 @@ use crate::clients::admin::{self, REPLICAS};
 use crate::clients::commits::Committer;
 use crate::clients::read::{self, Cursor};
 use crate::clients::tiering;
-use crate::clients::{Client, metadata, mirror, produce, share};
+use crate::clients::{Client, metadata, mirror, produce, schemas, share};
 use crate::faults;
 use crate::plan::{DATA_DIR, LOG_DIRS, Workload};
 use crate::run::Run;
@@ -58,6 +58,7 @@ pub async fn check(run: &Rc<Run>) {
     }
     until("I10", async || have_transactions_ended(&mut client).await).await;
     share::finish(&mut client).await;
+    schemas::finish(&client).await;
     if run.plan.has(Workload::Mirror) {
         mirror::finish(&mut client).await;
     }

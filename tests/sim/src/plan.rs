@@ -52,10 +52,12 @@ pub enum Workload {
     Tiering,
     /// All topics are tiered. At the end all disks are lost, and the cluster is restored.
     Restore,
+    /// Clients of the schema registry, and a topic that validates.
+    Schemas,
 }
 
 /// With the share of the seeds that have it, in percent.
-pub const WORKLOADS: [(Workload, u32); 20] = [
+pub const WORKLOADS: [(Workload, u32); 21] = [
     (Workload::IdempotentProducer, 70),
     (Workload::TransactionalProducer, 70),
     (Workload::UncommittedReader, 50),
@@ -76,6 +78,7 @@ pub const WORKLOADS: [(Workload, u32); 20] = [
     (Workload::Tiering, 25),
     (Workload::Restore, 90),
     (Workload::ShareGroup, 35),
+    (Workload::Schemas, 25),
 ];
 
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use tracing_subscriber::filter::Targets;
 use crate::check::{Commits, Copies, Leaders, Records, Shares, TopicKind, Topics};
 use crate::clients::{
     Burst, Client, admin, commits, drills, grpc, members, metadata, mirror, produce, read, restore,
-    share, tiering, transactions,
+    schemas, share, tiering, transactions,
 };
 use crate::plan::{Plan, Workload};
 use crate::world::machine::Machine;
@@ -37,6 +37,7 @@ pub struct Run {
     pub leaders: RefCell<Leaders>,
     pub copies: RefCell<Copies>,
     pub shares: RefCell<Shares>,
+    pub schemas: RefCell<schemas::Schemas>,
     pub burst: Burst,
 }
 
@@ -79,6 +80,7 @@ pub fn simulate(seed: u64, log: Option<Targets>) -> Outcome {
             leaders: RefCell::default(),
             copies: RefCell::default(),
             shares: RefCell::default(),
+            schemas: RefCell::default(),
             burst: Burst::default(),
         })));
         // A panic is noted as a violation.
@@ -121,7 +123,7 @@ async fn scenario(run: Rc<Run>) {
 fn copies(workload: Workload) -> usize {
     use Workload::*;
     match workload {
-        ClassicGroup | ConsumerGroup | StreamsGroup => dice::range(2..=3),
+        ClassicGroup | ConsumerGroup | StreamsGroup | Schemas => dice::range(2..=3),
         IdempotentProducer | TransactionalProducer | CommittedReader | Commits => {
             dice::range(1..=3)
         }
@@ -151,6 +153,7 @@ fn start(workload: Workload, number: usize, client: Client) -> LocalBoxFuture<'s
         Workload::Tiering => tiering::run(client).boxed_local(),
         Workload::Restore => restore::copy_bucket(client).boxed_local(),
         Workload::ShareGroup => share::run(client, number).boxed_local(),
+        Workload::Schemas => schemas::run(client).boxed_local(),
         Workload::Upgrade => grpc::upgrade(client).boxed_local(),
     }
 }

@@ -22,10 +22,11 @@ use ottla_kafka::messages::topics::{
 };
 use ottla_kafka::{Id, Message, Text};
 use ottla_model::ErrorCode as E;
+use ottla_model::name::SCHEMAS_TOPIC;
 
 use super::{Client, back_off, metadata};
 use crate::check::TopicKind;
-use crate::plan::{DATA_DIR, INTERNAL_PORT, LOG_DIRS};
+use crate::plan::{DATA_DIR, INTERNAL_PORT, LOG_DIRS, Workload};
 use crate::world::socket::address;
 use crate::world::{dice, sleep_ms, trace};
 
@@ -227,6 +228,13 @@ pub async fn shorten_internal_segments(mut client: Client) {
     ];
     let configs = configs.map(|(name, value)| (name, value.to_string()));
     let mut left = INTERNAL_TOPICS.to_vec();
+    left.extend(
+        client
+            .run
+            .plan
+            .has(Workload::Schemas)
+            .then_some(SCHEMAS_TOPIC),
+    );
     while !left.is_empty() && client.rest(2_000).await {
         left.rotate_left(1);
         if alter(

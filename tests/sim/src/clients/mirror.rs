@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 
 use super::commits::Committer;
 use super::read::{self, Cursor};
-use super::{Client, admin, produce};
+use super::{Client, admin, produce, schemas};
 use crate::check::{Copy, Partition, TopicKind};
 use crate::faults::lose_power_during;
 use crate::heal::{self, Check, holds, until};
@@ -64,7 +64,11 @@ fn settings(client: &Client) -> BTreeMap<String, String> {
     let settings = [
         ("bootstrap.servers", &*brokers.join(",")),
         ("replication.factor", "3"),
-        ("topics.exclude", "__.*,dlq[.].*"),
+        (
+            "topics.exclude",
+            &format!("__.*,dlq[.].*,{}", schemas::VALIDATED),
+        ),
+        ("sync.schemas.interval.ms", dice::pick(&["1000", "10000"])),
         (
             "mirror.metadata.refresh.interval.ms",
             dice::pick(&["500", "3000"]),
@@ -338,6 +342,11 @@ pub async fn finish(source: &mut Client) {
             ),
         )
         .await;
+    }
+    if schemas::were_used(client) && copies.values().any(|it| !it.may_have_aborted) {
+        schemas::check_versions(client, u64::MAX).await;
+        schemas::check_new_id(client).await;
+        trace::count("schemas: mirrored");
     }
     for (partition, copy) in copies {
         until("I13", async || has_records(client, partition).await).await;

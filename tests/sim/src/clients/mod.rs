@@ -13,6 +13,7 @@ pub mod mirror;
 pub mod produce;
 pub mod read;
 pub mod restore;
+pub mod schemas;
 pub mod share;
 pub mod tiering;
 pub mod transactions;

@@ -10,7 +10,7 @@ use ottla_proto::v1::operations_service_client::OperationsServiceClient;
 use tokio::time::timeout;
 
 use super::commits::Committer;
-use super::{Client, metadata, read};
+use super::{Client, metadata, read, schemas};
 use crate::check::Partition;
 use crate::faults;
 use crate::heal::{self, REQUEST_TIMEOUT_MS};
@@ -121,6 +121,18 @@ pub async fn check(mut client: Client) {
             source == state.copy,
             "the source's objects have changed"
         );
+    }
+    if schemas::were_used(&client) {
+        schemas::check_versions(&client, point_ms).await;
+        // Without a copy, the point knows nothing of the ids that were given out later.
+        if restored
+            .notes
+            .iter()
+            .any(|it| it.contains("schema registry"))
+        {
+            schemas::check_new_id(&client).await;
+            trace::count("schemas: restored");
+        }
     }
     audit(&mut client, &ends, point_ms).await;
     for partition in ends.into_keys() {
