@@ -13,7 +13,7 @@ from clients.logins import log_in_as_admin
 from clients.relay import Relay
 from harness import fail, wait_for
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.alone, pytest.mark.long]
 
 GAP_MAX = 2
 # From the first fetch response to the first record. It includes the client's warm-up, and is well below
@@ -96,7 +96,6 @@ def test_tours(cluster):
     scenarios.tours(cluster)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("scenario", "client", "protocol"), scenarios.groups_and_failures())
 def test_groups_and_failures(cluster, scenario, client, protocol):
     scenario(cluster, client, scenarios.install(client), *protocol)

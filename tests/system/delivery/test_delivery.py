@@ -11,6 +11,7 @@ import time
 from collections import Counter
 from pathlib import Path
 
+import pytest
 from harness import ROOT, TARGET, Writer, wait_for
 from harness.java import compile_client, kafka_classpath
 
@@ -100,6 +101,7 @@ def kill_at_random(cluster, copiers, seed, until):
     return killed
 
 
+@pytest.mark.long
 def test_delivery(start_cluster, seed):
     commands = {name: install() for name, install in CLIENTS.items()}
     # The strategy and the command of each group.
