@@ -1,0 +1,70 @@
+// Produces Avro records with a schema id for a while, and prints how many were acknowledged per second.
+package main
+
+import (
+	"context"
+	"encoding/binary"
+	"flag"
+	"fmt"
+	"log"
+	"math/rand"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// A record of the schema in run.py: a number, and lines of a text and a count. It has about 25 bytes for each line.
+func record(id, lines int) []byte {
+	value := binary.BigEndian.AppendUint32([]byte{0}, uint32(id))
+	value = binary.AppendVarint(value, rand.Int63n(1<<30))
+	value = binary.AppendVarint(value, int64(lines))
+	for range lines {
+		text := fmt.Sprintf("article-number-%08d", rand.Intn(1e8))
+		value = append(binary.AppendVarint(value, int64(len(text))), text...)
+		value = binary.AppendVarint(value, rand.Int63n(50))
+	}
+	return append(value, 0)
+}
+
+func main() {
+	bootstrap, topic := flag.String("bootstrap", "", ""), flag.String("topic", "", "")
+	id, lines := flag.Int("id", 1, ""), flag.Int("lines", 4, "")
+	isCompressed, length := flag.Bool("zstd", false, ""), flag.Duration("for", time.Second, "")
+	flag.Parse()
+	codec := kgo.NoCompression()
+	if *isCompressed {
+		codec = kgo.ZstdCompression()
+	}
+	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(*bootstrap, ",")...), kgo.DefaultProduceTopic(*topic),
+		kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(128<<10), kgo.MaxBufferedRecords(1<<20),
+		kgo.MaxBufferedBytes(8<<20), kgo.ProducerLinger(5*time.Millisecond))
+	if err != nil {
+		log.Fatal(err)
+	}
+	values, ctx := make([][]byte, 1<<13), context.Background()
+	for at := range values {
+		values[at] = record(*id, *lines)
+	}
+	if err := client.ProduceSync(ctx, &kgo.Record{Value: values[0]}).FirstErr(); err != nil {
+		log.Fatal(err)
+	}
+	var done atomic.Int64
+	count := func(_ *kgo.Record, err error) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		done.Add(1)
+	}
+	began := time.Now()
+	for time.Since(began) < *length {
+		for _, value := range values {
+			client.Produce(ctx, &kgo.Record{Value: value}, count)
+		}
+	}
+	if err := client.Flush(ctx); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(done.Load(), time.Since(began).Seconds())
+}
