@@ -112,10 +112,11 @@ def test_verdicts_and_printing_are_those_of_java(cluster, seed):
                for number, (_, writer) in enumerate(pairs)]
     for first in range(0, PAIRS, 500):
         assert registry.call("POST", "/v1/import", {"versions": writers[first:first + 500]})["refused"] == 0
+    imported = {writer for _, writer in pairs}
     for number, ((reader, writer), (verdict, printed)) in enumerate(zip(pairs, judged, strict=True)):
         ours = registry.call("POST", f"/compatibility/subjects/s{number}/versions/1?verbose=true", {"schema": reader})
         assert ours["is_compatible"] == (verdict == "true"), f"{reader}\n{writer}\n{ours}"
         if number < PRINTED:
             stored = registry.call("POST", f"/subjects/p{number}/versions", {"schema": reader})["schema"]
             # An equal schema that was imported keeps its text.
-            assert stored == printed or reader == stored == writer
+            assert stored == printed or stored == reader in imported

@@ -148,11 +148,11 @@ def test_a_mirror_copies_schemas_up_to_its_promotion(start_cluster):
     there.register("late", numbered(1))
     there.register("both", numbered(2))
     here.register("both", numbered(3))
-    refused = target.attempt("mirror", "promote", "old")
+    refused = target.attempt("mirror", "promote", "old", "--all")
     assert refused.returncode == 1 and "both version 1" in refused.stderr, refused
     for query in "", "?permanent=true":
         here.call("DELETE", f"/subjects/both{query}")
-    target.run("mirror", "promote", "old")
+    target.run("mirror", "promote", "old", "--all")
     assert everything(here) == everything(there)
     assert json.loads(target.run("consume", "t", "--decode", "--offset", "0:end")) == json.loads(order)
     assert "schema id" in target.attempt("produce", "t", input="plain\n").stderr
