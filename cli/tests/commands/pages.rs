@@ -3,7 +3,6 @@
 
 #![allow(clippy::too_many_lines, reason = "its rows are a table")]
 
-use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
@@ -33,8 +32,6 @@ enum Stranger {
 }
 
 struct Row {
-    /// The pattern in the router; empty if another row has it.
-    pattern: &'static str,
     path: &'static str,
     /// What is sent; `None` for a page that is read.
     form: Option<&'static str>,
@@ -45,14 +42,8 @@ struct Row {
     absent: Option<u16>,
 }
 
-const fn read(
-    pattern: &'static str,
-    path: &'static str,
-    stranger: Stranger,
-    rights: &'static [&'static str],
-) -> Row {
+const fn read(path: &'static str, stranger: Stranger, rights: &'static [&'static str]) -> Row {
     Row {
-        pattern,
         path,
         form: None,
         stranger,
@@ -61,14 +52,8 @@ const fn read(
     }
 }
 
-const fn change(
-    pattern: &'static str,
-    path: &'static str,
-    form: &'static str,
-    rights: &'static [&'static str],
-) -> Row {
+const fn change(path: &'static str, form: &'static str, rights: &'static [&'static str]) -> Row {
     Row {
-        pattern,
         path,
         form: Some(form),
         stranger: Stranger::Refused,
@@ -79,6 +64,7 @@ const fn change(
 
 const SEE_TOPIC: &str = "--operation describe --topic hidden";
 const READ_TOPIC: &str = "--operation read --topic hidden";
+const READ_SUBJECT: &str = "--operation read --subject hidden";
 const SEE_QUEUE: &str = "--operation describe --group secret-queue";
 const SEE_GROUP: &str = "--operation describe --group secret";
 const SEE_TRANSACTION: &str = "--operation describe --transactional-id secret";
@@ -93,240 +79,160 @@ const QUOTA: &str = "user=new&key=request_percentage&limit=50";
 fn rows() -> Vec<Row> {
     use Stranger::{Public, Refused, SeesNothing, Served};
     vec![
-        read(r#"["livez"]"#, "/livez", Public, &[]),
-        read(r#"["startedz"]"#, "/startedz", Public, &[]),
-        read(r#"["readyz"]"#, "/readyz", Public, &[]),
+        read("/livez", Public, &[]),
+        read("/startedz", Public, &[]),
+        read("/readyz", Public, &[]),
+        read("/assets/console.css", Public, &[]),
+        read("/assets/console.js", Public, &[]),
+        read("/login", Public, &[]),
+        read("/metrics", Refused, &[SEE_CLUSTER]),
+        read("/metrics/kafka", Refused, &[SEE_CLUSTER]),
+        read("/log", Refused, &[SEE_CLUSTER]),
+        change("/log", "filter=warn", &["--operation alter --cluster"]),
+        read("/", Refused, &[SEE_CLUSTER]),
+        read("/topics", SeesNothing, &[SEE_TOPIC]),
+        read("/topics/hidden", Refused, &[SEE_TOPIC]),
+        read("/topics/hidden/messages", Refused, &[READ_TOPIC]),
+        read("/topics/hidden/messages/0/0", Refused, &[READ_TOPIC]),
+        read("/topics/hidden/messages/0/0/value", Refused, &[READ_TOPIC]),
+        read("/groups", SeesNothing, &[SEE_GROUP]),
+        read("/groups/secret", Refused, &[SEE_GROUP, SEE_TOPIC]),
         read(
-            r#"["assets", "console.css"]"#,
-            "/assets/console.css",
-            Public,
-            &[],
-        ),
-        read(
-            r#"["assets", "console.js"]"#,
-            "/assets/console.js",
-            Public,
-            &[],
-        ),
-        read(r#"["login"]"#, "/login", Public, &[]),
-        read(r#"["metrics"]"#, "/metrics", Refused, &[SEE_CLUSTER]),
-        read(
-            r#"["metrics", "kafka"]"#,
-            "/metrics/kafka",
-            Refused,
-            &[SEE_CLUSTER],
-        ),
-        read(r#"["log"]"#, "/log", Refused, &[SEE_CLUSTER]),
-        change("", "/log", "filter=warn", &["--operation alter --cluster"]),
-        read("[]", "/", Refused, &[SEE_CLUSTER]),
-        read(r#"["topics"]"#, "/topics", SeesNothing, &[SEE_TOPIC]),
-        read(
-            r#"["topics", name]"#,
-            "/topics/hidden",
-            Refused,
-            &[SEE_TOPIC],
-        ),
-        read(
-            r#"["topics", name, "messages"]"#,
-            "/topics/hidden/messages",
-            Refused,
-            &[READ_TOPIC],
-        ),
-        read(
-            r#"["topics", name, "messages", partition, offset]"#,
-            "/topics/hidden/messages/0/0",
-            Refused,
-            &[READ_TOPIC],
-        ),
-        read(
-            r#"["topics", name, "messages", partition, offset, "value"]"#,
-            "/topics/hidden/messages/0/0/value",
-            Refused,
-            &[READ_TOPIC],
-        ),
-        read(r#"["groups"]"#, "/groups", SeesNothing, &[SEE_GROUP]),
-        read(
-            r#"["groups", name]"#,
-            "/groups/secret",
-            Refused,
-            &[SEE_GROUP, SEE_TOPIC],
-        ),
-        read(
-            r#"["groups", name, "reset"]"#,
             "/groups/secret/reset?to=start",
             Refused,
             &[SEE_GROUP, SEE_TOPIC],
         ),
-        read("", "/groups/secret-queue", Refused, &[SEE_QUEUE, SEE_TOPIC]),
-        read(r#"["clients"]"#, "/clients", SeesNothing, &[SEE_CLUSTER]),
-        read(r#"["brokers"]"#, "/brokers", Served, &[]),
-        read(
-            r#"["brokers", id]"#,
-            "/brokers/1",
-            SeesNothing,
-            &[SEE_CLUSTER],
-        ),
-        read(r#"["history"]"#, "/history", Refused, &[SEE_CLUSTER]),
-        read(r#"["leaders"]"#, "/leaders", SeesNothing, &[SEE_TOPIC]),
-        read(r#"["quorum"]"#, "/quorum", Refused, &[SEE_CLUSTER]),
-        read("", "/charts", SeesNothing, &[SEE_TOPIC]),
-        read("", "/brokers/1/charts", SeesNothing, &[SEE_TOPIC]),
-        read("", "/topics/hidden/charts", Refused, &[SEE_TOPIC]),
-        read("", "/groups/secret/charts", Refused, &[SEE_GROUP]),
-        read(
-            r#"["reassignments"]"#,
-            "/reassignments",
-            Refused,
-            &[SEE_CLUSTER],
-        ),
+        read("/groups/secret-queue", Refused, &[SEE_QUEUE, SEE_TOPIC]),
+        read("/clients", SeesNothing, &[SEE_CLUSTER]),
+        read("/brokers", Served, &[]),
+        read("/brokers/1", SeesNothing, &[SEE_CLUSTER]),
+        read("/registry", SeesNothing, &[READ_SUBJECT]),
+        read("/registry/hidden", Refused, &[READ_SUBJECT]),
+        read("/drills", Refused, &[SEE_CLUSTER]),
+        Row {
+            absent: Some(404),
+            ..read("/drills/other", Refused, &[SEE_CLUSTER])
+        },
+        read("/history", Refused, &[SEE_CLUSTER]),
+        read("/leaders", SeesNothing, &[SEE_TOPIC]),
+        read("/quorum", Refused, &[SEE_CLUSTER]),
+        read("/charts", SeesNothing, &[SEE_TOPIC]),
+        read("/brokers/1/charts", SeesNothing, &[SEE_TOPIC]),
+        read("/topics/hidden/charts", Refused, &[SEE_TOPIC]),
+        read("/groups/secret/charts", Refused, &[SEE_GROUP]),
+        read("/reassignments", Refused, &[SEE_CLUSTER]),
         Row {
             absent: Some(409),
             ..change(
-                r#"["reassignments", "cancel"]"#,
                 "/reassignments/cancel",
                 "topic=hidden&partition=0",
                 &["--operation alter --cluster"],
             )
         },
-        read(r#"["mirrors"]"#, "/mirrors", Refused, &[SEE_CLUSTER]),
+        read("/mirrors", Refused, &[SEE_CLUSTER]),
         Row {
             absent: Some(404),
-            ..read(
-                r#"["mirrors", name]"#,
-                "/mirrors/old",
-                Refused,
-                &[SEE_CLUSTER],
-            )
+            ..read("/mirrors/old", Refused, &[SEE_CLUSTER])
+        },
+        Row {
+            absent: Some(404),
+            ..change("/mirrors/old/pause", "", &[CHANGE_ACCESS])
+        },
+        Row {
+            absent: Some(404),
+            ..change("/mirrors/old/resume", "", &[CHANGE_ACCESS])
+        },
+        read("/transactions", SeesNothing, &[SEE_TRANSACTION]),
+        Row {
+            absent: Some(404),
+            ..read("/transactions/secret", Refused, &[SEE_TRANSACTION])
         },
         Row {
             absent: Some(404),
             ..change(
-                r#"["mirrors", name, "pause"]"#,
-                "/mirrors/old/pause",
-                "",
-                &[CHANGE_ACCESS],
-            )
-        },
-        Row {
-            absent: Some(404),
-            ..change(
-                r#"["mirrors", name, "resume"]"#,
-                "/mirrors/old/resume",
-                "",
-                &[CHANGE_ACCESS],
-            )
-        },
-        read(
-            r#"["transactions"]"#,
-            "/transactions",
-            SeesNothing,
-            &[SEE_TRANSACTION],
-        ),
-        Row {
-            absent: Some(404),
-            ..read(
-                r#"["transactions", id]"#,
-                "/transactions/secret",
-                Refused,
-                &[SEE_TRANSACTION],
-            )
-        },
-        Row {
-            absent: Some(404),
-            ..change(
-                r#"["transactions", id, "abort"]"#,
                 "/transactions/secret/abort",
                 "number=1",
                 &["--operation write --transactional-id secret"],
             )
         },
         change(
-            "",
             "/topics",
             "name=hidden2",
             &["--operation create --topic hidden2"],
         ),
         change(
-            r#"["topics", name, "settings"]"#,
             "/topics/hidden/settings",
             "setting=retention.ms&value=1h",
             &["--operation alter-configs --topic hidden"],
         ),
         change(
-            r#"["topics", name, "partitions"]"#,
             "/topics/hidden/partitions",
             "partitions=2",
             &["--operation alter --topic hidden"],
         ),
         change(
-            "",
             "/topics/hidden/messages",
             "value=v&partition=0",
             &["--operation write --topic hidden"],
         ),
         change(
-            "",
             "/groups/secret/reset",
             "to=start",
             &["--operation read --group secret", READ_TOPIC],
         ),
         change(
-            "",
             "/groups/secret-queue/reset",
             "to=start",
             &["--operation read --group secret-queue", READ_TOPIC],
         ),
         change(
-            r#"["groups", name, "delete"]"#,
             "/groups/secret/delete",
             "",
             &["--operation delete --group secret"],
         ),
         change(
-            r#"["topics", name, "delete"]"#,
             "/topics/hidden/delete",
             "name=hidden",
             &["--operation delete --topic hidden"],
         ),
+        read("/access", Refused, &[SEE_CLUSTER]),
         read(
-            r#"["access", ref part @ ..]"#,
-            "/access",
-            Refused,
-            &[SEE_CLUSTER],
-        ),
-        read(
-            "",
             "/access/explain?operation=read&resource=topic&name=hidden",
             Refused,
             &[SEE_CLUSTER],
         ),
-        read("", "/access/users", Refused, &[SEE_CLUSTER]),
-        read("", "/access/quotas", Refused, &[SEE_QUOTAS]),
-        change("", "/access", RULE, &[CHANGE_ACCESS]),
-        change("", "/access/remove", RULE, &[CHANGE_ACCESS]),
-        change("", "/access/users", "user=new&password=x", &[CHANGE_ACCESS]),
-        read("", "/access/users/remove?user=new", Refused, &[SEE_CLUSTER]),
-        change("", "/access/users/remove", "user=new", &[CHANGE_ACCESS]),
-        change("", "/access/quotas", QUOTA, &[CHANGE_QUOTAS]),
-        change("", "/access/quotas/remove", QUOTA, &[CHANGE_QUOTAS]),
+        read("/access/users", Refused, &[SEE_CLUSTER]),
+        read("/access/quotas", Refused, &[SEE_QUOTAS]),
+        change("/access", RULE, &[CHANGE_ACCESS]),
+        change("/access/remove", RULE, &[CHANGE_ACCESS]),
+        change("/access/users", "user=new&password=x", &[CHANGE_ACCESS]),
+        read("/access/users/remove?user=new", Refused, &[SEE_CLUSTER]),
+        change("/access/users/remove", "user=new", &[CHANGE_ACCESS]),
+        change("/access/quotas", QUOTA, &[CHANGE_QUOTAS]),
+        change("/access/quotas/remove", QUOTA, &[CHANGE_QUOTAS]),
         Row {
             form: Some(""),
-            ..read(r#"["logout"]"#, "/logout", Public, &[])
+            ..read("/logout", Public, &[])
         },
     ]
 }
 
-/// What the router has: the patterns of its arms.
-fn routed() -> BTreeSet<&'static str> {
-    let arms = ROUTER
-        .lines()
-        .map(str::trim)
-        .filter(|line| line.starts_with('['));
-    let arms = arms.filter_map(|line| {
-        let (pattern, rest) = line.split_at(line.find(']')? + 1);
-        (rest.starts_with(" =>") || rest.starts_with(" if ")).then_some(pattern)
-    });
-    arms.collect()
+/// The paths of the router, such as `/topics/{name}`.
+fn routed() -> impl Iterator<Item = &'static str> {
+    let lines = ROUTER.lines().map(str::trim);
+    let routes = lines.filter(|it| it.starts_with("GET ") || it.starts_with("POST "));
+    let heads = routes.filter_map(|it| it.split(" => ").next());
+    heads.flat_map(|it| it.split('"').skip(1).step_by(2))
+}
+
+fn is_route_of(pattern: &str, row: &Row) -> bool {
+    let mut segments = row.path.split('?').next().unwrap_or_default().split('/');
+    let fits = |wanted: &str| {
+        segments
+            .next()
+            .is_some_and(|it| it == wanted || wanted.starts_with('{'))
+    };
+    pattern.split('/').all(fits) && segments.next().is_none()
 }
 
 /// A visitor's way to the node: with a certificate, or without one.
@@ -377,12 +283,13 @@ fn ask(
 #[test]
 fn every_page_of_a_closed_node_asks_who_looks() {
     let rows = rows();
-    let listed: BTreeSet<_> = rows
-        .iter()
-        .map(|row| row.pattern)
-        .filter(|it| !it.is_empty())
-        .collect();
-    assert_eq!(routed(), listed, "each page needs a row");
+    assert!(routed().count() > 40);
+    for pattern in routed() {
+        assert!(
+            rows.iter().any(|it| is_route_of(pattern, it)),
+            "{pattern} needs a row"
+        );
+    }
 
     let directory = tempfile::tempdir().unwrap();
     let home = directory.path();
@@ -396,6 +303,10 @@ fn every_page_of_a_closed_node_asks_who_looks() {
     }
     cluster.ok(&format!("topic create hidden {admin}"), "");
     cluster.ok(&format!("produce hidden {admin}"), "hello\n");
+    cluster.ok(
+        &format!("schema register hidden - --type json {admin}"),
+        "{}",
+    );
     for group in ["--group secret", "--share-group secret-queue"] {
         cluster.ok(
             &format!("consume hidden {group} --from-beginning -n 1 {admin}"),

@@ -29,7 +29,8 @@ pub(crate) fn alter(
             let error = ApiError::new(ErrorCode::InvalidRequest, message);
             error.in_field(format!("changes[{index}]"))
         };
-        if matches!(&change, AccessChange::AddRule(it) if it.pattern.resource == ResourceKind::Subject)
+        if let AccessChange::AddRule(it) = &change
+            && it.pattern.resource == ResourceKind::Subject
         {
             check_nodes(draft.image(), LEVEL_0_3, "ACLs on subjects")?;
         }

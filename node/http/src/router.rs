@@ -58,7 +58,11 @@ enum Handler {
 
 macro_rules! routes {
     ($($($method:ident)|+ $($path:literal)|+ => $kind:ident |$call:ident| $outcome:expr;)*) => {
-        &[$((&[$(MethodFilter::$method),+], &[$($path),+], Handler::$kind(|$call| Box::pin(async move { $outcome }))),)*]
+        &[$((
+            &[$(MethodFilter::$method),+],
+            &[$($path),+],
+            Handler::$kind(|$call| Box::pin(async move { $outcome })),
+        ),)*]
     };
 }
 

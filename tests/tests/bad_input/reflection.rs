@@ -52,6 +52,7 @@ async fn clients_are_told_of_their_own_services_and_of_no_others() {
         "ottla.v1.LogService",
         "ottla.v1.MirrorService",
         "ottla.v1.OperationsService",
+        "ottla.v1.SchemaService",
         "ottla.v1.ShareService",
         "ottla.v1.TransactionService",
     ];

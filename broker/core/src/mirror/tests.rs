@@ -286,7 +286,7 @@ fn the_effective_settings_follow_and_those_of_replicas_do_not() {
         setting("retention.ms", "-1", false),
         setting("cleanup.policy", "delete", false),
         setting("min.insync.replicas", "1", true),
-        setting("confluent.value.schema.validation", "true", true),
+        setting("confluent.tier.enable", "true", true),
     ];
     let own = Overrides::from([("cleanup.policy", "compact")]);
     let followed = follow_settings(&source, &own, &Overrides::new());

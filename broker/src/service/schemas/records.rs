@@ -39,7 +39,7 @@ async fn verdict(
     }
 }
 
-/// Refuses a batch whose records violate the topic's schema validation. `ids` are those that it has.
+/// Refuses a batch whose records violate the topic's schema validation. It has these `ids`.
 pub async fn check_batch(
     broker: &Broker,
     caller: &Caller,
