@@ -24,6 +24,24 @@ impl Json {
         serde_json::from_slice(text).map_err(|error| format!("invalid JSON: {error}"))
     }
 
+    /// Like [`Json::parse`], but a number that 64 bits would round becomes a string of its digits.
+    pub fn parse_exactly(text: &[u8]) -> Result<Json, String> {
+        let parsed = Json::parse(text)?;
+        let (mut quoted, mut copied, mut start) = (Vec::new(), 0, 0);
+        let ends = outside_strings(text).chain([(text.len(), b' ')]);
+        for (end, _) in ends.filter(|it| !b"0123456789+-.eE".contains(&it.1)) {
+            if is_rounded(&text[start..end]) {
+                quoted.extend([&text[copied..start], b"\"", &text[start..end], b"\""].concat());
+                copied = end;
+            }
+            start = end + 1;
+        }
+        match copied {
+            0 => Ok(parsed),
+            _ => Json::parse(&[&quoted, &text[copied..]].concat()),
+        }
+    }
+
     /// Of members with the same name, the last one counts.
     pub fn get(&self, name: &str) -> Option<&Json> {
         let found = self.members().iter().rfind(|it| it.0 == name);
@@ -61,15 +79,38 @@ impl Json {
     }
 }
 
-fn check_depth(text: &[u8]) -> Result<(), String> {
-    let (mut depth, mut is_string, mut is_escaped) = (0_usize, false, false);
-    for byte in text {
+/// The bytes with their positions. Of a string, only its first quote.
+fn outside_strings(text: &[u8]) -> impl Iterator<Item = (usize, u8)> {
+    let (mut is_string, mut is_escaped) = (false, false);
+    text.iter().copied().enumerate().filter(move |(_, byte)| {
+        let is_outside = !is_string;
         match byte {
             _ if is_escaped => is_escaped = false,
             b'\\' => is_escaped = is_string,
             b'"' => is_string = !is_string,
-            b'{' | b'[' if !is_string => depth += 1,
-            b'}' | b']' if !is_string => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        is_outside
+    })
+}
+
+/// Whether a token is a number that is no 64-bit integer, and has more digits than a double.
+fn is_rounded(token: &[u8]) -> bool {
+    let token = std::str::from_utf8(token).unwrap_or_default();
+    let mantissa = token.split(['e', 'E']).next().unwrap_or_default();
+    let significant = mantissa.trim_matches(['-', '0', '.']);
+    !token.contains('"')
+        && significant.bytes().filter(u8::is_ascii_digit).count() > 17
+        && token.parse::<i64>().is_err()
+        && token.parse::<u64>().is_err()
+}
+
+fn check_depth(text: &[u8]) -> Result<(), String> {
+    let mut depth = 0_usize;
+    for (_, byte) in outside_strings(text) {
+        match byte {
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' => depth = depth.saturating_sub(1),
             _ => {}
         }
         if depth > JSON_DEPTH_MAX {

@@ -42,6 +42,9 @@ impl Schema {
         let parsed = match (format, foreign) {
             _ if bundle.definition.text().trim().is_empty() => Err("it is empty".to_owned()),
             (_, Some(it)) => Err(format!("the reference '{}' has another format", it.name)),
+            (Format::Avro, _) if bundle.definition.text().trim_start().starts_with("syntax") => {
+                Err("it looks like Protobuf, which needs the schemaType PROTOBUF".to_owned())
+            }
             (Format::Avro, _) => Avro::parse(bundle).map(Parsed::Avro),
             (Format::Protobuf, _) => Protobuf::parse(bundle).map(Parsed::Protobuf),
             (Format::Json, _) => JsonSchema::parse(bundle).map(Parsed::Json),
@@ -145,7 +148,7 @@ impl Schema {
         match &self.0 {
             Parsed::Avro(it) => it.decode(framed.body),
             Parsed::Protobuf(it) => it.decode(framed),
-            Parsed::Json(_) => Json::parse(framed.body),
+            Parsed::Json(_) => Json::parse_exactly(framed.body),
         }
     }
 

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use ottla_schema::registry::{Config, GLOBAL, Level, Policy};
 use ottla_schema::wire::SchemaId;
-use ottla_schema::{Bundle, Definition, Schema};
+use ottla_schema::{Bundle, Code, Definition, Schema};
 use ottla_views::schemas::{self, Listed, registry};
 use ottla_views::timestamp;
 use serde_json::json;
@@ -35,8 +35,8 @@ pub enum SchemaCommand {
     Diff(DiffArgs),
     /// Delete a subject or one of its versions
     ///
-    /// A deleted schema is still served by its id, so its records stay readable. --permanent removes
-    /// one that is deleted already
+    /// A deleted schema is still served by its id, so its records stay readable. --permanent
+    /// removes one that is deleted already
     Delete(DeleteArgs),
     /// Show or set the compatibility level of a subject, or that of the registry
     Config(ConfigArgs),
@@ -137,6 +137,9 @@ pub struct ConfigArgs {
     /// strict, or lenient, which lets open JSON objects gain optional properties
     #[arg(long, value_parser = named::<Policy>)]
     policy: Option<Policy>,
+    /// Remove these settings, so that the defaults apply
+    #[arg(long, conflicts_with_all = ["compatibility", "policy"])]
+    reset: bool,
     #[command(flatten)]
     request: RequestArgs,
 }
@@ -225,6 +228,9 @@ async fn get(args: GetArgs) -> CommandResult {
             let found = registry
                 .version(&args.subject.unwrap_or_default(), args.version)
                 .await?;
+            if found.deleted {
+                output::note(format_args!("version {} is soft-deleted", found.version));
+            }
             output::print(format, &found, |it| it.definition.pretty())
         }
     }?)
@@ -336,7 +342,16 @@ async fn delete(args: DeleteArgs) -> CommandResult {
     let registry = registry(&session::open(&args.request).await?);
     let versions = registry
         .delete(subject, args.version, args.permanent)
-        .await?;
+        .await
+        .map_err(|error| match error.error_code {
+            Code::SUBJECT_SOFT_DELETED | Code::VERSION_SOFT_DELETED => error
+                .error_code
+                .with("it is soft-deleted already; --permanent removes it"),
+            Code::SUBJECT_NOT_SOFT_DELETED | Code::VERSION_NOT_SOFT_DELETED => {
+                Code::NOT_PERMITTED.with("it is still live; first delete it without --permanent")
+            }
+            _ => error,
+        })?;
     let deleted = json!({"subject": subject, "versions": versions, "permanent": args.permanent});
     let how = if args.permanent { " permanently" } else { "" };
     Ok(output::print(args.request.output.output, &deleted, |_| {
@@ -357,6 +372,11 @@ async fn config(args: ConfigArgs) -> CommandResult {
     };
     if set != Config::default() {
         registry.set_config(subject, &set).await?;
+    }
+    match registry.own_config(subject).await? {
+        Some(_) if args.reset => registry.delete_config(subject).await?,
+        None if subject != GLOBAL => output::note(format_args!("{subject} inherits the default")),
+        _ => {}
     }
     Ok(output::print(
         args.request.output.output,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::Method;
 use ottla_schema::limits::{IMPORT_DEPTH_MAX, IMPORTS_MAX};
-use ottla_schema::registry::{Config, Dump, Imported, Version};
+use ottla_schema::registry::{Config, Dump, GLOBAL, Imported, Version};
 use ottla_schema::wire::SchemaId;
 use ottla_schema::{Bundle, Code, Definition, Error, Import, Result};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -108,6 +108,24 @@ impl Client {
             segment(subject)
         ))
         .await
+    }
+
+    /// `None` if the subject inherits all its settings.
+    pub async fn own_config(&self, subject: &str) -> Result<Option<Config>> {
+        match self
+            .get::<Config>(&format!("/config/{}", segment(subject)))
+            .await
+        {
+            Err(error) if error.is_not_found() => Ok(None),
+            own => Ok(Some(own?).filter(|it| subject != GLOBAL || !it.is_default())),
+        }
+    }
+
+    pub async fn delete_config(&self, subject: &str) -> Result<()> {
+        let target = format!("/config/{}", segment(subject));
+        self.exchange(Method::DELETE, &target, Bytes::new())
+            .await
+            .map(drop)
     }
 
     pub async fn set_config(&self, subject: &str, config: &Config) -> Result<()> {

@@ -107,7 +107,7 @@ impl Copier {
     }
 
     /// The subject's own configuration, if it has changed. Modes are not copied: a source is often
-    /// made read-only for a migration.
+    /// made read-only for a migration. Nor is a default that the source has never changed.
     async fn settings(&mut self, source: &Client, subject: &str) -> Result<Option<SubjectDump>> {
         let target = format!("/config/{}", segment(subject));
         let Some(own) = optional(source.get::<Value>(target.trim_end_matches('/')).await)? else {
@@ -128,8 +128,13 @@ impl Copier {
                 .then(|| format!("the settings of {of} are not understood")),
         );
         self.notes.truncate(NOTES_MAX);
-        let config = config
-            .filter(|it| self.configs.insert(subject.to_owned(), it.clone()).as_ref() != Some(it));
+        let config =
+            config.filter(
+                |it| match self.configs.insert(subject.to_owned(), it.clone()) {
+                    Some(before) => before != *it,
+                    None => subject != GLOBAL || !it.is_default(),
+                },
+            );
         Ok(config.map(|it| SubjectDump {
             subject: subject.to_owned(),
             config: Some(it),

@@ -20,12 +20,14 @@ use crate::handlers::{Output, json};
 use crate::parameters::Call;
 
 pub const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
-/// The first segments of all paths.
-const ROOTS: [&str; 8] = [
+/// The first segments of all paths, also of those that are not supported.
+const ROOTS: [&str; 10] = [
     "associations",
     "compatibility",
     "config",
     "contexts",
+    "dek-registry",
+    "exporters",
     "mode",
     "schemas",
     "subjects",

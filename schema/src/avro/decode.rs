@@ -73,7 +73,12 @@ impl Avro {
         let reader = GenericDatumReader::builder(self.codec()?).build();
         let value = reader
             .and_then(|it| it.read_value(&mut payload))
-            .map_err(|it| it.to_string())?;
+            .map_err(|it| match it.to_string() {
+                text if text.contains("fill whole buffer") => {
+                    "the Avro record is truncated, or has another schema".to_owned()
+                }
+                text => text,
+            })?;
         match payload.len() {
             0 => Ok(value),
             left => Err(format!("{left} bytes follow the end of the Avro record")),
@@ -104,7 +109,7 @@ impl Avro {
             (Value::Double(it), ..) => float(it),
             (Value::String(it), ..) => Json::String(it),
             (Value::Bytes(it) | Value::Fixed(_, it), ..) => {
-                let decimal = self.decimal_scale(of).and_then(|scale| decimal(&it, scale));
+                let decimal = self.decimal(of).and_then(|of| decimal(&it, of.scale));
                 Json::String(decimal.unwrap_or_else(|| BASE64_STANDARD.encode(it)))
             }
             (Value::Union(index, it), Kind::Union(all), _) => {

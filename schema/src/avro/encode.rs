@@ -6,9 +6,12 @@ use apache_avro::writer::datum::GenericDatumWriter;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
-use super::{Avro, Body, Field, Kind, Type};
+use super::{Avro, Body, Decimal, Field, Kind, Type};
 use crate::json::Json;
 use crate::limits::TYPE_DEPTH_MAX;
+
+/// The most digits that every JSON number with a fraction keeps.
+const EXACT_DIGITS_MAX: usize = 15;
 
 /// Where a value is.
 #[derive(Clone, Copy)]
@@ -76,10 +79,17 @@ impl Avro {
             },
             _ => None,
         };
-        value.ok_or_else(|| format!("{} is no valid {}", at.field, self.describe(of)))
+        value.ok_or_else(|| match self.decimal(of) {
+            Some(Decimal { precision, scale }) => format!(
+                "{} is no decimal of at most {precision} digits, {scale} of them after the point; long ones need quotes",
+                at.field
+            ),
+            None => format!("{} is no valid {}", at.field, self.describe(of)),
+        })
     }
 
-    /// The first branch that takes the value. If only one is not null, its error says most.
+    /// The first branch that takes the value; those that round come last. If only one is not null,
+    /// its error says most.
     fn branch(&self, branches: &[Type], json: &Json, at: At<'_>) -> Result<Option<Value>, String> {
         let union = |index: usize, value| Some(Value::Union(index as u32, Box::new(value)));
         if let [(name, wrapped)] = json.members()
@@ -89,7 +99,13 @@ impl Avro {
             return Ok(union(index, value));
         }
         let mut errors = Vec::new();
-        for (index, branch) in branches.iter().enumerate() {
+        let mut ordered = Vec::from_iter(branches.iter().enumerate());
+        ordered.sort_by_key(|it| match it.1.kind {
+            Kind::Primitive("double") if !at.is_default => 1,
+            Kind::Primitive("float") if !at.is_default => 2,
+            _ => 0,
+        });
+        for (index, branch) in ordered {
             match self.to_value(branch, json, at) {
                 Ok(value) => return Ok(union(index, value)),
                 Err(_) if matches!(branch.kind, Kind::Primitive("null")) => {}
@@ -106,9 +122,9 @@ impl Avro {
         }
         let values = fields.iter().enumerate().map(|(number, it)| {
             let field = &format!("the field {}", it.name);
-            let (json, is_default) = match (json.get(&it.name), &it.default) {
-                (Some(json), _) => (json, at.is_default),
-                (None, Some(default)) => (default, true),
+            let (json, field, is_default) = match (json.get(&it.name), &it.default) {
+                (Some(json), _) => (json, field, at.is_default),
+                (None, Some(default)) => (default, &format!("the default of {field}"), true),
                 (None, None) => return Err(format!("{field} is missing, and has no default")),
             };
             let value = self.to_value(
@@ -126,14 +142,19 @@ impl Avro {
     }
 
     fn bytes(&self, of: &Type, json: &Json, size: Option<usize>, at: At<'_>) -> Option<Vec<u8>> {
-        match (self.decimal_scale(of), json) {
+        match (self.decimal(of), json) {
             _ if at.is_default => json
                 .as_str()?
                 .chars()
                 .map(|it| u8::try_from(it).ok())
                 .collect(),
-            (Some(scale), Json::String(text)) => decimal(text, scale, size),
-            (Some(scale), Json::Number(number)) => decimal(&number.to_string(), scale, size),
+            (Some(of), Json::String(text)) => decimal(text, of, size),
+            (Some(of), Json::Number(number)) => {
+                let text = number.to_string();
+                let digits = text.trim_start_matches(['-', '0', '.']).replace('.', "");
+                let is_exact = !number.is_f64() || digits.len() <= EXACT_DIGITS_MAX;
+                decimal(&text, of, size).filter(|_| is_exact)
+            }
             _ => BASE64_STANDARD.decode(json.as_str()?).ok(),
         }
     }
@@ -149,19 +170,26 @@ fn primitive(name: &str, json: &Json) -> Option<Value> {
         ("boolean", Json::Bool(it)) => Value::Boolean(*it),
         ("int", Json::Number(it)) => Value::Int(it.as_i64()?.try_into().ok()?),
         ("long", Json::Number(it)) => Value::Long(it.as_i64()?),
-        ("float", _) => Value::Float(float()? as f32),
+        ("float", _) => {
+            let fits = |it: &f64| (*it as f32).is_finite() == it.is_finite();
+            Value::Float(float().filter(fits)? as f32)
+        }
         ("double", _) => Value::Double(float()?),
         ("string", Json::String(it)) => Value::String(it.clone()),
         _ => return None,
     })
 }
 
-/// Two's complement, in `size` bytes or the fewest. `None` if digits would be lost.
-fn decimal(text: &str, scale: usize, size: Option<usize>) -> Option<Vec<u8>> {
+/// Two's complement, in `size` bytes or the fewest. `None` if it has too many digits.
+fn decimal(text: &str, of: Decimal, size: Option<usize>) -> Option<Vec<u8>> {
+    let Decimal { precision, scale } = of;
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let fraction = Some(fraction.trim_end_matches('0')).filter(|it| it.len() <= scale)?;
     whole.chars().find(char::is_ascii_digit)?;
     let unscaled: i128 = format!("{whole}{fraction:0<scale$}").parse().ok()?;
+    if unscaled.unsigned_abs().to_string().len() > precision {
+        return None;
+    }
     let spare_bits = unscaled.leading_zeros().max(unscaled.leading_ones()) - 1;
     let needed = 16 - spare_bits as usize / 8;
     let padding = size

@@ -70,6 +70,13 @@ struct Field {
     properties: Properties,
 }
 
+#[derive(Clone, Copy)]
+struct Decimal {
+    /// The most digits, with those after the point.
+    precision: usize,
+    scale: usize,
+}
+
 fn full_name(namespace: &str, name: &str) -> String {
     match namespace {
         "" => name.to_owned(),
@@ -113,14 +120,18 @@ impl Avro {
         }
     }
 
-    /// The scale, if the type is a decimal.
-    fn decimal_scale(&self, of: &Type) -> Option<usize> {
+    fn decimal(&self, of: &Type) -> Option<Decimal> {
         let properties = match of.kind {
             Kind::Named(index) => &self.named[index].properties,
             _ => &of.properties,
         };
         let get = |name| properties.iter().find(|it| it.0 == name).map(|it| &it.1);
-        let scale = get("scale").map_or(Some(0), |it| it.as_number()?.as_u64())?;
-        (get("logicalType")?.as_str() == Some("decimal") && scale <= 38).then_some(scale as usize)
+        let digits = |name, default| match get(name) {
+            Some(it) => usize::try_from(it.as_number()?.as_u64()?).ok(),
+            None => Some(default),
+        };
+        let (precision, scale) = (digits("precision", 38)?, digits("scale", 0)?);
+        (get("logicalType")?.as_str() == Some("decimal") && scale <= 38)
+            .then_some(Decimal { precision, scale })
     }
 }

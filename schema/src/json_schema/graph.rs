@@ -115,7 +115,12 @@ pub struct Graph(pub Vec<Node>);
 
 impl Graph {
     pub(super) fn of(root: &Value, draft: Draft, imports: Imports) -> Result<Graph, String> {
-        let failed = |error: jsonschema::ReferencingError| error.to_string();
+        let failed = |error: jsonschema::ReferencingError| match error {
+            jsonschema::ReferencingError::Unretrievable { uri, .. } => format!(
+                "'{uri}' is unknown, and nothing is fetched; register it, and add a reference with this name"
+            ),
+            other => other.to_string(),
+        };
         let registry = Registry::new().draft(draft).retriever(imports);
         let registry = registry
             .add(BASE, draft.create_resource_ref(root))

@@ -62,7 +62,7 @@ impl Retrieve for Imports {
             name == uri || document["$id"] == uri || uri.ends_with(&format!("/{relative}"))
         });
         let found = matching.max_by_key(|it| it.0.len()).map(|it| it.1.clone());
-        Ok(found.ok_or("nothing is fetched; register it, and add a reference with this name")?)
+        Ok(found.ok_or("no reference has this name")?)
     }
 }
 

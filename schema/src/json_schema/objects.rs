@@ -140,7 +140,7 @@ impl Checker<'_> {
                 format!(
                     "{writer} is an open object without this property, so its records may have it with any type"
                 ),
-                "set \"additionalProperties\": false from the first version on, or set the subject's compatibilityPolicy to LENIENT",
+                "set \"additionalProperties\": false from the first version on, or set the subject's compatibilityPolicy to LENIENT (--policy lenient)",
             ),
             (None, true) if read.one("patternProperties").is_none() => (
                 format!(

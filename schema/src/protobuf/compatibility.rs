@@ -42,7 +42,7 @@ impl Protobuf {
                 None => checker.note(
                     message.full_name(),
                     format!("{writer} has this message, and {reader} has not"),
-                    "keep the message",
+                    "keep every message; where old schemas read new records, put a new one into an imported file",
                 ),
             }
         }

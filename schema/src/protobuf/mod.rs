@@ -108,9 +108,13 @@ impl Protobuf {
                 .next()
                 .ok_or("the schema has no message")?,
             Some(name) => {
-                let mut all = self.file.parent_pool().all_messages();
-                let is_meant = |it: &MessageDescriptor| it.full_name() == name || it.name() == name;
-                let found = all.find(|it| it.parent_file() == self.file && is_meant(it));
+                let all = self.file.parent_pool().all_messages();
+                let is_meant = |it: &MessageDescriptor| {
+                    format!(".{}", it.full_name()).ends_with(&format!(".{name}"))
+                };
+                let found = all
+                    .filter(|it| it.parent_file() == self.file && is_meant(it))
+                    .min_by_key(|it| it.full_name().len());
                 found.ok_or(format!("the schema has no message {name}"))?
             }
         };

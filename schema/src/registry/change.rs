@@ -134,8 +134,9 @@ impl Registry {
             |id: &i32| selector.is_some() || self.uses_of(*id).any(|it| **it.0 != *subject);
         for (version, _) in &doomed {
             if let Some(id) = self.referrers_of(subject, *version, counted).find(survives) {
+                let how = if is_permanent { " permanently" } else { "" };
                 return Err(Code::REFERENCED.with(format!(
-                    "schema {id} refers to version {version} of the subject '{subject}'; delete it first"
+                    "schema {id} refers to version {version} of the subject '{subject}'; first delete{how} what /schemas/ids/{id}/versions?deleted={is_permanent} lists"
                 )));
             }
         }

@@ -53,6 +53,8 @@ pub struct Imported {
     pub added: usize,
     /// Versions that were there already.
     pub present: usize,
+    /// Those of them that the import has soft-deleted.
+    pub deleted: usize,
     pub refused: usize,
     /// Why, for the first ones.
     pub conflicts: Vec<String>,
@@ -62,6 +64,7 @@ impl Imported {
     pub fn add(&mut self, other: Imported) {
         self.added += other.added;
         self.present += other.present;
+        self.deleted += other.deleted;
         self.refused += other.refused;
         self.conflicts.extend(other.conflicts);
         self.conflicts.truncate(CONFLICTS_MAX);
@@ -158,6 +161,7 @@ impl Registry {
                     } else {
                         &mut imported.added
                     }) += 1;
+                    imported.deleted += usize::from(is_present && !records.is_empty());
                     if !dry_run && !records.is_empty() {
                         self.write(it.id, records, log);
                     }

@@ -92,6 +92,14 @@ impl Config {
         "overrideRuleSet",
     ];
 
+    /// Whether it is what a registry reports when nothing was set.
+    pub fn is_default(&self) -> bool {
+        self.compatibility_level.unwrap_or_default() == Level::default()
+            && self.compatibility_policy != Some(Policy::Lenient)
+            && self.compatibility_group.is_none()
+            && self.normalize != Some(true)
+    }
+
     pub(super) fn or(self, other: Config) -> Config {
         Config {
             compatibility_level: self.compatibility_level.or(other.compatibility_level),

@@ -6,7 +6,7 @@ use super::read::{no_schema, no_subject};
 use super::request::{Deleted, Intent, Reply, Selector, Submit, Version, check_subject};
 use super::{Config, Context, Mode, Policy, Record, Registry, Stored};
 use crate::definition::{Bundle, Definition, Guid};
-use crate::error::{Code, Result};
+use crate::error::{Code, Error, Result};
 use crate::incompatibility::Sides;
 use crate::limits::INCOMPATIBILITIES_MAX;
 use crate::schema::Schema;
@@ -235,19 +235,36 @@ impl Prepared {
             self.inherit(&mut definition);
         }
         match intent {
-            Intent::Lookup(deleted) if self.basis.versions.iter().any(|it| deleted.admits(it.0.deleted)) => Err(no_schema()),
+            Intent::Lookup(deleted)
+                if self
+                    .basis
+                    .versions
+                    .iter()
+                    .any(|it| deleted.admits(it.0.deleted)) =>
+            {
+                Err(no_schema())
+            }
             Intent::Lookup(_) => Err(no_subject(&self.submit.subject)),
-            Intent::Check(selector) => Ok(Outcome::Reply(Reply::Incompatibilities(self.compare(&schema, &definition, selector)))),
+            Intent::Check(selector) => Ok(Outcome::Reply(Reply::Incompatibilities(self.compare(
+                &schema,
+                &definition,
+                selector,
+            )))),
             Intent::Register { .. } if *mode != Mode::Readwrite => Ok(Outcome::Add(definition)),
             Intent::Register { .. } => match self.compare(&schema, &definition, None).join(". ") {
                 found if found.is_empty() => Ok(Outcome::Add(definition)),
-                found => Err(Code::INCOMPATIBLE.with(format!(
-                    "Schema being registered is incompatible with an earlier schema for subject \"{}\" at the level {}. {found}",
-                    self.submit.subject,
-                    config.compatibility_level.unwrap_or_default().name()
-                ))),
+                found => Err(self.incompatible(&found)),
             },
         }
+    }
+
+    fn incompatible(&self, reasons: &str) -> Error {
+        let level = self.basis.config.compatibility_level.unwrap_or_default();
+        Code::INCOMPATIBLE.with(format!(
+            "Schema being registered is incompatible with an earlier schema for subject \"{}\" at the level {}. {reasons}",
+            self.submit.subject,
+            level.name()
+        ))
     }
 
     /// The latest version that is the submitted schema: by its text, or by a fingerprint.

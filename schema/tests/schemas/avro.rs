@@ -71,7 +71,11 @@ fn records_are_plain_json() {
         r#"{"größe":{"float":0.1},"e":"Y","price":-1.28,"cents":128,"m":{"k":{"E":"X"}}}"#;
     assert_eq!(round_trip(&schema, wrapped, None).unwrap(), shown);
     for (from, to, said) in [
-        ("-1.28", "1.234", "the field price is no valid bytes"),
+        (
+            "-1.28",
+            "1.234",
+            "the field price is no decimal of at most 9 digits, 2 of",
+        ),
         ("\"Y\"", "\"Z\"", "the field e is no valid E"),
         ("\"e\"", "\"f\"", "no field f"),
         ("\"e\":\"Y\",", "", "the field e is missing"),
@@ -79,6 +83,48 @@ fn records_are_plain_json() {
         let error = round_trip(&schema, &shown.replace(from, to), None).unwrap_err();
         assert!(error.contains(said), "{error}");
     }
+}
+
+#[test]
+fn numbers_are_encoded_whole_or_refused() {
+    let decimal = |precision| {
+        format!(r#"{{"type":"bytes","logicalType":"decimal","precision":{precision},"scale":2}}"#)
+    };
+    let union = r#"["null","float","double","long"]"#;
+    for (of, given, kept) in [
+        (&*decimal(5), "999.5", Some(r#""999.50""#)),
+        (&decimal(5), r#""1000""#, None),
+        (&decimal(30), "12345678901234567.89", None),
+        (
+            &decimal(30),
+            r#""12345678901234567.89""#,
+            Some(r#""12345678901234567.89""#),
+        ),
+        (union, "0.1234567890123", Some("0.1234567890123")),
+        (union, "9007199254740993", Some("9007199254740993")),
+        (r#""float""#, "1e60", None),
+        (r#""float""#, r#""Infinity""#, Some(r#""Infinity""#)),
+    ] {
+        let schema = record(&format!(r#"{{"name":"n","type":{of}}}"#));
+        let wrapped = |it| format!(r#"{{"n":{it}}}"#);
+        assert_eq!(
+            round_trip(&schema, &wrapped(given), None).ok(),
+            kept.map(wrapped),
+            "{given} as {of}"
+        );
+    }
+    let schema = record(r#"{"name":"a","type":"int","default":"x"}"#);
+    assert!(
+        round_trip(&schema, "{}", None)
+            .unwrap_err()
+            .starts_with("the default of the field a")
+    );
+    assert!(
+        schema
+            .validate(&framed(b"\0\0\0\0\x01\x80"))
+            .unwrap_err()
+            .contains("truncated")
+    );
 }
 
 #[test]

@@ -69,7 +69,23 @@ fn usual_changes_are_compatible_in_one_direction() {
 }
 
 #[test]
+fn long_numbers_keep_their_digits() {
+    let (schema, long) = (parse(Json, "{}"), "123456789012345678901234567891");
+    let record =
+        |it: &str| format!(r#"[{it},"{long}\"",18446744073709551615,0.25,true,{{"e":{it}}}]"#);
+    for number in [long, "-0.1234567890123456789"] {
+        let quoted = format!("\"{number}\"");
+        assert_eq!(
+            round_trip(&schema, &record(number), None).unwrap(),
+            record(&quoted)
+        );
+        assert_eq!(round_trip(&schema, number, None).unwrap(), quoted);
+    }
+}
+
+#[test]
 fn references_come_from_the_registry_alone() {
+    assert!(refusal(Json, r#"{"$ref": "a.json"}"#).contains("add a reference"));
     for target in [
         "http://127.0.0.1:1/a.json",
         "file:///a.json",

@@ -18,7 +18,8 @@ message Order {
   option deprecated = true;
   message First { int32 a = 1; }
   map<string, First> by_name = 9;
-  message Second { Order.First first = 1; .shop.v1.Kind kind = 2; enum Kind { K = 0; } Kind own = 3; }
+  message Second { Order.First first = 1; .shop.v1.Kind kind = 2;
+    enum Kind { K = 0; } Kind own = 3; }
   optional string note = 2 [json_name = "NOTE", (confluent.field_meta) = { tags: ["PII", "B"] params: { key: "b" value: "1" } params: { key: "a" value: "2" } }];
   oneof pay { google.type.Money money = 4; confluent.type.Decimal exact = 3; }
   repeated sint64 counts = 1 [packed = false];
@@ -26,7 +27,8 @@ message Order {
   reserved 10 to 12, 100 to max; reserved "old";
 }
 message Other { Kind kind_of_it = 1; }
-enum Kind { option allow_alias = true; NONE = 0; B = 2 [deprecated = true]; A = -1; C = 2; reserved 5 to max; }
+enum Kind { option allow_alias = true; NONE = 0; B = 2 [deprecated = true]; A = -1;
+  C = 2; reserved 5 to max; }
 service Shop { rpc Watch(stream Order) returns (Other) { option deprecated = true; } }"#;
 
 pub const PROTO2: &str = r#"message A {
@@ -81,6 +83,10 @@ fn records_name_their_message_by_its_position() {
     let schema = parse(Protobuf, PROTO3);
     let json = r#"{"first":{"a":1},"kind":"A","own":"K"}"#;
     assert_eq!(round_trip(&schema, json, Some("Second")).unwrap(), json);
+    assert_eq!(
+        round_trip(&schema, json, Some("Order.Second")).unwrap(),
+        json
+    );
     let name = |path: &[u8]| schema.record_name(&framed(&[b"\0\0\0\0\x01", path].concat()));
     assert_eq!(name(&[0]).unwrap(), "shop.v1.Order");
     assert_eq!(name(&[2, 2]).unwrap(), "shop.v1.Other");

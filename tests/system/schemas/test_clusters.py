@@ -128,6 +128,11 @@ def test_an_import_keeps_ids_and_names_conflicts(start_cluster, directory):
     assert target.run(*command, "--dry-run").startswith("would import 4 versions") and not here.get("/subjects")
     assert target.run(*command) == "imported 4 versions of 3 subjects; 0 present already\n"
     assert everything(here) == everything(reader)
+    target.run("schema", "config", "mixed", "--compatibility", "full")
+    target.run("schema", "config", "--compatibility", "full")
+    assert "mixed keeps its own" in target.attempt(*command).stderr
+    assert target.run("schema", "config") == target.run("schema", "config", "mixed") == "FULL\n"
+    target.run("schema", "config", "mixed", "--compatibility", "none")
     assert here.register("mixed", numbered(1)) > 100_000
     source.run("schema", "register", "mixed", FILES / "address.proto")
     conflict = target.attempt(*command)

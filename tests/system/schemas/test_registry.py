@@ -117,7 +117,9 @@ def test_each_step_of_validation(cluster, registry, name, compression):
     errors = produce(cluster, name, [values["valid"], values["no_id"]], **settings)
     assert errors[1] == KafkaError.INVALID_RECORD and errors[0] and side.range(name)[1] == end
     listed = json.loads(cluster.run("schema", "violations", name, "-o", "json"))["violations"]
-    assert {it["reason"]: it["records"] for it in listed} == {"payload": 2, "no_id": 4, "unknown_id": 3, "wrong_subject": 3}
+    counts = {refused: {it["reason"]: it["records"] for it in listed if it["refused"] == refused} for refused in (False, True)}
+    assert counts[False] == {"payload": 1, "no_id": 1, "unknown_id": 1, "wrong_subject": 1}
+    assert counts[True] == {"payload": 1, "no_id": 3, "unknown_id": 2, "wrong_subject": 2}
     assert {it["client_id"] for it in listed} == {f"<{name}>"} and f"&lt;{name}&gt;" in page(cluster, "/registry")
     line = f'ottla_schema_violations_total{{outcome="reported",reason="no_id",topic="{name}"}} 1\n'
     assert line in page(cluster, "/metrics", cluster.leading_broker(name))
@@ -162,6 +164,7 @@ def test_the_commands_and_the_console(cluster, directory, name, kind):
     read = ["consume", name, "--from-beginning", "-n", "1"]
     assert json.loads(cluster.run(*read, "--where", "address.city=<b>")) == other
     assert json.loads(cluster.run(*read, "--group", name, "--decode", "-o", "json"))["value_decoded"] == ORDER
+    assert "no field town" in cluster.attempt("consume", name, "--offset", "0:end", "--where", "town=Oslo").stderr
     assert subprocess.check_output(cluster.command(*read))[0] == 0
     shown = page(cluster, f"/topics/{name}/messages?where=number=2")
     assert "&lt;b&gt;" in shown and "Oslo" not in shown
@@ -175,7 +178,10 @@ def test_the_commands_and_the_console(cluster, directory, name, kind):
     assert len([it for it in cluster.run("schema", "diff", subject).splitlines()[2:] if it[0] in "+-"]) == 2
     assert 'class="good">+' in page(cluster, f"/registry/{subject}") and subject in page(cluster, "/registry")
     assert cluster.run("schema", "get", subject) != cluster.run("schema", "get", subject, "--version", "1")
+    assert cluster.run("schema", "config", subject, "--reset") == "BACKWARD\n"
     assert cluster.attempt("schema", "delete", subject, "--permanent").returncode == 2
+    assert cluster.attempt("schema", "delete", subject, "--permanent", "--yes").returncode == 1
     cluster.run("schema", "delete", subject)
+    assert "soft-deleted" in cluster.attempt("schema", "get", subject, "--version", "1").stderr
     assert cluster.attempt("schema", "get", subject).returncode == 4 and subject not in cluster.run("schema", "list")
     assert json.loads(cluster.run(*read, "--decode")) == ORDER

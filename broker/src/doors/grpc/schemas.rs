@@ -62,7 +62,7 @@ impl SchemaService for SchemaRpc {
             records: tally.records,
             last_timestamp_ms: tally.last.0,
             last_message: tally.message,
-            refused: tally.is_refused,
+            refused: offender.is_refused,
         });
         Ok(Response::new(v1::ListSchemaViolationsResponse {
             violations: violations.collect(),

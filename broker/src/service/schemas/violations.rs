@@ -29,6 +29,7 @@ pub struct Offender {
     pub principal: Option<Principal>,
     pub address: Option<IpAddr>,
     pub reason: Reason,
+    pub is_refused: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -36,7 +37,6 @@ pub struct Tally {
     pub records: u64,
     pub last: TimestampMs,
     pub message: String,
-    pub is_refused: bool,
 }
 
 #[derive(Default)]
@@ -79,6 +79,7 @@ impl Violations {
                 principal: caller.principal.clone(),
                 address: caller.address,
                 reason,
+                is_refused,
             };
             let before = state.offenders.remove(&offender).unwrap_or_default();
             let is_full = state.offenders.len() >= OFFENDERS_MAX;
@@ -97,7 +98,6 @@ impl Violations {
                     records,
                     last: now,
                     message,
-                    is_refused,
                 },
             );
         }

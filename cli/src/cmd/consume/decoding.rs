@@ -16,6 +16,7 @@ pub struct Decoding {
     pub decoder: Decoder,
     filters: Vec<FieldFilter>,
     is_json: bool,
+    is_first: bool,
     warned: BTreeSet<String>,
 }
 
@@ -25,6 +26,7 @@ impl Decoding {
             decoder: Decoder::new(client),
             filters,
             is_json,
+            is_first: true,
             warned: BTreeSet::new(),
         }
     }
@@ -52,6 +54,17 @@ impl Decoding {
                 } = view;
                 output::note(format_args!(
                     "warning: cannot decode the {name} of {topic}-{partition} at offset {offset}: {reason}"
+                ));
+            }
+        }
+        if std::mem::take(&mut self.is_first) {
+            for name in self
+                .filters
+                .iter()
+                .filter_map(|it| it.missing_field(record, &decoded))
+            {
+                output::note(format_args!(
+                    "warning: the first record has no field {name}"
                 ));
             }
         }

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use ottla_schema::registry::Imported;
+use ottla_schema::Code;
+use ottla_schema::registry::{Dump, GLOBAL, Imported};
 use ottla_schema_rest::{Client, Copier, Http, Socket, Url};
 use ottla_views::schemas::registry;
 use tokio::net::TcpStream;
@@ -22,7 +23,7 @@ pub struct ImportArgs {
     /// The registry to copy, such as http://registry:8081
     #[arg(value_parser = Url::parse)]
     url: Url,
-    /// Only subjects that begin with this. The registry's own compatibility level is then not copied
+    /// Only subjects that begin with this. The default compatibility level is then not copied
     #[arg(long)]
     prefix: Option<String>,
     /// For basic authentication at the source
@@ -101,19 +102,46 @@ impl ImportArgs {
     }
 }
 
+/// Leaves out the settings of subjects that have their own at the target.
+async fn keep_own_settings(target: &Client, dump: &mut Dump) -> CommandResult {
+    for it in &mut dump.settings {
+        if let Some(own) = target.own_config(&it.subject).await?
+            && it.config.take() != Some(own)
+        {
+            let of = if it.subject == GLOBAL {
+                "the registry"
+            } else {
+                &it.subject
+            };
+            output::note(format_args!(
+                "warning: {} keeps its own compatibility settings, which differ from the source's",
+                of.escape_debug()
+            ));
+        }
+    }
+    Ok(())
+}
+
 pub async fn run(args: ImportArgs) -> CommandResult {
     let (source, target) = (
         args.source()?,
         registry(&session::open(&args.request).await?),
     );
-    let unreadable = |error| CommandError::from(error).context("cannot read the source");
+    let unreadable = |error: ottla_schema::Error| {
+        let context = match error.error_code.status() == Code::UNAUTHENTICATED.status() {
+            true => "cannot read the source without valid --source-credentials or a --source-token",
+            false => "cannot read the source",
+        };
+        CommandError::from(error).context(context)
+    };
     let (mut copier, mut imported) = (Copier::default(), Imported::default());
     let is_wanted = |subject: &str| subject.starts_with(args.prefix.as_deref().unwrap_or_default());
     let subjects = copier
         .begin(&source, &is_wanted, args.prefix.is_none())
         .await
         .map_err(unreadable)?;
-    while let Some(dump) = copier.next(&source).await.map_err(unreadable)? {
+    while let Some(mut dump) = copier.next(&source).await.map_err(unreadable)? {
+        keep_own_settings(&target, &mut dump).await?;
         imported.add(target.import(&dump, args.dry_run).await?);
     }
     for note in copier.notes.iter().chain(&imported.conflicts) {
@@ -126,8 +154,12 @@ pub async fn run(args: ImportArgs) -> CommandResult {
             "imported"
         };
         let (added, subjects) = (counted(it.added, "version"), counted(subjects, "subject"));
+        let deleted = match it.deleted {
+            0 => String::new(),
+            count => format!(", of which {count} soft-deleted as at the source"),
+        };
         format!(
-            "{verb} {added} of {subjects}; {} present already\n",
+            "{verb} {added} of {subjects}; {} present already{deleted}\n",
             it.present
         )
     })?;
@@ -135,7 +167,7 @@ pub async fn run(args: ImportArgs) -> CommandResult {
         return Ok(());
     }
     let reason = anyhow::anyhow!(
-        "{} cannot be imported",
+        "{} cannot be imported; for a taken version, delete it here permanently; for a taken id, import into a new cluster",
         counted(imported.refused, "version")
     );
     Err(CommandError::new(Exit::Partly, reason))

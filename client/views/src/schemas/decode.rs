@@ -1,5 +1,6 @@
 //! Decodes records with the schemas that they name, and filters them by a field.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -143,8 +144,10 @@ impl FromStr for FieldFilter {
     type Err = String;
 
     fn from_str(text: &str) -> Result<FieldFilter, String> {
-        let parts = text.split_once('=').filter(|it| !it.0.trim().is_empty());
-        let (path, value) = parts.ok_or("write FIELD=VALUE, such as customer.city=Oslo")?;
+        let is_field = |it: &str| !it.is_empty() && !it.ends_with(['!', '<', '>', '~']);
+        let parts = text.split_once('=').filter(|it| is_field(it.0.trim()));
+        let (path, value) = parts
+            .ok_or("write FIELD=VALUE, such as customer.city=Oslo; there is no other operator")?;
         Ok(FieldFilter {
             path: path.trim().split('.').map(str::to_owned).collect(),
             value: value.to_owned(),
@@ -152,19 +155,25 @@ impl FromStr for FieldFilter {
     }
 }
 
+/// The decoded value, or one that is plain JSON.
+fn value_of<'a>(record: &ConsumedRecord, decoded: &'a Decoded) -> Option<Cow<'a, Json>> {
+    match &decoded.value {
+        Some(part) => part.json.as_ref().ok().map(Cow::Borrowed),
+        None => Json::parse_exactly(record.value.as_ref()?)
+            .ok()
+            .map(Cow::Owned),
+    }
+}
+
 impl FieldFilter {
-    /// Looks at the decoded value, or at one that is plain JSON.
     pub fn matches(&self, record: &ConsumedRecord, decoded: &Decoded) -> bool {
-        match &decoded.value {
-            Some(part) => part
-                .json
-                .as_ref()
-                .is_ok_and(|it| self.is_in(it, &self.path)),
-            None => record
-                .value
-                .as_ref()
-                .is_some_and(|it| Json::parse(it).is_ok_and(|it| self.is_in(&it, &self.path))),
-        }
+        value_of(record, decoded).is_some_and(|it| self.is_in(&it, &self.path))
+    }
+
+    /// The name that the path begins with, if the value is an object without it.
+    pub fn missing_field(&self, record: &ConsumedRecord, decoded: &Decoded) -> Option<&str> {
+        let (value, name) = (value_of(record, decoded)?, self.path.first()?);
+        (!value.members().is_empty() && value.get(name).is_none()).then_some(name)
     }
 
     fn is_in(&self, json: &Json, path: &[String]) -> bool {
@@ -210,6 +219,10 @@ mod tests {
                 .into_iter()
                 .any(matches)
         );
-        assert!("=1".parse::<FieldFilter>().is_err() && "a".parse::<FieldFilter>().is_err());
+        assert!(
+            ["=1", "a", "a!=1", "a >= 1"]
+                .iter()
+                .all(|it| it.parse::<FieldFilter>().is_err())
+        );
     }
 }

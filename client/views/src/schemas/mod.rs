@@ -152,7 +152,8 @@ pub async fn violations(client: &Client, topic: Option<&str>) -> Violations {
     let mut all = Vec::from_iter(answers.into_iter().flat_map(|it| it.1));
     all.retain(|it| topic.is_none_or(|topic| topic == it.topic));
     let key = |it: &SchemaViolation| {
-        [&it.topic, &it.client_id, &it.user, &it.address, &it.reason].map(String::clone)
+        let names = [&it.topic, &it.client_id, &it.user, &it.address, &it.reason];
+        (names.map(String::clone), it.refused)
     };
     all.sort_by_cached_key(|it| (key(it), -it.last_timestamp_ms));
     all.dedup_by(|older, kept| {

@@ -3,7 +3,7 @@
 
 use maud::{Markup, html};
 use ottla_client::Client;
-use ottla_schema::registry::{Config, Version};
+use ottla_schema::registry::{Config, Policy, Version};
 use ottla_views::schemas::{self, Listed, Violations, registry};
 use ottla_views::timestamp;
 use serde::Serialize;
@@ -181,7 +181,8 @@ impl Page for Subject {
                 (definition.schema_type.name()) ", id " (self.shown.id)
                 @if let Some(guid) = self.shown.guid { ", GUID " (guid) }
                 @if let Some(time) = self.shown.ts { ", registered " (timestamp::show(time)) }
-                ". Compatibility: " (self.config.compatibility_level.unwrap_or_default().name()) "."
+                ". Compatibility: " (self.config.compatibility_level.unwrap_or_default().name())
+                @if self.config.compatibility_policy == Some(Policy::Lenient) { ", lenient" } "."
                 @if self.shown.deleted { " " strong.warn { "Soft-deleted." } }
             }
             @for it in &definition.references {
