@@ -5,6 +5,7 @@ import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.*;
 import org.apache.kafka.clients.admin.*;
+import org.apache.kafka.clients.admin.Config;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.*;
@@ -70,6 +71,19 @@ public class Tour {
         }
     }
 
+    /** The first description that has the entry. Any broker may answer, and may not know of the change yet. */
+    static Config waitForConfig(Admin admin, ConfigResource resource, ConfigEntry entry) throws Exception {
+        var options = new DescribeConfigsOptions().includeSynonyms(true).includeDocumentation(true);
+        long deadline = System.nanoTime() + 30_000_000_000L;
+        while (true) {
+            var config = admin.describeConfigs(List.of(resource), options).all().get().get(resource);
+            var found = config.get(entry.name());
+            if (found != null && entry.value().equals(found.value())) return config;
+            check(System.nanoTime() < deadline, config);
+            Thread.sleep(50);
+        }
+    }
+
     static void tour(String bootstrap, String topic) throws Exception {
         var admin = Admin.create(secured(Map.of("bootstrap.servers", bootstrap)));
         var cluster = admin.describeCluster();
@@ -130,16 +144,13 @@ public class Tour {
         var entry = new ConfigEntry("retention.ms", "7200000");
         var set = List.of(new AlterConfigOp(entry, AlterConfigOp.OpType.SET));
         admin.incrementalAlterConfigs(Map.of(resource, set)).all().get();
-        var options = new DescribeConfigsOptions().includeSynonyms(true).includeDocumentation(true);
-        var config = admin.describeConfigs(List.of(resource), options).all().get().get(resource);
-        check(config.get("retention.ms").value().equals("7200000"), config);
+        var config = waitForConfig(admin, resource, entry);
         check(config.get("retention.ms").synonyms().size() == 1, config);
         check(config.get("segment.bytes").synonyms().get(0).name().equals("log.segment.bytes"), config);
         var brokers = new ConfigResource(ConfigResource.Type.BROKER, "");
         var partitions = new AlterConfigOp(new ConfigEntry("num.partitions", "1"), AlterConfigOp.OpType.SET);
         admin.incrementalAlterConfigs(Map.of(brokers, List.of(partitions))).all().get();
-        config = admin.describeConfigs(List.of(brokers)).all().get().get(brokers);
-        check(config.get("num.partitions").value().equals("1"), config);
+        waitForConfig(admin, brokers, partitions.configEntry());
         admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(5))).all().get();
         for (var spec : List.of(OffsetSpec.earliest(), OffsetSpec.latest(), OffsetSpec.maxTimestamp()))
             admin.listOffsets(Map.of(partition, spec)).all().get();
