@@ -122,8 +122,8 @@ def directory(request):
 
 
 @pytest.fixture
-def start_cluster(request, ottla):
-    """Starts a cluster that ends with the test. Takes options of `ottla dev`."""
+def start_cluster(request, ottla, directory):
+    """Starts a cluster that ends with the test, before `directory` is removed. Takes options of `ottla dev`."""
     with clusters(request, ottla) as start:
         yield start
 
