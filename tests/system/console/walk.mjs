@@ -65,7 +65,7 @@ async function produce(page) {
   await page.getByRole("link", { name: "Messages" }).click();
   await page.getByText("Produce a record").click();
   await page.getByLabel("Key").fill("customer-1");
-  await page.getByLabel("Value").fill(EVIL);
+  await page.getByLabel("Value", { exact: true }).fill(EVIL);
   await page.getByRole("button", { name: "Produce" }).click();
   await page.getByText("Value (").waitFor();
   assert.equal(await page.locator("pre").nth(1).textContent(), EVIL);
