@@ -11,7 +11,8 @@ use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
 use ottla_broker_core::producers::Aborted;
 use ottla_broker_core::tier::{
-    CHUNK_BYTES, Chunk, ChunkCache, ChunkEntry, ChunkKey, Entry, Lookup, Need, Reserved, chunk_key,
+    CHUNK_BYTES, Chunk, ChunkCache, ChunkEntry, ChunkKey, Entry, Gap, Gaps, Lookup, Need, Reserved,
+    chunk_key,
 };
 use ottla_model::error::ApiError;
 use ottla_model::tier::{ObjectId, Tier};
@@ -60,13 +61,14 @@ impl Default for Reads {
 #[derive(Default)]
 struct State {
     cache: ChunkCache<Arc<Chunk>>,
+    gaps: Gaps,
     /// With the offset that a reader waits for; without one for read-ahead.
     lookups: BTreeSet<(TopicIdPartition, Option<Offset>)>,
     /// By the offset that a reader waited for.
     failures: BTreeMap<(TopicIdPartition, Offset), (Instant, ApiError)>,
 }
 
-/// Empty while the first batch is being downloaded.
+/// Empty while the first batch with records is being downloaded.
 #[derive(Default)]
 pub struct RemoteRead {
     pub batches: Vec<Bytes>,
@@ -120,6 +122,7 @@ impl Tiering {
     pub(super) fn expire_reads(&self) {
         let (mut state, now) = (self.reads.state.lock(), self.clock.now());
         state.cache.remove_idle(now);
+        state.gaps.remove_idle(now);
         state
             .failures
             .retain(|_, (at, _)| now.since(*at) < FAILURE_KEPT);
@@ -135,7 +138,31 @@ impl Reader {
         chunk_key(self.replica.id, &self.tier, offset)
     }
 
-    fn read(mut self, mut room: usize) -> Result<RemoteRead, ApiError> {
+    fn read(mut self, room: usize) -> Result<RemoteRead, ApiError> {
+        let first = self.key(self.offsets.start);
+        let mut gap = (self.tiering.reads.state.lock().gaps).at(first, self.offsets.end);
+        self.offsets.start = gap.offsets.end;
+        let (mut read, need) = self.read_cached(&mut gap, room);
+        let (mut state, now) = (self.tiering.reads.state.lock(), self.tiering.clock.now());
+        if let Some(filler) = gap.filler().filter(|_| read.batches.is_empty())
+            && (self.offsets.is_empty() || !state.gaps.keep(now, first, gap))
+        {
+            read.batches.push(filler);
+        }
+        let at = (self.replica.id, self.offsets.start);
+        let failure = state.failures.get(&at).cloned();
+        drop(state);
+        if let Some(need) = need.filter(|_| !self.offsets.is_empty()) {
+            self.begin_lookup(need);
+        }
+        failure
+            .filter(|_| read.batches.is_empty())
+            .map_or(Ok(read), |(_, error)| Err(error))
+    }
+
+    /// Advances over the chunks in memory, and says how urgent the next one is. `gap` takes the
+    /// empty batches before the first record, and is part of the result only together with that.
+    fn read_cached(&mut self, gap: &mut Gap, mut room: usize) -> (RemoteRead, Option<Need>) {
         let (reads, now) = (&self.tiering.reads, self.tiering.clock.now());
         let (mut read, mut need) = (RemoteRead::default(), None);
         while !self.offsets.is_empty() {
@@ -143,39 +170,43 @@ impl Reader {
                 Lookup::Ready(key, chunk) => (key, chunk),
                 Lookup::Loading => break,
                 Lookup::Missing => {
+                    need = need.filter(|_| !read.batches.is_empty());
                     need = need.or(Some(Need::Now));
                     break;
                 }
             };
-            let (batches, next) = chunk.read(self.offsets.clone(), room);
-            if batches.is_empty() || (batches.len() > room && !read.batches.is_empty()) {
+            let filler = gap.filler().filter(|_| read.batches.is_empty());
+            let left = room.saturating_sub(filler.as_ref().map_or(0, Bytes::len));
+            let (batches, next) = chunk.read(self.offsets.clone(), left);
+            if batches.is_empty() {
                 break;
             }
-            room = room.saturating_sub(batches.len());
-            // A small response that waits for its consumer must not keep a whole chunk in memory.
-            read.batches.push(match batches.len() < CHUNK_BYTES / 2 {
-                true => Bytes::copy_from_slice(&batches),
-                false => batches,
-            });
-            read.aborted.extend(&chunk.aborted);
+            if !read.batches.is_empty() || !gap.extend(&batches, next) {
+                read.batches.extend(filler);
+                if batches.len() > left && !read.batches.is_empty() {
+                    break;
+                }
+                room = left.saturating_sub(batches.len());
+                // A small response that waits for its consumer must not keep a whole chunk in
+                // memory.
+                read.batches.push(match batches.len() < CHUNK_BYTES / 2 {
+                    true => Bytes::copy_from_slice(&batches),
+                    false => batches,
+                });
+                read.aborted.extend(&chunk.aborted);
+            }
             self.offsets.start = next;
-            if next < chunk.end.min(self.offsets.end) {
+            if next >= chunk.end.min(self.offsets.end) {
+                reads.state.lock().cache.mark_read(now, key);
+                reads.freed.notify_one();
+                need = Some(Need::ReadAhead);
+            } else if !read.batches.is_empty() {
                 break;
             }
-            reads.state.lock().cache.mark_read(now, key);
-            reads.freed.notify_one();
-            need = Some(Need::ReadAhead);
         }
         read.aborted.sort_by_key(|it| it.first);
         read.aborted.dedup_by_key(|it| it.first);
-        let at = (self.replica.id, self.offsets.start);
-        let failure = reads.state.lock().failures.get(&at).cloned();
-        if let Some(need) = need.filter(|_| !self.offsets.is_empty()) {
-            self.begin_lookup(need);
-        }
-        failure
-            .filter(|_| read.batches.is_empty())
-            .map_or(Ok(read), |(_, error)| Err(error))
+        (read, need)
     }
 
     fn begin_lookup(self, need: Need) {

@@ -111,6 +111,19 @@ def test_objects_are_compacted_and_a_tombstone_outlasts_its_values(cluster, side
     wait_for("few objects", lambda: len(list(objects.iterdir())) <= 8, detail=lambda: list(objects.iterdir()))
 
 
+def test_a_consumer_passes_many_objects_that_compaction_has_emptied(cluster, side):
+    """librdkafka reports MSG_SIZE_TOO_LARGE after ten responses that have only empty batches."""
+    tiers.create(cluster, "emptied", cleanup_policy="compact", min_compaction_lag_ms=3_600_000)
+    producer = side.producer(**{"batch.num.messages": 10})
+    for turn in "old", "new":
+        side.write("emptied", [(f"{key:0300}", turn) for key in range(2_000)], producer)
+    tiers.await_remote(cluster, "emptied")
+    alter(cluster, "emptied", {"min.compaction.lag.ms": 0})
+    wait_for("compaction", lambda: consume(cluster, "emptied") == ["new"] * 2_000)
+    assert side.values("emptied") == ["new"] * 2_000
+    cluster.run("topic", "delete", "emptied")
+
+
 def test_more_partitions_than_the_cache_holds_are_read_together(cluster, side):
     tiers.create(cluster, "wide", 60)
     values = [f"{it:0500}" for it in range(3_000)]

@@ -11,7 +11,7 @@ use ottla_model::{Instant, MetadataOffset, Offset, TopicIdPartition};
 /// A chunk counts as at least so large, for its bookkeeping.
 const CHUNK_BYTES_MIN: usize = 4096;
 /// A chunk leaves after this time even if there is room.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A partition, the generation and compactions of its tier, and the last offset of a chunk. A pass
 /// removes no tombstone together with its older values, so chunks from within one may be mixed.

@@ -3,6 +3,7 @@
 
 mod cache;
 mod compaction;
+mod gaps;
 mod manifest;
 mod object;
 mod plan;
@@ -13,6 +14,7 @@ mod tests;
 
 pub use cache::{ChunkCache, ChunkKey, Lookup, Need, Reserved, chunk_key};
 pub use compaction::{Dirty, LastPass, Rewriter, can_merge};
+pub use gaps::{Gap, Gaps};
 pub use manifest::{Entry, Manifest};
 pub use object::{Corruption, Kind, decode, encode, is_garbage, parse_key, seal, unseal};
 pub use plan::{Backlog, Growth, Sharing, UploadPlan, upload_limit};

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_model::backup::{KeptPoints, PointId};
-use ottla_model::batch::{BatchBuilder, NewRecord, each_batch, stamp};
+use ottla_model::batch::{BatchBuilder, NewRecord, each_batch, empty_batches, stamp};
 use ottla_model::compression::Compression;
 use ottla_model::config::Retention;
 use ottla_model::tier::ObjectId;
@@ -345,4 +345,37 @@ fn merged_objects_are_bounded_in_size_and_in_number() {
     assert!(can_merge(&[entry], &entry, size));
     assert!(!can_merge(&[entry], &entry, size - 1));
     assert!(!can_merge(&[entry; 32], &entry, usize::MAX));
+}
+
+fn gap_key(offset: i64) -> ChunkKey {
+    let id = TopicIdPartition::new(TopicId::ZERO, PartitionIndex(0));
+    (id, (MetadataOffset(1), 0), Offset(offset))
+}
+
+#[test]
+fn a_gap_grows_over_empty_batches_and_has_the_epoch_of_the_last() {
+    let empty = |from, to, epoch| empty_batches(Offset(from), Offset(to), LeaderEpoch(epoch));
+    let mut gaps = Gaps::default();
+    let mut gap = gaps.at(gap_key(5), Offset(100));
+    assert_eq!(gap.filler(), None);
+    assert!(gap.extend(&empty(0, 10, 1), Offset(10)) && gap.extend(&empty(10, 20, 3), Offset(20)));
+    assert!(!gap.extend(&[&empty(20, 30, 4), &batch(30)[..]].concat(), Offset(32)));
+    assert_eq!(gap.filler().unwrap(), empty(5, 20, 3));
+
+    assert!(gaps.keep(at(0), gap_key(5), gap.clone()));
+    assert_eq!(gaps.at(gap_key(5), Offset(20)), gap);
+    // A reader of committed records may have a lower limit.
+    assert_eq!(gaps.at(gap_key(5), Offset(19)).filler(), None);
+}
+
+#[test]
+fn gaps_are_bounded_in_number_and_in_age() {
+    let mut gaps = Gaps::default();
+    let gap = gaps.at(gap_key(0), Offset(1));
+    let full = super::gaps::GAPS_MAX as i64;
+    assert!((0..full).all(|it| gaps.keep(at(0), gap_key(it), gap.clone())));
+    assert!(!gaps.keep(at(0), gap_key(full), gap.clone()));
+    assert!(gaps.keep(at(20), gap_key(0), gap.clone()));
+    gaps.remove_idle(at(31));
+    assert!(gaps.keep(at(31), gap_key(full), gap));
 }
