@@ -1,6 +1,9 @@
 //! Decodes Avro records to plain JSON: unions are not wrapped, decimals are strings, and other
 //! bytes are base64.
 
+use std::error::Error as _;
+use std::io;
+
 use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::types::Value;
 use apache_avro::util::{max_allocation_bytes, max_decode_recursion_depth};
@@ -73,11 +76,9 @@ impl Avro {
         let reader = GenericDatumReader::builder(self.codec()?).build();
         let value = reader
             .and_then(|it| it.read_value(&mut payload))
-            .map_err(|it| match it.to_string() {
-                text if text.contains("fill whole buffer") => {
-                    "the Avro record is truncated, or has another schema".to_owned()
-                }
-                text => text,
+            .map_err(|it| match is_truncated(&it) {
+                true => "the Avro record is truncated, or has another schema".to_owned(),
+                false => it.to_string(),
             })?;
         match payload.len() {
             0 => Ok(value),
@@ -137,6 +138,11 @@ impl Avro {
             _ => return None,
         })
     }
+}
+
+fn is_truncated(error: &apache_avro::Error) -> bool {
+    let cause = error.source().and_then(|it| it.downcast_ref::<io::Error>());
+    cause.is_some_and(|it| it.kind() == io::ErrorKind::UnexpectedEof)
 }
 
 /// JSON has no numbers for NaN and the infinities.

@@ -119,12 +119,30 @@ fn numbers_are_encoded_whole_or_refused() {
             .unwrap_err()
             .starts_with("the default of the field a")
     );
-    assert!(
-        schema
-            .validate(&framed(b"\0\0\0\0\x01\x80"))
-            .unwrap_err()
-            .contains("truncated")
-    );
+}
+
+#[test]
+fn a_record_that_is_cut_anywhere_is_called_truncated() {
+    for (of, whole) in [
+        (r#""int""#, &b"\x80\x01"[..]),
+        (r#""boolean""#, b"\x01"),
+        (r#""float""#, b"\0\0\0\0"),
+        (r#""string""#, b"\x04ab"),
+        (r#""bytes""#, b"\x04ab"),
+        (r#"["null","string"]"#, b"\x02\x02a"),
+        (r#"{"type":"fixed","name":"F","size":2}"#, b"ab"),
+        (r#"{"type":"map","values":"int"}"#, b"\x02\x02a\x02\0"),
+    ] {
+        let schema = record(&format!(r#"{{"name":"a","type":{of}}}"#));
+        let cut = |at| schema.validate(&framed(&[b"\0\0\0\0\x01", &whole[..at]].concat()));
+        assert_eq!(cut(whole.len()), Ok(()), "{of}");
+        for at in 0..whole.len() {
+            assert!(
+                cut(at).is_err_and(|it| it.contains("truncated")),
+                "{of} at {at}"
+            );
+        }
+    }
 }
 
 #[test]
