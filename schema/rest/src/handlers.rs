@@ -45,7 +45,12 @@ impl Call {
 
     pub async fn import(&self) -> Output {
         let (dump, dry_run) = (self.json(Code::INVALID_SCHEMA)?, self.flag("dryRun"));
-        json(&ask!(self, Request::Import { dump, dry_run } => Imported))
+        let request = Request::Import {
+            dump,
+            dry_run,
+            keep_configs: true,
+        };
+        json(&ask!(self, request => Imported))
     }
 
     pub async fn subjects(&self) -> Output {

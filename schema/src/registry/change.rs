@@ -30,9 +30,17 @@ impl Registry {
                 mode,
                 force,
             } => self.set_mode(subject, (*mode, *force), context, log),
-            Request::Import { dump, dry_run } => {
-                Ok(Reply::Imported(self.import(dump, *dry_run, context, log)))
-            }
+            Request::Import {
+                dump,
+                dry_run,
+                keep_configs,
+            } => Ok(Reply::Imported(self.import(
+                dump,
+                *dry_run,
+                *keep_configs,
+                context,
+                log,
+            ))),
             _ => self
                 .read(request, acl)
                 .unwrap_or_else(|| Err(Code::STORE.with("the schema is not evaluated"))),

@@ -58,6 +58,8 @@ pub struct Imported {
     pub refused: usize,
     /// Why, for the first ones.
     pub conflicts: Vec<String>,
+    /// The first subjects whose own configuration stays, although the source has another.
+    pub kept_configs: Vec<String>,
 }
 
 impl Imported {
@@ -68,6 +70,8 @@ impl Imported {
         self.refused += other.refused;
         self.conflicts.extend(other.conflicts);
         self.conflicts.truncate(CONFLICTS_MAX);
+        self.kept_configs.extend(other.kept_configs);
+        self.kept_configs.truncate(CONFLICTS_MAX);
     }
 
     fn refuse(&mut self, conflict: String) {
@@ -143,6 +147,7 @@ impl Registry {
         &mut self,
         dump: &Dump,
         dry_run: bool,
+        keep_configs: bool,
         context: Context,
         log: &mut Vec<Record>,
     ) -> Imported {
@@ -173,13 +178,27 @@ impl Registry {
                 )),
             }
         }
-        for SubjectDump {
-            subject,
-            config,
-            mode,
-        } in dump.settings.iter().cloned()
-        {
-            let config = config.filter(|it| self.configs.get(&subject) != Some(it));
+        imported.add(self.import_settings(dump, dry_run, keep_configs, context, log));
+        imported
+    }
+
+    fn import_settings(
+        &mut self,
+        dump: &Dump,
+        dry_run: bool,
+        keep_configs: bool,
+        context: Context,
+        log: &mut Vec<Record>,
+    ) -> Imported {
+        let mut imported = Imported::default();
+        for it in &dump.settings {
+            let (subject, mode) = (it.subject.clone(), it.mode);
+            let own = self.configs.get(&subject);
+            let mut config = it.config.clone().filter(|it| own != Some(it));
+            let has_own = own.is_some_and(|it| subject != GLOBAL || !it.is_default());
+            if keep_configs && has_own && config.take().is_some() {
+                imported.kept_configs.push(subject.clone());
+            }
             let mode = mode.filter(|it| self.modes.get(&subject) != Some(it));
             let config = config.map(|it| Record::Config {
                 subject: subject.clone(),

@@ -144,6 +144,8 @@ pub enum Request {
     Import {
         dump: Dump,
         dry_run: bool,
+        /// Whether a configuration that is set here stays.
+        keep_configs: bool,
     },
 }
 

@@ -113,6 +113,7 @@ impl Logged {
         match self.ask(&Request::Import {
             dump,
             dry_run: false,
+            keep_configs: false,
         }) {
             Ok(Reply::Imported(imported)) => imported,
             other => panic!("{other:?}"),

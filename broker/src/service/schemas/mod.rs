@@ -243,7 +243,11 @@ pub async fn serialized(broker: &Broker, caller: &Caller, id: SchemaId) -> Resul
 pub async fn import(broker: &Broker, dump: Dump, dry_run: bool) -> Result<Imported> {
     let (caller, request) = (
         Caller::this_broker("schemas"),
-        Request::Import { dump, dry_run },
+        Request::Import {
+            dump,
+            dry_run,
+            keep_configs: false,
+        },
     );
     match call(broker, &caller, &request, TIMEOUT).await? {
         Reply::Imported(imported) => Ok(imported),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use ottla_schema::Code;
-use ottla_schema::registry::{Dump, GLOBAL, Imported};
+use ottla_schema::registry::{GLOBAL, Imported};
 use ottla_schema_rest::{Client, Copier, Http, Socket, Url};
 use ottla_views::schemas::registry;
 use tokio::net::TcpStream;
@@ -102,26 +102,6 @@ impl ImportArgs {
     }
 }
 
-/// Leaves out the settings of subjects that have their own at the target.
-async fn keep_own_settings(target: &Client, dump: &mut Dump) -> CommandResult {
-    for it in &mut dump.settings {
-        if let Some(own) = target.own_config(&it.subject).await?
-            && it.config.take() != Some(own)
-        {
-            let of = if it.subject == GLOBAL {
-                "the registry"
-            } else {
-                &it.subject
-            };
-            output::note(format_args!(
-                "warning: {} keeps its own compatibility settings, which differ from the source's",
-                of.escape_debug()
-            ));
-        }
-    }
-    Ok(())
-}
-
 pub async fn run(args: ImportArgs) -> CommandResult {
     let (source, target) = (
         args.source()?,
@@ -140,9 +120,18 @@ pub async fn run(args: ImportArgs) -> CommandResult {
         .begin(&source, &is_wanted, args.prefix.is_none())
         .await
         .map_err(unreadable)?;
-    while let Some(mut dump) = copier.next(&source).await.map_err(unreadable)? {
-        keep_own_settings(&target, &mut dump).await?;
+    while let Some(dump) = copier.next(&source).await.map_err(unreadable)? {
         imported.add(target.import(&dump, args.dry_run).await?);
+    }
+    for subject in &imported.kept_configs {
+        let of = match subject == GLOBAL {
+            true => "the registry",
+            false => subject,
+        };
+        output::note(format_args!(
+            "warning: {} keeps its own compatibility settings, which differ from the source's",
+            of.escape_debug()
+        ));
     }
     for note in copier.notes.iter().chain(&imported.conflicts) {
         output::note(format_args!("warning: {note}"));
