@@ -66,9 +66,9 @@ pub struct GetArgs {
     /// The subject
     #[arg(required_unless_present = "id")]
     subject: Option<String>,
-    /// The version; by default the latest
-    #[arg(long, value_name = "N")]
-    version: Option<i32>,
+    /// The version: a number, or latest
+    #[arg(long, value_name = "N", value_parser = version, default_value = "latest")]
+    version: Version,
     /// The id or the GUID of a schema
     #[arg(long, value_parser = schema_id, conflicts_with_all = ["subject", "version"])]
     id: Option<SchemaId>,
@@ -150,6 +150,14 @@ pub struct ViolationsArgs {
     topic: Option<String>,
     #[command(flatten)]
     request: RequestArgs,
+}
+
+/// `None` is the latest.
+type Version = Option<i32>;
+
+fn version(text: &str) -> Result<Version, &'static str> {
+    let number = (text != "latest").then(|| text.parse()).transpose();
+    number.map_err(|_| "it is neither a number nor latest")
 }
 
 fn schema_id(text: &str) -> Result<SchemaId, String> {
@@ -398,6 +406,9 @@ async fn config(args: ConfigArgs) -> CommandResult {
 async fn violations(args: ViolationsArgs) -> CommandResult {
     let client = session::open(&args.request).await?;
     let found = schemas::violations(&client, args.topic.as_deref()).await;
+    if let Some(topic) = args.topic.as_ref().filter(|_| found.violations.is_empty()) {
+        client.admin().describe_topic(topic).await?;
+    }
     output::print(args.request.output.output, &found, |found| {
         let mut table = Table::new([
             "TOPIC", "CLIENT", "USER", "ADDRESS", "RECORDS", "OUTCOME", "LAST", "REASON",

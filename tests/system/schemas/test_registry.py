@@ -117,6 +117,7 @@ def test_each_step_of_validation(cluster, registry, name, compression):
     errors = produce(cluster, name, [values["valid"], values["no_id"]], **settings)
     assert errors[1] == KafkaError.INVALID_RECORD and errors[0] and side.range(name)[1] == end
     listed = json.loads(cluster.run("schema", "violations", name, "-o", "json"))["violations"]
+    assert cluster.attempt("schema", "violations", "no-such-topic").returncode == 4
     counts = {refused: {it["reason"]: it["records"] for it in listed if it["refused"] == refused} for refused in (False, True)}
     assert counts[False] == {"payload": 1, "no_id": 1, "unknown_id": 1, "wrong_subject": 1}
     assert counts[True] == {"payload": 1, "no_id": 3, "unknown_id": 2, "wrong_subject": 2}
@@ -154,6 +155,7 @@ def test_the_commands_and_the_console(cluster, directory, name, kind):
         file.write_bytes(saved)
         printed.add(cluster.run("schema", "register", subject, file, *options))
     assert len(printed) == 1 and cluster.run("schema", "diff", subject, "--file", file, *options) == ""
+    assert len({cluster.run("schema", "get", subject, *it) for it in ([], ["--version=1"], ["--version=latest"])}) == 1
 
     cluster.run("topic", "create", name, "--partitions", "1", "--config", "value.schema.validation=payload")
     other = ORDER | {"number": 2, "address": {"city": "<b>"}}

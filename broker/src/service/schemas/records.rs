@@ -102,7 +102,7 @@ pub async fn check_batch(
     };
     let error = ApiError::new(
         ErrorCode::InvalidRecord,
-        format!("record {}: {}", first.index, first.message),
+        format!("record {} of the batch: {}", first.index, first.message),
     );
     Err(PartitionError {
         records,
