@@ -18,8 +18,7 @@ use super::{share_records, streams_records};
 #[cfg(test)]
 mod tests;
 
-/// A record as version 0.2 writes it, for clusters that may go back there. `None` if it writes
-/// none.
+/// A record as version 0.2 reads it, for clusters that may go back there. `None` if it needs none.
 pub fn before_level_3(mut record: Record) -> Option<Record> {
     match &mut record {
         Record::Offset {
@@ -39,7 +38,11 @@ pub fn before_level_3(mut record: Record) -> Option<Record> {
             if std::mem::take(&mut value.phase) != ClassicPhase::Complete
                 && value.protocol.is_some()
             {
-                return None;
+                // A static member whose new id is not recorded is fenced by the next coordinator.
+                if value.members.iter().all(|it| it.instance.is_none()) {
+                    return None;
+                }
+                value.protocol = None;
             }
             for member in &mut value.members {
                 member

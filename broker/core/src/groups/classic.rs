@@ -329,7 +329,8 @@ impl ClassicGroup {
             return Err(ErrorCode::UnknownMemberId);
         }
         // Members that came from the other protocol have epochs of their own at first.
-        let is_first = self.protocol.is_none() && at.generation < self.generation;
+        let is_moved = self.protocol.is_none() && self.leader.is_none();
+        let is_first = is_moved && at.generation < self.generation;
         match at.generation == self.generation || is_first {
             true => Ok(()),
             false => Err(ErrorCode::IllegalGeneration),

@@ -86,3 +86,22 @@ fn before_level_3_records_keep_their_versions() {
         [Some(3), Some(0), Some(0), Some(3), Some(3), None]
     );
 }
+
+#[test]
+fn before_level_3_a_rebalance_records_the_ids_of_static_members() {
+    let value_of = |record| match record {
+        Some(Record::Classic { value, .. }) => value.unwrap(),
+        other => panic!("{other:?}"),
+    };
+    for phase in [ClassicPhase::Joining, ClassicPhase::Syncing] {
+        let mut value = value_of(Some(classic(phase, Some("range"))));
+        value.members[0].instance = Some("i".into());
+        let (group, value) = ("g".into(), Some(value));
+        let written = value_of(before_level_3(Record::Classic { group, value }));
+        assert_eq!(
+            (written.phase, written.protocol),
+            (ClassicPhase::Complete, None)
+        );
+        assert_eq!(&*written.members[0].id, "m");
+    }
+}

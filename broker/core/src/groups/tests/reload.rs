@@ -3,6 +3,7 @@
 
 use ottla_model::batch::Ending;
 
+use super::super::classic::ClassicGroup;
 use super::super::consumer::tests::Client;
 use super::super::simulation::Dice;
 use super::super::streams::StreamsRecord;
@@ -149,4 +150,37 @@ fn a_reloaded_coordinator_answers_as_the_running_one() {
             assert_eq!(reloaded, running, "seed {seed}, round {round}");
         }
     }
+}
+
+#[test]
+fn a_rebalance_that_was_recorded_without_its_protocol_refuses_older_generations() {
+    let member = ClassicMemberValue {
+        id: "m".into(),
+        instance: None,
+        client: "c".into(),
+        host: "h".into(),
+        rebalance_timeout_ms: 1,
+        session_timeout_ms: 2,
+        protocols: Vec::new(),
+        assignment: "".into(),
+    };
+    let value = ClassicValue {
+        generation: 5,
+        leader: Some("m".into()),
+        members: vec![member],
+        ..ClassicValue::default()
+    };
+    let group = ClassicGroup::restored("g".into(), &value);
+    let check = |generation| {
+        group.check(&MemberRef {
+            group: "g".into(),
+            member: "m".into(),
+            instance: None,
+            generation,
+        })
+    };
+    assert_eq!(
+        [4, 5].map(check),
+        [Err(ErrorCode::IllegalGeneration), Ok(())]
+    );
 }
