@@ -65,7 +65,8 @@ pub async fn publish(
     for (index, share) in split(found, request)? {
         let id = TopicIdPartition::new(found.id, index);
         let records = share.iter().map(|it| it.1);
-        let batch = batch(records, Compression::None, broker.clock.wall())?;
+        let builder = BatchBuilder::new(Compression::None);
+        let batch = batch(builder, records, broker.clock.wall())?;
         let first = append(broker, caller, request, id, batch).await?;
         for (offset, (place, _)) in (first.0..).zip(&share) {
             placed[*place] = Some((index, Offset(offset)));
@@ -118,13 +119,8 @@ fn split<'r, 'a>(
     Ok(flat.collect())
 }
 
-fn room_in_batch(topic: &TopicImage) -> usize {
+pub(super) fn room_in_batch(topic: &TopicImage) -> usize {
     topic.config.max_message_bytes.saturating_sub(HEADER_BYTES)
-}
-
-/// Whether a record is small enough for a topic.
-pub(super) fn fits(topic: &TopicImage, record: &PlainRecord<'_>) -> bool {
-    bytes_at_most(record) <= room_in_batch(topic)
 }
 
 fn check(
@@ -150,7 +146,7 @@ fn check(
 }
 
 /// The most bytes that a record takes in a batch: its parts, and ten bytes for each number.
-fn bytes_at_most(record: &PlainRecord<'_>) -> usize {
+pub(super) fn bytes_at_most(record: &PlainRecord<'_>) -> usize {
     let headers = record.headers.iter();
     let headers = headers.map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len) + 20);
     let key = record.key.map_or(0, <[u8]>::len);
@@ -203,11 +199,10 @@ pub(super) async fn append(
 }
 
 pub(super) fn batch<'a>(
+    mut builder: BatchBuilder,
     records: impl IntoIterator<Item = &'a PlainRecord<'a>>,
-    compression: Compression,
     now: TimestampMs,
 ) -> Result<Bytes, ApiError> {
-    let mut builder = BatchBuilder::new(compression);
     let invalid = |message: String| ApiError::new(ErrorCode::InvalidRecord, message);
     for record in records {
         let new = NewRecord {
@@ -240,9 +235,8 @@ mod tests {
                 })
                 .collect();
             let estimated: usize = records.iter().map(bytes_at_most).sum();
-            let bytes = batch(&records, Compression::None, TimestampMs(0))
-                .unwrap()
-                .len();
+            let builder = BatchBuilder::new(Compression::None);
+            let bytes = batch(builder, &records, TimestampMs(0)).unwrap().len();
             assert!(bytes <= estimated + HEADER_BYTES, "{bytes} {estimated}");
         }
     }

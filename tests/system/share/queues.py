@@ -238,7 +238,7 @@ class Queue(contextlib.ExitStack):
     def coordinator(self):
         return self.admin("coordinator")
 
-    def describe(self):
+    def describe(self, service=None):
         """What ShareService says of the first partition."""
         request = share_pb.DescribeShareGroupRequest(group=self.name)
-        return self.service(self.coordinator()).DescribeShareGroup(request, TIMEOUT).partitions[0]
+        return (service or self.service(self.coordinator())).DescribeShareGroup(request, TIMEOUT).partitions[0]

@@ -1,6 +1,8 @@
 """Share groups with Apache's Java client, confluent-kafka and gRPC."""
 
 import contextlib
+import os
+import signal
 import time
 import urllib.request
 
@@ -365,6 +367,34 @@ def test_a_record_stays_unfinished_until_its_dead_letter_is_written(cluster, que
     queue.reaches((3, 0))
     assert queue.side.values(queue.dead_letter_topic) == ["0"]
     assert not queue.describe().dead_letter_error
+
+
+@pytest.mark.parametrize("size", [1, 1_200_000], ids=["plain", "compressed"])
+def test_a_retry_writes_no_dead_letter_twice(start_cluster, jvm, size):
+    cluster = configure(start_cluster("--nodes", "3"), {"offsets.topic.replication.factor": 1})
+    with Queue(Side(cluster.bootstrap), jvm) as queue:
+        values = [it * size for it in "abc"]
+        queue.write(values, **{"compression.type": "zstd", "message.max.bytes": 10_000_000})
+        consumer = queue.join(Grpc)
+        held = []
+        while len(held) < len(values):
+            held += consumer.receive()
+        leader, coordinator = queue.side.partitions(queue.name)[0].leader, queue.coordinator()
+        follower = cluster.node(min(queue.brokers().keys() - {leader, coordinator}))
+        cluster.run("topic", "create", queue.dead_letter_topic, f"--replica-assignment={leader}:{follower['id']}",
+                    *tiers.options(DEAD_LETTERS | {"min.insync.replicas": 2}))
+        queue.configure({"errors.deadletterqueue.topic.name": queue.dead_letter_topic,
+                         "errors.deadletterqueue.copy.record.enable": "true"})
+        consumer.service, at_coordinator = queue.service(leader), queue.service(coordinator)
+        os.kill(follower["pid"], signal.SIGSTOP)
+        try:
+            consumer.answer(held[1:2], REJECT)
+            wait_for("the error", lambda: queue.describe(at_coordinator).dead_letter_error, TIMEOUT)
+            consumer.answer(held[::2], REJECT)
+        finally:
+            os.kill(follower["pid"], signal.SIGCONT)
+        queue.reaches((3, 0))
+        assert [it[0] for it in queue.side.values(queue.dead_letter_topic)] == ["b", "a", "c"]
 
 
 def test_a_record_that_fits_only_compressed_has_a_dead_letter_and_is_redriven(cluster, queue):

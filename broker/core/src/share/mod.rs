@@ -13,7 +13,7 @@ mod spans;
 mod tests;
 
 pub use acknowledgement::{AckType, Acknowledgement, checked_ranges};
-pub use dead_letter::DeadLetter;
+pub use dead_letter::{DeadLetter, DeadLetterBatch};
 pub use offer::offer;
 pub use partition::{Acquired, Counts, Demand, Now, SharePartition};
 pub use progress::{Cause, Progress, Unfinished, WriteStamp};

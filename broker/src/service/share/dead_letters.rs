@@ -1,5 +1,5 @@
 //! Writes dead letters. A record stays unfinished until its dead letter is committed, however long
-//! that takes.
+//! that takes. Writes are idempotent, so that retries add no load to replicas that are behind.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use ottla_broker_core::partition::Acks;
-use ottla_broker_core::share::{DeadLetter, Span, State};
+use ottla_broker_core::share::{DeadLetter, DeadLetterBatch, Span, State};
 use ottla_metadata::TopicImage;
 use ottla_model::admin::{AdminRequest, CreateTopic};
-use ottla_model::batch::{BatchHeader, Record, read_stored_batch};
+use ottla_model::batch::{BatchBuilder, BatchHeader, Record, read_stored_batch};
 use ottla_model::compression::Compression;
 use ottla_model::dead_letter::check_dead_letter_topic;
 use ottla_model::error::ApiError;
@@ -26,7 +26,7 @@ use crate::base::{Caller, Isolation, Listener};
 use crate::service::Broker;
 use crate::service::admin::change;
 use crate::service::fetch::{Fetch, FetchPart, fetch};
-use crate::service::publish::{PlainRecord, Publish, append, batch, fits, publish};
+use crate::service::publish::{PlainRecord, Publish, append, batch, bytes_at_most, room_in_batch};
 
 const PARTITIONS_AT_ONCE: usize = 4;
 /// Letters gather for so long.
@@ -59,7 +59,7 @@ pub(super) async fn run(broker: &Arc<Broker>, group: &LedGroup) {
 }
 
 /// The broker writes as a client would, so that its letters are forwarded to their leader.
-fn writer() -> Caller {
+fn caller() -> Caller {
     Caller {
         listener: Listener::Client,
         ..Caller::this_broker("dead letters")
@@ -112,110 +112,172 @@ async fn write_all(broker: &Arc<Broker>, led: &Led) -> Result<(), String> {
         return Ok(());
     }
     let topic = dead_letter_topic(broker, name, source.name.as_str()).await?;
-    let (mut letters, mut originals, mut result) = (Vec::new(), Originals::default(), Ok(()));
-    for span in spans {
-        let State::Archiving(cause) = span.state else {
-            continue;
-        };
-        for offset in (span.offsets.start.0..span.offsets.end.0).map(Offset) {
-            let about = DeadLetter {
+    let due = spans.iter().flat_map(|span| {
+        (span.offsets.start.0..span.offsets.end.0).filter_map(|offset| match span.state {
+            State::Archiving(cause) => Some(DeadLetter {
                 group: &led.group.name,
                 topic: source.name.as_str(),
                 partition: led.id().partition,
-                offset,
+                offset: Offset(offset),
                 delivery_count: span.delivery_count,
                 cause,
-            };
-            let mut letter = Letter {
-                offset,
-                headers: about.headers(),
-                original: None,
-            };
-            if config.copies_dead_letters {
-                match originals.get(broker, led, offset).await {
-                    Ok(original) => letter.original = original,
-                    Err(error) => {
-                        result = Err(format!(
-                            "offset {offset} cannot be read for its dead letter: {error}"
-                        ));
-                        break;
-                    }
-                }
-            }
-            if !fits(&topic, &letter.record()) {
-                // No further one is compressed in vain.
-                if result.is_ok() {
-                    result = write_compressed(broker, led, &topic, letter).await;
-                }
+            }),
+            _ => None,
+        })
+    });
+    let last = led.inner.lock().last_batch.clone();
+    let (unconfirmed, new): (Vec<_>, Vec<_>) =
+        due.partition(|it| last.as_ref().is_some_and(|last| last.contains(it.offset)));
+    let mut writer = Writer {
+        broker,
+        led,
+        topic: &topic,
+        copies: config.copies_dead_letters,
+        originals: Originals::default(),
+        letters: Vec::new(),
+        bytes: 0,
+        skipped: None,
+    };
+    writer.retry(&unconfirmed).await?;
+    writer.write(&new).await?;
+    writer.skipped.map_or(Ok(()), Err)
+}
+
+/// Gathers the letters of one share partition in batches. It stops at the first one that fails.
+struct Writer<'a> {
+    broker: &'a Arc<Broker>,
+    led: &'a Led,
+    topic: &'a TopicImage,
+    copies: bool,
+    originals: Originals,
+    letters: Vec<Letter>,
+    /// The most that `letters` take in a batch.
+    bytes: usize,
+    /// Why a letter was passed over.
+    skipped: Option<String>,
+}
+
+impl Writer<'_> {
+    /// Sends the letters of a failed write again. It may be in the log, and only the same batch is
+    /// known as a duplicate.
+    async fn retry(&mut self, due: &[DeadLetter<'_>]) -> Result<(), String> {
+        for about in due {
+            let letter = self.read(about).await?;
+            self.add(letter).await?;
+        }
+        self.flush().await
+    }
+
+    async fn write(&mut self, due: &[DeadLetter<'_>]) -> Result<(), String> {
+        let mut unreadable = None;
+        for about in due {
+            // Its neighbours would each wait for the same error.
+            if unreadable == Some(about.offset) {
+                unreadable = Some(about.offset + 1);
                 continue;
             }
-            letters.push(letter);
-            if letters.len() >= LETTERS_MAX || originals.bytes >= BYTES_MAX {
-                write(broker, led, &topic, std::mem::take(&mut letters)).await?;
-                originals.bytes = 0;
+            match self.read(about).await {
+                Ok(letter) => self.add(letter).await?,
+                Err(error) => (self.skipped, unreadable) = (Some(error), Some(about.offset + 1)),
+            }
+            if self.letters.len() >= LETTERS_MAX || self.originals.bytes >= BYTES_MAX {
+                self.flush().await?;
             }
         }
+        self.flush().await
     }
-    write(broker, led, &topic, letters).await.and(result)
-}
 
-async fn write(
-    broker: &Arc<Broker>,
-    led: &Led,
-    topic: &TopicImage,
-    letters: Vec<Letter>,
-) -> Result<(), String> {
-    if letters.is_empty() {
-        return Ok(());
+    async fn read(&mut self, about: &DeadLetter<'_>) -> Result<Letter, String> {
+        let offset = about.offset;
+        let original = match self.copies {
+            true => self.originals.get(self.broker, self.led, offset).await,
+            false => Ok(None),
+        };
+        let unreadable = |it| format!("offset {offset} cannot be read for its dead letter: {it}");
+        Ok(Letter {
+            offset,
+            headers: about.headers(),
+            original: original.map_err(unreadable)?,
+        })
     }
-    let request = request(led, topic, letters.iter().map(Letter::record).collect());
-    let published = publish(broker, &writer(), &request).await;
-    published.map_err(|it| unwritten(topic, &it))?;
-    led.step(|core, now| {
-        letters
-            .iter()
-            .for_each(|it| core.archived(now.config, it.offset..it.offset + 1))
-    });
-    Ok(())
-}
 
-/// Writes a letter that is too large as it is. Its record may have been compressed, too.
-async fn write_compressed(
-    broker: &Arc<Broker>,
-    led: &Led,
-    topic: &TopicImage,
-    letter: Letter,
-) -> Result<(), String> {
-    let (offset, now) = (letter.offset, broker.clock.wall());
-    let built = read_blocking(move || batch([&letter.record()], Compression::Zstd, now)).await;
-    let built = built.flatten().map_err(|it| unwritten(topic, &it))?;
-    if built.len() > topic.config.max_message_bytes {
-        return Err(format!(
-            "the dead letter of offset {offset} has {} bytes; raise max.message.bytes of {}, or \
-             turn errors.deadletterqueue.copy.record.enable off",
-            built.len(),
-            topic.name
-        ));
+    async fn add(&mut self, letter: Letter) -> Result<(), String> {
+        let (bytes, room) = (bytes_at_most(&letter.record()), room_in_batch(self.topic));
+        if bytes > room {
+            // No further one is compressed in vain. Its record may have been compressed, too.
+            return match self.skipped {
+                None => self.send(vec![letter], Compression::Zstd).await,
+                Some(_) => Ok(()),
+            };
+        }
+        if self.bytes + bytes > room {
+            self.flush().await?;
+        }
+        self.bytes += bytes;
+        self.letters.push(letter);
+        Ok(())
     }
-    let id = TopicIdPartition::new(topic.id, partition(led, topic));
-    let appended = append(broker, &writer(), &request(led, topic, vec![]), id, built).await;
-    appended.map_err(|it| unwritten(topic, &it))?;
-    led.step(|core, now| core.archived(now.config, offset..offset + 1));
-    Ok(())
-}
 
-fn partition(led: &Led, topic: &TopicImage) -> PartitionIndex {
-    PartitionIndex(led.id().partition.0 % topic.partition_count().max(1) as i32)
-}
+    async fn flush(&mut self) -> Result<(), String> {
+        let letters = std::mem::take(&mut self.letters);
+        (self.bytes, self.originals.bytes) = (0, 0);
+        match letters.is_empty() {
+            true => Ok(()),
+            false => self.send(letters, Compression::None).await,
+        }
+    }
 
-fn request<'a>(led: &Led, topic: &'a TopicImage, records: Vec<PlainRecord<'a>>) -> Publish<'a> {
-    Publish {
-        topic: topic.name.as_str(),
-        partition: Some(partition(led, topic)),
-        records,
-        acks: Acks::All,
-        timeout: WRITE_TIMEOUT,
-        trace: None,
+    async fn send(&mut self, letters: Vec<Letter>, compression: Compression) -> Result<(), String> {
+        let (broker, led, topic) = (self.broker, self.led, self.topic);
+        let offsets = Vec::from_iter(letters.iter().map(|it| it.offset));
+        let next = self.next_batch(&offsets).await;
+        let next = next.map_err(|it| unwritten(topic, &it))?;
+        let (mut builder, now) = (BatchBuilder::new(compression), broker.clock.wall());
+        builder.set_producer(next.producer, next.epoch, 0);
+        let built = read_blocking(move || {
+            let records = Vec::from_iter(letters.iter().map(Letter::record));
+            batch(builder, &records, now)
+        });
+        let built = built.await.flatten().map_err(|it| unwritten(topic, &it))?;
+        if built.len() > topic.config.max_message_bytes {
+            self.skipped = Some(format!(
+                "the dead letter of offset {} has {} bytes; raise max.message.bytes of {}, or \
+                 turn errors.deadletterqueue.copy.record.enable off",
+                offsets[0],
+                built.len(),
+                topic.name
+            ));
+            return Ok(());
+        }
+        let (to, caller) = (next.to, caller());
+        let request = Publish {
+            topic: topic.name.as_str(),
+            partition: Some(to.partition),
+            records: Vec::new(),
+            acks: Acks::All,
+            timeout: WRITE_TIMEOUT,
+            trace: None,
+        };
+        led.inner.lock().last_batch = Some(next);
+        let appended = append(broker, &caller, &request, to, built).await;
+        appended.map_err(|it| unwritten(topic, &it))?;
+        led.step(|core, now| {
+            for offset in offsets {
+                core.archived(now.config, offset..offset + 1);
+            }
+        });
+        Ok(())
+    }
+
+    async fn next_batch(&self, offsets: &[Offset]) -> Result<DeadLetterBatch, ApiError> {
+        let index = self.led.id().partition.0 % self.topic.partition_count().max(1) as i32;
+        let to = TopicIdPartition::new(self.topic.id, PartitionIndex(index));
+        let next = (self.led.inner.lock().last_batch.as_ref()).and_then(|it| it.next(to, offsets));
+        if let Some(next) = next {
+            return Ok(next);
+        }
+        let producer = self.broker.producer_ids.next(WRITE_TIMEOUT).await?;
+        Ok(DeadLetterBatch::first(producer, to, offsets))
     }
 }
 
@@ -248,7 +310,7 @@ async fn dead_letter_topic(
         validate_only: false,
         request_id: None,
     });
-    let created = change(broker, &writer(), Instant::now() + WRITE_TIMEOUT, create).await;
+    let created = change(broker, &caller(), Instant::now() + WRITE_TIMEOUT, create).await;
     let image = broker.image.current();
     let known = image
         .topic_by_name(name)
@@ -295,7 +357,7 @@ impl Originals {
                 trace: None,
             };
             let budget = CallBudget::of_call(&broker.unread, None);
-            let fetched = fetch(broker, &writer(), &request, &budget).await;
+            let fetched = fetch(broker, &caller(), &request, &budget).await;
             let part = fetched.map_err(|it| it.message)?.parts.swap_remove(0);
             match part.error.map(|it| it.error) {
                 Some(error) if error.code == ErrorCode::OffsetOutOfRange => return Ok(None),

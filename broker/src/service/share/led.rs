@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_broker_core::groups::Name;
-use ottla_broker_core::share::{Counts, Now, SharePartition, Span, State};
+use ottla_broker_core::share::{Counts, DeadLetterBatch, Now, SharePartition, Span, State};
 use ottla_model::config::GroupConfig;
 use ottla_model::{ErrorCode, Instant, LeaderEpoch, MetadataOffset, TopicIdPartition};
 use ottla_shell::Clock;
@@ -108,6 +108,8 @@ pub(super) struct Inner {
     /// The mean size of the records that were read last.
     pub record_bytes: usize,
     pub dead_letter_error: Option<String>,
+    /// The dead letters that were sent last.
+    pub last_batch: Option<DeadLetterBatch>,
 }
 
 impl Led {
@@ -123,6 +125,7 @@ impl Led {
             used_at: group.clock.now(),
             record_bytes: RECORD_BYTES_AT_FIRST,
             dead_letter_error: None,
+            last_batch: None,
         };
         let led = Arc::new(Led {
             group: Arc::clone(group),

@@ -1,6 +1,8 @@
 //! Share groups: I15.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+
+use ottla_model::ProducerId;
 
 use super::Partition;
 use crate::world::os;
@@ -37,6 +39,8 @@ pub struct Shares {
     jobs: BTreeMap<At, Job>,
     /// Records that were taken from a session, and when. That is right if the session had ended.
     taken: BTreeMap<u64, (At, u64)>,
+    /// By topic, partition and offset of the source: the offset of each producer's dead letter.
+    dead_letters: BTreeMap<(String, i32, i64), BTreeMap<ProducerId, i64>>,
 }
 
 impl Shares {
@@ -105,19 +109,26 @@ impl Shares {
             .get_or_insert(os::now());
     }
 
+    /// Each leader of the source writes with a producer id of its own.
+    pub fn dead_letter(&mut self, source: (String, i32, i64), producer: ProducerId, offset: i64) {
+        trace::count("share: dead letter read");
+        let written = self.dead_letters.entry(source.clone()).or_default();
+        let first = *written.entry(producer).or_insert(offset);
+        require!(
+            "I15",
+            first == offset,
+            "one leader wrote the dead letter of {source:?} twice, at {first} and {offset}"
+        );
+    }
+
     /// The group has finished these offsets, which the log still has.
-    pub fn check_finished(
-        &self,
-        partition: Partition,
-        offsets: &[i64],
-        dead_letters: &BTreeSet<(String, i32, i64)>,
-    ) {
+    pub fn check_finished(&self, partition: Partition, offsets: &[i64]) {
         for offset in offsets {
             let job = self.jobs.get(&(partition, *offset));
             let letter = (partition.name().to_string(), partition.index, *offset);
             require!(
                 "I15",
-                job.is_some_and(|it| it.may_be_accepted) || dead_letters.contains(&letter),
+                job.is_some_and(|it| it.may_be_accepted) || self.dead_letters.contains_key(&letter),
                 "offset {offset} of {partition:?} was not accepted, and has no dead letter: {job:?}"
             );
         }

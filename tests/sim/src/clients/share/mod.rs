@@ -4,8 +4,6 @@
 mod grpc;
 mod kafka;
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use ottla_kafka::Text;
 use ottla_kafka::messages::configs::{
@@ -222,14 +220,14 @@ pub async fn finish(client: &mut Client) {
         return;
     };
     let partitions = client.run.topics.borrow().live().to_vec();
-    let (mut starts, mut letters) = (Vec::new(), BTreeSet::new());
+    let mut starts = Vec::new();
     until("I9", async || {
         grpc::drain(client).await;
         starts = start_offsets(client, &partitions).await?;
         Ok(())
     })
     .await;
-    until("I9", async || read_dead_letters(client, &mut letters).await).await;
+    until("I9", async || read_dead_letters(client).await).await;
     for (partition, start) in partitions.into_iter().zip(starts) {
         let mut cursor = Cursor::new(partition, is_committed);
         until("I9", async || {
@@ -247,7 +245,7 @@ pub async fn finish(client: &mut Client) {
             .run
             .shares
             .borrow()
-            .check_finished(partition, &cursor.delivered, &letters);
+            .check_finished(partition, &cursor.delivered);
     }
 }
 
@@ -278,10 +276,7 @@ async fn start_offsets(client: &mut Client, partitions: &[Partition]) -> Result<
     starts.ok_or_else(|| format!("the share group has a lag: {described:?}"))
 }
 
-async fn read_dead_letters(
-    client: &mut Client,
-    letters: &mut BTreeSet<(String, i32, i64)>,
-) -> Check {
+async fn read_dead_letters(client: &mut Client) -> Check {
     let topics = metadata::topics(client, client.any_broker())
         .await
         .unwrap_or_default();
@@ -317,22 +312,13 @@ async fn read_dead_letters(
             .and_then(|mut it| it.topics.pop()?.partitions.pop())
             .filter(|it| it.error_code == 0);
         let found = found.ok_or("the dead letters cannot be read")?;
-        for record in records_of(&found.records.0) {
-            let header = |name: &str| {
-                let header = record
-                    .headers
-                    .iter()
-                    .find(|it| it.key == format!("__dlq.errors.{name}"));
-                String::from_utf8_lossy(&header.and_then(|it| it.value.clone()).unwrap_or_default())
-                    .into_owned()
-            };
-            letters.insert((
-                header("topic"),
-                header("partition").parse().unwrap_or(-1),
-                header("offset").parse().unwrap_or(-1),
-            ));
-            trace::count("share: dead letter read");
-            fetch_offset = record.offset.0 + 1;
+        let bytes = Bytes::from(found.records.0.concat());
+        for (header, batch) in each_batch(&bytes) {
+            for record in records_of(&[bytes.slice_ref(batch)]) {
+                let mut shares = client.run.shares.borrow_mut();
+                shares.dead_letter(source_of(&record), header.producer_id, record.offset.0);
+                fetch_offset = record.offset.0 + 1;
+            }
         }
         // A new leader's high watermark may be behind.
         let end = end_of_dead_letters(client, leader.leader_id)
@@ -343,6 +329,21 @@ async fn read_dead_letters(
         }
         back_off().await;
     }
+}
+
+/// The topic, partition and offset that a dead letter names.
+fn source_of(letter: &Record) -> (String, i32, i64) {
+    let header = |name: &str| {
+        let key = format!("__dlq.errors.{name}");
+        let header = letter.headers.iter().find(|it| it.key == key);
+        let value = header.and_then(|it| it.value.clone()).unwrap_or_default();
+        String::from_utf8_lossy(&value).into_owned()
+    };
+    (
+        header("topic"),
+        header("partition").parse().unwrap_or(-1),
+        header("offset").parse().unwrap_or(-1),
+    )
 }
 
 async fn end_of_dead_letters(client: &mut Client, leader: i32) -> Option<i64> {
