@@ -1,6 +1,7 @@
 //! Deletions and changes of settings. A change is applied as it is decided. Its records are in an
 //! order in which every prefix is a valid state.
 
+use super::dump::ImportOptions;
 use super::read::no_subject;
 use super::request::{Deleted, Reply, Request, Selector, check_subject};
 use super::{Config, Context, Counters, ENTRY_BYTES, GLOBAL, Mode, Record, Registry, VersionValue};
@@ -34,13 +35,13 @@ impl Registry {
                 dump,
                 dry_run,
                 keep_configs,
-            } => Ok(Reply::Imported(self.import(
-                dump,
-                *dry_run,
-                *keep_configs,
-                context,
-                log,
-            ))),
+            } => {
+                let options = ImportOptions {
+                    dry_run: *dry_run,
+                    keep_configs: *keep_configs,
+                };
+                Ok(Reply::Imported(self.import(dump, options, context, log)))
+            }
             _ => self
                 .read(request, acl)
                 .unwrap_or_else(|| Err(Code::STORE.with("the schema is not evaluated"))),

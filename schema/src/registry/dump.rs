@@ -48,6 +48,12 @@ impl Dump {
     }
 }
 
+#[derive(Clone, Copy)]
+pub(super) struct ImportOptions {
+    pub dry_run: bool,
+    pub keep_configs: bool,
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Imported {
     pub added: usize,
@@ -146,13 +152,14 @@ impl Registry {
     pub(super) fn import(
         &mut self,
         dump: &Dump,
-        dry_run: bool,
-        keep_configs: bool,
+        options: ImportOptions,
         context: Context,
         log: &mut Vec<Record>,
     ) -> Imported {
         let mut imported = Imported::default();
-        if let Some(theirs) = dump.source_highest_id.filter(|it| *it > 0 && !dry_run)
+        if let Some(theirs) = dump
+            .source_highest_id
+            .filter(|it| *it > 0 && !options.dry_run)
             && self.counters.highest_id < theirs.saturating_add(ID_MARGIN / 2)
         {
             self.write(theirs.saturating_add(ID_MARGIN), Vec::new(), log);
@@ -167,7 +174,7 @@ impl Registry {
                         &mut imported.added
                     }) += 1;
                     imported.deleted += usize::from(is_present && !records.is_empty());
-                    if !dry_run && !records.is_empty() {
+                    if !options.dry_run && !records.is_empty() {
                         self.write(it.id, records, log);
                     }
                 }
@@ -178,15 +185,14 @@ impl Registry {
                 )),
             }
         }
-        imported.add(self.import_settings(dump, dry_run, keep_configs, context, log));
+        imported.add(self.import_settings(dump, options, context, log));
         imported
     }
 
     fn import_settings(
         &mut self,
         dump: &Dump,
-        dry_run: bool,
-        keep_configs: bool,
+        options: ImportOptions,
         context: Context,
         log: &mut Vec<Record>,
     ) -> Imported {
@@ -196,7 +202,7 @@ impl Registry {
             let own = self.configs.get(&subject);
             let mut config = it.config.clone().filter(|it| own != Some(it));
             let has_own = own.is_some_and(|it| subject != GLOBAL || !it.is_default());
-            if keep_configs && has_own && config.take().is_some() {
+            if options.keep_configs && has_own && config.take().is_some() {
                 imported.kept_configs.push(subject.clone());
             }
             let mode = mode.filter(|it| self.modes.get(&subject) != Some(it));
@@ -216,7 +222,7 @@ impl Registry {
             };
             match name.and_then(|()| self.check_room(subject.len(), context)) {
                 _ if records.is_empty() => {}
-                Ok(()) if dry_run => {}
+                Ok(()) if options.dry_run => {}
                 Ok(()) => self.write(0, records, log),
                 Err(error) => imported.refuse(format!(
                     "the settings of {}: {error}",

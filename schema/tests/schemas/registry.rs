@@ -386,6 +386,32 @@ fn a_copy_is_whole_and_leaves_the_source_room_for_its_ids() {
 }
 
 #[test]
+fn an_import_keeps_the_levels_that_are_set_here_if_told_so() {
+    let mut source = Logged::default();
+    source.set_level("both", Level::Full);
+    source.set_level("theirs", Level::Full);
+    for (keep_configs, level, kept) in [
+        (true, Level::None, vec!["both"]),
+        (false, Level::Full, vec![]),
+    ] {
+        let mut copy = Logged::default();
+        copy.set_level("both", Level::None);
+        let request = Request::Import {
+            dump: source.export().remove(0),
+            dry_run: false,
+            keep_configs,
+        };
+        let Ok(Reply::Imported(imported)) = copy.ask(&request) else {
+            panic!()
+        };
+        assert_eq!(imported.kept_configs, kept);
+        let settings = copy.export().remove(0).settings.into_iter();
+        let levels = settings.filter_map(|it| it.config?.compatibility_level);
+        assert_eq!(Vec::from_iter(levels), [level, Level::Full]);
+    }
+}
+
+#[test]
 fn modes_refuse_changes_or_take_ids() {
     let mut it = Logged::default();
     let set = |it: &mut Logged, mode, force| {
