@@ -17,6 +17,7 @@ pub mod hanging;
 pub mod identify;
 pub mod joining;
 pub mod lag;
+mod level;
 pub mod log_dirs;
 pub mod login;
 pub mod logins;

@@ -16,12 +16,20 @@ use tokio::time::Instant;
 use super::Broker;
 use super::admin::{change_permitted, permit_change};
 use super::groups::{decided, may_describe_topic, shard};
+use super::level::require_level;
 use crate::base::Caller;
 use crate::coordinators::ImageTopics;
 
 /// How long a heartbeat waits for its internal topics. The next one tries again.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(3);
 const CREATED_AT_ONCE_MAX: usize = 100;
+
+fn check_level(broker: &Broker) -> Result<(), ApiError> {
+    let message = "streams groups need feature level 3: run `ottla cluster upgrade`";
+    require_level(broker, LEVEL_0_3, || {
+        ApiError::new(ErrorCode::UnsupportedVersion, message)
+    })
+}
 
 /// Takes the heartbeat of a member, and creates the internal topics that its group lacks.
 pub async fn heartbeat(
@@ -30,10 +38,6 @@ pub async fn heartbeat(
     heartbeat: &Heartbeat,
 ) -> Result<Response, ApiError> {
     broker.permit(caller, Operation::Read, Resource::group(&heartbeat.group))?;
-    if broker.image.current().level() < LEVEL_0_3 {
-        let message = "streams groups need feature level 3: run `ottla cluster upgrade`";
-        return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
-    }
     for topic in heartbeat.topology.iter().flat_map(|it| it.topics()) {
         broker.permit(caller, Operation::Describe, Resource::topic(topic))?;
     }
@@ -41,7 +45,11 @@ pub async fn heartbeat(
         broker,
         caller,
         &heartbeat.group,
-        |groups, context, effects| groups.streams_heartbeat(context, heartbeat, effects),
+        |groups, context, effects| {
+            // Only the coordinator is sure to know the level at which the member has joined.
+            check_level(broker).map_err(|it| (it.code, it.message))?;
+            groups.streams_heartbeat(context, heartbeat, effects)
+        },
     );
     let taken = taken.await.map_err(|code| ApiError::new(code, ""))?;
     let mut response = taken.map_err(|(code, message)| ApiError::new(code, message))?;

@@ -22,6 +22,7 @@ use crate::base::Caller;
 use crate::cluster::peers::Peer;
 use crate::service::Broker;
 use crate::service::audit::audit;
+use crate::service::level::require_level;
 use crate::tier::{RestorePoint, Tiering};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -83,12 +84,10 @@ pub async fn request(
 ) -> Result<PointId, ApiError> {
     broker.permit(caller, Operation::Alter, Resource::cluster())?;
     tiering(broker)?;
+    require_level(broker, LEVEL_0_3, || {
+        refusal("restore points need feature level 3: run `ottla cluster upgrade`")
+    })?;
     let image = broker.image.current();
-    if image.level() < LEVEL_0_3 {
-        return Err(refusal(
-            "restore points need feature level 3: run `ottla cluster upgrade`",
-        ));
-    }
     let point = match image
         .first_active_broker()
         .filter(|it| it.broker != broker.config.node_id)

@@ -28,6 +28,7 @@ use super::router::Place;
 use super::validation::Validators;
 use crate::base::{Caller, Listener};
 use crate::coordinators::{SchemaCoordinator, Shard};
+use crate::service::level::require_level;
 
 /// How long a request waits for a coordinator, as during an election.
 pub const TIMEOUT: Duration = Duration::from_secs(8);
@@ -61,11 +62,13 @@ pub async fn call(
     timeout: Duration,
 ) -> Result<Reply> {
     permit(broker, caller, request)?;
+    let message = "the schema registry needs feature level 3: run `ottla cluster upgrade`";
+    let refusal = || ApiError::new(ErrorCode::UnsupportedVersion, message);
+    require_level(broker, LEVEL_0_3, refusal).map_err(|it| match it.code.is_retriable() {
+        true => Code::NO_LEADER.with(it.message),
+        false => Code::NOT_PERMITTED.with(it.message),
+    })?;
     let image = broker.image.current();
-    if image.level() < LEVEL_0_3 {
-        return Err(Code::NOT_PERMITTED
-            .with("the schema registry needs feature level 3: run `ottla cluster upgrade`"));
-    }
     // New ids would collide with those that the restore brings.
     if image.backup.is_restoring() && caller.principal.is_some() {
         return Err(Code::NO_LEADER.with(RESTORING));

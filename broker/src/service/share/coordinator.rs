@@ -11,7 +11,7 @@ use ottla_broker_core::groups::{
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId, TopicIdPartition};
 
-use super::{check_level, permit_member};
+use super::check_level;
 use crate::base::Caller;
 use crate::cluster::peers::Peer;
 use crate::cluster::peers::share::{InFlight, Inspected};
@@ -121,7 +121,7 @@ pub async fn heartbeat(
     caller: &Caller,
     heartbeat: &ShareHeartbeat,
 ) -> Result<Beaten, ApiError> {
-    permit_member(broker, caller, &heartbeat.group)?;
+    broker.permit(caller, Operation::Read, Resource::group(&heartbeat.group))?;
     for topic in heartbeat.topics.iter().flatten() {
         broker.permit(caller, Operation::Describe, Resource::topic(topic))?;
     }
@@ -129,7 +129,11 @@ pub async fn heartbeat(
         broker,
         caller,
         &heartbeat.group,
-        |groups, context, effects| groups.share_heartbeat(context, heartbeat, effects),
+        |groups, context, effects| {
+            // Only the coordinator is sure to know the level at which the member has joined.
+            check_level(broker).map_err(|it| (it.code, it.message))?;
+            groups.share_heartbeat(context, heartbeat, effects)
+        },
     )
     .await
 }
@@ -250,7 +254,7 @@ async fn change_permitted<T: Clone>(
         &mut Effects,
     ) -> Result<Results, (ErrorCode, String)>,
 ) -> Result<Results, ApiError> {
-    check_level(&broker.image.current())?;
+    check_level(broker)?;
     let may_read = |it| {
         broker
             .permit(caller, Operation::Read, Resource::topic(topic(it)))

@@ -17,7 +17,7 @@ use std::sync::atomic::AtomicI64;
 use ottla_access::{Operation, Resource};
 use ottla_broker_core::groups::Name;
 use ottla_broker_core::share::{Counts, Sessions};
-use ottla_metadata::{LEVEL_0_3, MetadataImage};
+use ottla_metadata::LEVEL_0_3;
 use ottla_model::batch::Record;
 use ottla_model::config::GroupConfig;
 use ottla_model::error::ApiError;
@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Broker;
+use super::level::require_level;
 use super::lookup::{PartitionError, PartitionRef, TopicRef, not_leader, shown};
 use crate::base::Caller;
 use crate::partitions::replica::Replica;
@@ -95,19 +96,18 @@ impl Shares {
     }
 }
 
-fn check_level(image: &MetadataImage) -> Result<(), ApiError> {
-    if image.level() >= LEVEL_0_3 {
-        return Ok(());
-    }
+fn check_level(broker: &Broker) -> Result<(), ApiError> {
     let message =
         "share groups need feature level 3; upgrade every node, then run `ottla cluster upgrade`";
-    Err(ApiError::new(ErrorCode::UnsupportedVersion, message))
+    require_level(broker, LEVEL_0_3, || {
+        ApiError::new(ErrorCode::UnsupportedVersion, message)
+    })
 }
 
 /// Refuses a caller that may not be a member of the group.
 fn permit_member(broker: &Broker, caller: &Caller, group: &str) -> Result<(), ApiError> {
     broker.permit(caller, Operation::Read, Resource::group(group))?;
-    check_level(&broker.image.current())
+    check_level(broker)
 }
 
 /// The bytes of a record's key, value and headers.
@@ -151,8 +151,10 @@ impl Broker {
         self.permit_topic(caller, Operation::Read, at(id).topic)?;
         let image = self.image.current();
         let replica = self.replica(&image, at(id))?;
+        // A member has an assignment, so a lower level is stale metadata.
+        let can_serve = replica.is_writable() && image.level() >= LEVEL_0_3;
         match replica.fetch_bounds(None) {
-            Ok(bounds) if replica.is_writable() => Ok((replica, bounds.leader_epoch)),
+            Ok(bounds) if can_serve => Ok((replica, bounds.leader_epoch)),
             _ => Err(self.share_error(id, ErrorCode::NotLeaderOrFollower)),
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{join, join_all};
-use ottla_access::LimitKey;
+use ottla_access::{LimitKey, Operation, Resource};
 use ottla_broker_core::groups::is_group_id;
 use ottla_broker_core::share::{
     Acknowledgement, Acquired, CLOSES_SESSION, OPENS_SESSION, SessionKey, SessionUpdate,
@@ -16,7 +16,6 @@ use ottla_model::{ErrorCode, TopicIdPartition};
 use super::acknowledge::{Applied, apply, release_all};
 pub use super::acquire::Limits;
 use super::acquire::{Leases, acquire};
-use super::permit_member;
 use crate::base::Caller;
 use crate::base::memory::{CallBudget, Unread};
 use crate::service::Broker;
@@ -77,7 +76,7 @@ pub fn begin(broker: &Broker, caller: &Caller, request: Request) -> Result<Begun
         forgotten,
         is_fetch,
     } = request;
-    permit_member(broker, caller, &key.group)?;
+    broker.permit(caller, Operation::Read, Resource::group(&key.group))?;
     let has_acknowledgements = partitions
         .iter()
         .any(|(_, it)| !it.as_ref().is_ok_and(Vec::is_empty));

@@ -152,6 +152,7 @@ fn deliver(client: &Client, cursor: &mut Cursor, record: v1::SubscribedRecord) {
 /// Raises the feature level at some time.
 pub async fn upgrade(client: Client) {
     sleep_ms(dice::range(0..client.run.plan.duration_ms)).await;
+    client.run.may_be_upgraded.set(true);
     while client.think().await {
         let mut service = OperationsServiceClient::new(client.channel());
         let upgraded = timeout(
