@@ -342,6 +342,12 @@ fn has_released(run: &Run) -> Check {
         let machine = machine.borrow();
         let process = machine.process.as_ref().ok_or("a node does not run")?;
         let metrics = process.metrics().ok_or("a node has not started")?;
+        // A client that has lost power keeps its connections, and the memory of a request that it
+        // was sending, until their idle timeout, which is longer than a step.
+        if !run.plan.mirror_nodes.contains(&machine.host) {
+            let mut net = run.world.net.lock();
+            net.reset_half_open(process.interface.process, &run.plan.mirror_nodes);
+        }
         if [&run.plan.brokers, &run.plan.mirror_nodes]
             .iter()
             .any(|it| it.contains(&machine.host))
@@ -361,16 +367,13 @@ fn has_released(run: &Run) -> Check {
             .flat_map(|it| crate::world::files(&machine.disk, it.as_ref()))
             .count();
         let stores = run.plan.config(machine.host).log.dirs.len().max(1);
-        // A client that has lost power leaves its connections until they are idle for long.
-        let mut clients = run.plan.mirror_nodes.clone();
-        clients.retain(|_| !run.plan.mirror_nodes.contains(&machine.host));
         for (what, count, most) in [
             (
                 "connections",
                 run.world
                     .net
                     .lock()
-                    .connections_of(process.interface.process, &clients),
+                    .connections_of(process.interface.process),
                 (CONNECTIONS_PER_NODE + 2 * streams) * nodes,
             ),
             (

@@ -218,15 +218,21 @@ impl State {
         open.map(|(number, _)| *number).collect()
     }
 
-    /// Without the half-open ones to `clients`, whose end was closed without a word.
-    pub fn connections_of(&self, process: u64, clients: &[Host]) -> usize {
-        let is_half_open = |number: &u64| {
+    pub fn connections_of(&self, process: u64) -> usize {
+        self.open_ends(|it| it.process == process).len()
+    }
+
+    /// Resets the connections to `clients` whose other end was closed without a word.
+    pub fn reset_half_open(&mut self, process: u64, clients: &[Host]) {
+        for number in self.open_ends(|it| it.process == process && !it.got_fin) {
             let peer = &self.ends[&(number ^ 1)];
-            let own = &self.ends[number];
-            clients.contains(&peer.host) && peer.is_closed && !own.got_fin && !own.got_reset
-        };
-        let open = self.open_ends(|it| it.process == process);
-        open.iter().filter(|it| !is_half_open(it)).count()
+            if clients.contains(&peer.host) && peer.is_closed {
+                let own = self.end(number);
+                own.got_reset = true;
+                wake(&mut own.reader);
+                wake(&mut own.writer);
+            }
+        }
     }
 
     /// The kernel closes the sockets of a process that has ended.
