@@ -54,7 +54,8 @@ pub enum StopReason {
     Overtaken { end: Offset, start: Offset },
     #[error(
         "the copy was behind for {}, longer than delete.retention.ms, and the source's compaction \
-         may have removed tombstones and transaction markers; {COPY_AGAIN}; {GO_ON}",
+         may have removed tombstones and transaction markers, without which deleted keys stay \
+         and aborted records may count as committed; {COPY_AGAIN}; {GO_ON}",
         show_measured(*behind)
     )]
     MissedTombstones { behind: Duration },
