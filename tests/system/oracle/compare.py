@@ -28,7 +28,7 @@ IDS = {"ProducerId": "producer", "MemberId": "member", "Leader": "member", "Sess
 # The first of these that an item has identifies it in its list.
 KEYS = ("ApiKey", "Name", "Topic", "TopicName", "TopicId", "GroupId", "TransactionalId", "ResourceName",
         "Key", "User", "MemberId", "PartitionIndex", "Partition", "Index", "PartitionId", "FirstOffset",
-        "ProducerId", "BaseOffset", "LogDir", "SubtopologyId", "StatusCode")
+        "BaseOffset", "ProducerId", "LogDir", "SubtopologyId", "StatusCode")
 ORDERED = {"Synonyms", "Records", "FilterResults", "CreateAcls.Results"}
 # The path of a difference names the item of these lists.
 NAMED = {"ApiKeys", "SupportedFeatures", "FinalizedFeatures", "Configs"}
