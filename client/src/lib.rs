@@ -79,7 +79,6 @@
 
 mod access;
 mod admin;
-mod backoff;
 mod client;
 mod cluster;
 mod config;

@@ -3,9 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use ottla_model::Backoff;
 use ottla_model::{Instant, TopicIdPartition};
-
-use crate::backoff::Backoff;
 
 #[derive(Debug)]
 pub(crate) struct Link {

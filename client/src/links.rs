@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_model::Backoff;
 use ottla_model::{Instant, NodeId, TopicIdPartition};
 
-use crate::backoff::Backoff;
 use crate::cluster::{BrokerInfo, ClusterSnapshot};
 use crate::link::Link;
 

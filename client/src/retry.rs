@@ -6,11 +6,11 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_model::Backoff;
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::cluster::endpoints;
 use crate::connection::Connections;

@@ -3,6 +3,7 @@
 //! configuration.
 
 pub mod admin;
+mod backoff;
 pub mod backup;
 pub mod batch;
 pub mod checksum;
@@ -22,6 +23,7 @@ pub mod tier;
 pub mod time;
 pub mod units;
 
+pub use backoff::Backoff;
 pub use error::ErrorCode;
 pub use ids::{
     BrokerEpoch, ClusterId, DirectoryId, IncarnationId, LeaderEpoch, NodeId, PartitionEpoch,

@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_model::Backoff;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, Offset, PartitionIndex, TopicId};
 use ottla_proto::v1;
 use tokio::time::{Instant, timeout};
 
 use super::offsets::{OffsetSpec, find_topic, list_offsets};
-use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::failure::Failure;

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use ottla_model::Backoff;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId};
 use ottla_proto::v1;
 use ottla_proto::v1::list_offsets_partition::Position;
 use tokio::time::{Instant, timeout};
 
-use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::failure::Failure;

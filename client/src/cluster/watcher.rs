@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
+use ottla_model::Backoff;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, Instant as Elapsed, PartitionIndex, TopicId};
 use ottla_proto::v1;
@@ -16,7 +17,6 @@ use tonic::Streaming;
 
 use super::ClusterSnapshot;
 use super::replacement::Search;
-use crate::backoff::Backoff;
 use crate::connection::Connections;
 use crate::encryption::why_closed;
 use crate::error::{ClientError, FailedAttempt};

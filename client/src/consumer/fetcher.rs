@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_model::Backoff;
 use ottla_model::error::ApiError;
 use ottla_model::limits::PARTITIONS_PER_MESSAGE_MAX;
 use ottla_model::{
@@ -19,7 +20,6 @@ use super::config::{AutoReset, ConsumerConfig};
 use super::position::{Position, Start};
 use super::{ConsumedRecord, Missed};
 use crate::admin::OffsetSpec;
-use crate::backoff::Backoff;
 use crate::cluster::ClusterSnapshot;
 use crate::error::ConsumeError;
 use crate::links::{Links, STALL, SUSPICION_AFTER};

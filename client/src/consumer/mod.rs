@@ -27,10 +27,11 @@ use tokio::time::{sleep, timeout_at};
 pub use config::{AutoReset, ConsumerConfig};
 pub use record::{ConsumedRecord, Missed, StartPosition, Trouble};
 
+use ottla_model::Backoff;
+
 use self::fetcher::{Effect, FETCHES_PER_BROKER_MAX, Fetcher};
 use self::position::Start;
 use crate::admin::{ListedOffset, OffsetSpec, list_offsets};
-use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::cluster::{ClusterSnapshot, TopicInfo};
 use crate::error::{ClientError, ConsumeError};

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_model::Backoff;
 use ottla_model::batch::{
     BatchHeader, Record, StoredBatchError, UnpackableBatch, next_batch, read_stored_batch,
 };
@@ -13,7 +14,6 @@ use ottla_model::{Instant, LeaderEpoch, Offset, PartitionIndex};
 
 use super::ConsumedRecord;
 use crate::admin::OffsetSpec;
-use crate::backoff::Backoff;
 use crate::error::ConsumeError;
 
 /// The maximum decompressed size of a batch.

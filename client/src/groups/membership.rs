@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_model::Backoff;
 use ottla_model::ErrorCode;
 use ottla_proto::v1;
 use tokio::sync::{mpsc, watch};
@@ -12,7 +13,6 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::coordinator;
-use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::cluster::endpoints;
 use crate::error::ClientError;

@@ -30,11 +30,12 @@ use tokio::time::timeout;
 pub use completion::{Delivered, DeliveryFuture};
 pub use config::{Acks, ProducerConfig};
 
+use ottla_model::Backoff;
+
 use self::accumulator::Accumulator;
 use self::buffer::Buffer;
 use self::driver::Driver;
 use self::sender::SenderSettings;
-use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::cluster::TopicInfo;
 use crate::error::ProduceError;

@@ -13,12 +13,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use ottla_model::Backoff;
 use ottla_model::error::{ApiError, Outcome};
 use ottla_model::{ErrorCode, Instant, LeaderEpoch, Offset};
 
 use super::accumulator::PendingBatch;
 use super::batch::{BatchState, Finished, Identity, SealedBatch, add_sequence, seal};
-use crate::backoff::Backoff;
 use crate::error::ProduceError;
 
 /// The result of an attempt to send a batch.

@@ -8,6 +8,7 @@ mod request;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
+use ottla_model::Backoff;
 use ottla_model::error::{ApiError, Outcome};
 use ottla_model::{
     ErrorCode, Instant, LeaderEpoch, NodeId, Offset, ProducerEpoch, ProducerId, TopicIdPartition,
@@ -18,7 +19,6 @@ use self::request::Draft;
 use super::accumulator::PendingBatch;
 use super::batch::{Finished, Identity, fail_pending};
 use super::partition::{Answer, PartitionSender, Turn, timed_out};
-use crate::backoff::Backoff;
 use crate::cluster::ClusterSnapshot;
 use crate::error::ClientError;
 use crate::links::{Links, STALL, SUSPICION_AFTER};

@@ -1,17 +1,18 @@
-//! The wait between retries: it doubles between two bounds. There is no jitter, because one retry
-//! serves many partitions at once.
+//! The wait between retries, for clients, cores and shells alike. There is no jitter, because one
+//! retry serves many partitions at once.
 
 use std::time::Duration;
 
+/// A wait that doubles with each failure, between two bounds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Backoff {
+pub struct Backoff {
     min: Duration,
     max: Duration,
     attempts: u32,
 }
 
 impl Backoff {
-    pub(crate) fn new(min: Duration, max: Duration) -> Backoff {
+    pub const fn new(min: Duration, max: Duration) -> Backoff {
         Backoff {
             min,
             max,
@@ -20,17 +21,19 @@ impl Backoff {
     }
 
     /// Counts a failure and returns the wait before the next attempt.
-    pub(crate) fn on_failure(&mut self) -> Duration {
+    pub fn on_failure(&mut self) -> Duration {
         let factor = 1u32 << self.attempts.min(16);
         self.attempts = self.attempts.saturating_add(1);
         self.min.saturating_mul(factor).min(self.max)
     }
 
-    pub(crate) fn on_success(&mut self) {
+    /// The next failure waits for the lower bound again.
+    pub fn on_success(&mut self) {
         self.attempts = 0;
     }
 
-    pub(crate) fn attempts(&self) -> u32 {
+    /// The failures since the last success.
+    pub fn attempts(&self) -> u32 {
         self.attempts
     }
 }
