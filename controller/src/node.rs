@@ -14,6 +14,7 @@ use ottla_proto::v1::raft_service_server::RaftServiceServer;
 use ottla_shell::Clock;
 use ottla_shell::env::{self, Runtime};
 use ottla_shell::metrics::Metrics;
+use ottla_shell::tasks::Task;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tonic::service::RoutesBuilder;
@@ -78,7 +79,7 @@ impl ControllerNode {
         config.validate()?;
         let (raft_runtime, stop_raft) = spawn_runtime("controller-raft")?;
         let (decision_runtime, stop_decisions) = spawn_runtime("controller")?;
-        let starting = raft_runtime.spawn(open(config.clone(), Arc::new(fatal)));
+        let starting = Task::request(open(config.clone(), Arc::new(fatal))).start_on(&raft_runtime);
         let opened = starting.await;
         let Opened {
             quorum,
@@ -89,7 +90,10 @@ impl ControllerNode {
         let measures = Arc::new(Measures::new(metrics));
         metrics::register(metrics, &quorum, &feed, &measures);
         let (timing, status) = (Arc::clone(&measures), quorum.status());
-        raft_runtime.spawn(async move { timing.time_elections(status).await });
+        Task::lasting("election-timer", async move {
+            timing.time_elections(status).await
+        })
+        .start_on(&raft_runtime);
         let core = ControllerCore::new(config.controller.clone());
         let (decisions, worker) = Worker::new(
             core,
@@ -99,7 +103,7 @@ impl ControllerNode {
             measures,
             config.version.clone(),
         );
-        decision_runtime.spawn(worker.run());
+        Task::lasting("controller-decisions", worker.run()).start_on(&decision_runtime);
         let prober = Prober {
             dialer: config.dialer,
             timeout: config.probe_timeout,
@@ -108,12 +112,12 @@ impl ControllerNode {
         let unseen = liveness::look_after_unseen(decisions.clone(), prober.clone());
         let asking = AskOthers::new(decisions.clone(), &feed, id, session, &prober);
         let versions = Versions::new(decisions.clone(), &quorum, &feed, id);
-        decision_runtime.spawn(unseen);
-        decision_runtime.spawn(asking.run());
-        decision_runtime.spawn(versions.run());
+        Task::lasting("broker-liveness", unseen).start_on(&decision_runtime);
+        Task::lasting("broker-contacts", asking.run()).start_on(&decision_runtime);
+        Task::lasting("node-versions", versions.run()).start_on(&decision_runtime);
         let sizes = Sizes::new(prober.dialer.clone());
         let balancer = Balancer::new(decisions.clone(), &feed, sizes.clone());
-        decision_runtime.spawn(balancer.run());
+        Task::lasting("balancer", balancer.run()).start_on(&decision_runtime);
         let status = follow(&raft_runtime, &quorum, &identity, &feed);
         let timings = Timings {
             beat_interval: config.beat_interval,
@@ -179,7 +183,7 @@ impl ControllerNode {
     pub async fn hand_over(&self) {
         let quorum = Arc::clone(&self.handler.quorum);
         let handing_over = async move { quorum.hand_over(None, HAND_OVER_PATIENCE).await };
-        if let Err(error) = self.runtime.spawn(handing_over).await {
+        if let Err(error) = Task::request(handing_over).start_on(&self.runtime).await {
             tracing::warn!(%error, "could not hand over the active role");
         }
     }
@@ -188,11 +192,12 @@ impl ControllerNode {
     pub async fn stop(mut self) {
         let quorum = Arc::clone(&self.handler.quorum);
         let history = self.handler.history.clone();
-        let stopping = self.runtime.spawn(async move {
+        let stopping = Task::request(async move {
             quorum.shutdown().await;
             let closed = env::spawn_blocking(move || history.close()).await;
             drop(closed);
-        });
+        })
+        .start_on(&self.runtime);
         if let Err(error) = stopping.await {
             tracing::warn!(%error, "the controller did not shut down cleanly");
         }
@@ -304,13 +309,17 @@ fn follow(
         cluster_id: identity.cluster_id(),
         ..ControllerStatus::default()
     });
-    runtime.spawn(publish(
-        Arc::clone(quorum.guard()),
-        Arc::clone(identity),
-        Arc::clone(feed),
-        quorum.status(),
-        sender,
-    ));
+    Task::lasting(
+        "controller-status",
+        publish(
+            Arc::clone(quorum.guard()),
+            Arc::clone(identity),
+            Arc::clone(feed),
+            quorum.status(),
+            sender,
+        ),
+    )
+    .start_on(runtime);
     status
 }
 

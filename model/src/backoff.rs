@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+const DOUBLINGS_MAX: u32 = 16;
+
 /// A wait that doubles with each failure, between two bounds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Backoff {
@@ -22,9 +24,14 @@ impl Backoff {
 
     /// Counts a failure and returns the wait before the next attempt.
     pub fn on_failure(&mut self) -> Duration {
-        let factor = 1u32 << self.attempts.min(16);
+        let factor = 1u32 << self.attempts.min(DOUBLINGS_MAX);
         self.attempts = self.attempts.saturating_add(1);
         self.min.saturating_mul(factor).min(self.max)
+    }
+
+    /// The next failure waits for the upper bound.
+    pub fn saturate(&mut self) {
+        self.attempts = self.attempts.max(DOUBLINGS_MAX);
     }
 
     /// The next failure waits for the lower bound again.
@@ -50,5 +57,7 @@ mod tests {
         assert_eq!(waits, [ms(20), ms(40), ms(80), ms(100), ms(100)]);
         backoff.on_success();
         assert_eq!(backoff.on_failure(), ms(20));
+        backoff.saturate();
+        assert_eq!(backoff.on_failure(), ms(100));
     }
 }

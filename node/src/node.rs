@@ -30,6 +30,7 @@ use ottla_model::{IncarnationId, limits};
 use ottla_shell::env::{self, Acceptor, Detached, Env};
 use ottla_shell::listener::{self, PortLimits, PortPurpose, Workers};
 use ottla_shell::metrics::Metrics;
+use ottla_shell::tasks::{Supervisor, Task};
 use ottla_shell::told;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -71,10 +72,11 @@ pub enum Departure {
 
 /// A running node.
 pub struct Node {
+    /// Dropped first: the tasks that end with the other fields have not failed.
+    running: Running,
     controller: Option<ControllerNode>,
     broker: Option<Arc<BrokerNode>>,
     stop: watch::Sender<bool>,
-    failed: watch::Sender<Option<String>>,
     threads: Threads,
     traces: Option<TraceSender>,
     files: OpenFiles,
@@ -83,6 +85,15 @@ pub struct Node {
     env: Arc<Env>,
     /// Held as long as the node runs. Only a native disk needs them.
     locks: Vec<DirectoryLock>,
+}
+
+/// While it exists, the end of a lasting task is a failure of the node.
+struct Running(Arc<Supervisor>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.expect_stop();
+    }
 }
 
 impl std::fmt::Debug for Node {
@@ -115,6 +126,7 @@ impl Node {
         if env.object_store.is_none() {
             env.object_store = object_store::open(&config)?;
         }
+        env.supervisor = Arc::default();
         let faults = Faults::install(&mut env, &config, &hooks);
         let env = Arc::new(env);
         env.scope(Node::assemble(Arc::clone(&env), config, hooks, faults))
@@ -139,16 +151,16 @@ impl Node {
         let internal = patiently(internal).await.map_err(NodeError)?;
         let clients = bind_clients(&env, &config, &security).await?;
         let internal = security.of_nodes(internal);
-        let failed = watch::channel(None).0;
         let stop = watch::channel(false).0;
         let threads = Threads::start(&config, env.object_store.is_some())?;
-        threads.http.spawn(Arc::clone(&security).follow_files());
-        threads.http.spawn(Arc::clone(&security).follow_issuer());
+        Task::finite("certificate-reload", Arc::clone(&security).follow_files())
+            .start_on(&threads.http);
+        Task::finite("jwks-refresh", Arc::clone(&security).follow_issuer()).start_on(&threads.http);
         let mut node = Node {
+            running: Running(Arc::clone(&env.supervisor)),
             controller: None,
             broker: None,
             stop,
-            failed,
             threads,
             traces: None,
             files,
@@ -174,7 +186,7 @@ impl Node {
             let (broker, id) = (Arc::clone(broker), config.id.0);
             let tell = move |is_full| broker.drill_full_disk(is_full);
             let following = follow(cluster.clone(), id, Box::new(tell));
-            node.threads.http.spawn(following);
+            Task::lasting("full-disk-drill", following).start_on(&node.threads.http);
         }
         let state: Arc<dyn ottla_http::Node> = Arc::new(site::NodeState::new(&node, &security));
         let site = Arc::new(site::of_node(Arc::clone(&state), &config));
@@ -186,17 +198,8 @@ impl Node {
     }
 
     fn fatal(&self) -> impl Fn(String) + Send + Sync + 'static {
-        let failed = self.failed.clone();
-        move |reason: String| {
-            // The first failure is the cause of the later ones.
-            failed.send_if_modified(|first| {
-                let is_first = first.is_none();
-                if is_first {
-                    *first = Some(reason);
-                }
-                is_first
-            });
-        }
+        let supervisor = Arc::clone(&self.env.supervisor);
+        move |reason| supervisor.fail(reason)
     }
 
     fn start_broker(
@@ -358,7 +361,7 @@ impl Node {
         let internal = &self.threads.internal;
         let workers = workers(std::slice::from_ref(internal));
         let accepting = listener::accept(port.listener, workers, port.purpose, limits, stop);
-        internal.spawn(accepting);
+        Task::lasting("internal-listener", accepting).start_on(internal);
     }
 
     fn serve_clients(
@@ -388,7 +391,7 @@ impl Node {
             let stop = self.stop.subscribe();
             let workers = Workers::start(&self.threads.clients, &routes, limits, &stop);
             let accepting = listener::accept(port.listener, workers, port.purpose, limits, stop);
-            self.threads.clients[0].spawn(accepting);
+            Task::lasting("client-listener", accepting).start_on(&self.threads.clients[0]);
         }
     }
 
@@ -418,18 +421,7 @@ impl Node {
 
     /// Waits for a failure that stops the node, and returns its reason.
     pub fn wait_failed(&self) -> impl Future<Output = String> + Send + 'static {
-        let mut failed = self.failed.subscribe();
-        async move {
-            let reason = match failed.wait_for(Option::is_some).await {
-                Ok(reason) => reason.clone(),
-                Err(_) => None,
-            };
-            match reason {
-                Some(reason) => reason,
-                // The node was shut down.
-                None => std::future::pending().await,
-            }
-        }
+        self.env.supervisor.wait_failed()
     }
 
     /// Stops the node. If others keep running, leadership moves to them first. Then all files are
@@ -439,6 +431,7 @@ impl Node {
     }
 
     async fn depart(self, departure: Departure) {
+        drop(self.running);
         match (&self.broker, departure) {
             (Some(broker), Departure::FromTheCluster) => broker.shutdown().await,
             (Some(broker), Departure::WithTheCluster) => broker.stop().await,

@@ -1,6 +1,7 @@
-//! What the shells of controllers and brokers need from the machine: their environment, a listener
-//! that identifies protocols, connections that can be closed, metrics, and the text of errors.
-//! Does not depend on metadata or services. Of logs it knows only the disk and the units.
+//! What the shells of controllers and brokers need from the machine: their environment, supervised
+//! tasks, a listener that identifies protocols, connections that can be closed, metrics, and the
+//! text of errors. Does not depend on metadata or services. Of logs it knows only the disk and the
+//! units.
 
 mod authority;
 mod clock;
@@ -13,6 +14,7 @@ pub mod listener;
 pub mod metrics;
 mod peer;
 mod places;
+pub mod tasks;
 mod told;
 pub mod transport;
 mod usage;

@@ -18,9 +18,11 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 
 use crate::door::{Door, OPENING_BYTES_MAX, carries_records, door};
+use crate::env;
 use crate::env::{Acceptor, Detached, Socket};
 use crate::held_stream::HeldStream;
 use crate::places::{Exceeded, ListenerName, Place, Places};
+use crate::tasks::Task;
 use crate::transport::{Transport, Unserved, canonical};
 
 /// How long a new connection may take to send enough to identify its protocol; for gRPC, that
@@ -142,7 +144,7 @@ fn serve_grpc(
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
         .http2_max_header_list_size(HEADER_BYTES_MAX)
         .add_routes(routes);
-    runtime.spawn(async move {
+    Task::lasting("grpc-server", async move {
         let stopped = async move {
             // A dropped sender means that the node is gone.
             let _ = stop.wait_for(|stop| *stop).await;
@@ -151,7 +153,8 @@ fn serve_grpc(
         if let Err(error) = server.serve_with_incoming_shutdown(incoming, stopped).await {
             tracing::error!(%error, "a gRPC server ended");
         }
-    });
+    })
+    .start_on(runtime);
     sender
 }
 
@@ -165,10 +168,7 @@ pub async fn accept(
 ) {
     let mut listener = match listener.attach() {
         Ok(listener) => listener,
-        Err(error) => {
-            tracing::error!(%error, "cannot listen");
-            return;
-        }
+        Err(error) => return env::supervisor().fail(format!("cannot listen: {error}")),
     };
     let purpose = Arc::new(purpose);
     loop {
@@ -194,7 +194,7 @@ pub async fn accept(
         let kafka = purpose.kafka.as_ref();
         let pause = kafka.map_or(Duration::ZERO, |kafka| (kafka.pause)(peer.ip()));
         let purpose = Arc::clone(&purpose);
-        runtime.spawn(async move {
+        Task::request(async move {
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
@@ -202,7 +202,8 @@ pub async fn accept(
             if let Ok(stream) = stream.attach() {
                 greet(stream, place, peer, grpc, &purpose).await;
             }
-        });
+        })
+        .start_on(&runtime);
     }
 }
 
@@ -285,12 +286,13 @@ async fn to_grpc(
             .await;
         return;
     };
-    worker.runtime.spawn(async move {
+    Task::request(async move {
         if stream.reattach().is_ok() {
             let stream = HeldStream::http2(stream, place, said);
             let _ = worker.grpc.send(Ok(stream)).await;
         }
-    });
+    })
+    .start_on(&worker.runtime);
 }
 
 async fn read_opening(stream: &mut Transport, said: &mut Vec<u8>) -> io::Result<()> {

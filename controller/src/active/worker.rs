@@ -15,6 +15,7 @@ use ottla_model::limits::{CONTROLLER_QUEUE_MAX, METADATA_RECORDS_PER_ENTRY_MAX};
 use ottla_model::{ClusterId, ErrorCode, Instant, MetadataOffset};
 use ottla_shell::Clock;
 use ottla_shell::env;
+use ottla_shell::tasks::Task;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::chunk::{Chunk, Chunks, Parked};
@@ -258,7 +259,10 @@ impl Worker {
             ),
         }
         let quorum = Arc::clone(&self.quorum);
-        tokio::spawn(async move { quorum.hand_over(to, HAND_OVER_PATIENCE).await });
+        Task::finite("controller-handover", async move {
+            quorum.hand_over(to, HAND_OVER_PATIENCE).await
+        })
+        .start();
     }
 
     /// Decides everything that waits, and what is due. Decisions that need no records, refusals

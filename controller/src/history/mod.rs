@@ -12,14 +12,18 @@ mod object;
 mod store;
 mod words;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::task::Waker;
 use std::thread;
 use std::time::Duration;
 
 use ottla_metadata::MetadataImage;
 use ottla_model::{MetadataOffset, TimestampMs};
+use ottla_shell::env::{self, Env};
+use ottla_shell::tasks;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -32,6 +36,7 @@ use crate::feed::CommittedBatch;
 use images::ImageSaver;
 use store::Store;
 
+const THREAD: &str = "history";
 /// The maximum number of batches that wait to be written. Further batches are left out.
 const QUEUE_MAX: usize = 1_024;
 
@@ -71,9 +76,10 @@ impl History {
             written,
             _lock: lock.clone(),
         };
+        let env = env::current();
         let started = thread::Builder::new()
-            .name("history".to_owned())
-            .spawn(move || writer.run(&receiver));
+            .name(THREAD.to_owned())
+            .spawn(move || writer.run(&receiver, &env));
         let queue = match started {
             Ok(_) => Some(sender),
             Err(error) => {
@@ -180,36 +186,42 @@ struct Writer {
 }
 
 impl Writer {
-    fn run(mut self, receiver: &Receiver<Work>) {
+    fn run(mut self, receiver: &Receiver<Work>, env: &Env) {
         // After the loss of a broker with many partitions, there is more urgent work. On Linux this
         // is about the calling thread only.
         if let Err(error) = ottla_platform::platform().set_thread_niceness(NICENESS) {
             tracing::debug!(%error, "the history is written with the usual priority");
         }
-        self.open();
+        tasks::step(env, THREAD, Waker::noop(), || self.open());
         while let Ok(work) = receiver.recv() {
-            let store = self.store.lock().clone();
-            let written = match (work, &store) {
-                (Work::Flush(done), _) => {
-                    // Whoever waited may be gone.
-                    let _ = done.send(());
-                    continue;
-                }
-                (_, None) => continue,
-                (Work::SkipTo(offset), Some(store)) => self.skip_to(store, offset),
-                (Work::Batch(batch, base), Some(store)) => self.write(store, &batch, &base),
-            };
-            match written {
-                Ok(applied) => drop(self.written.send_replace(applied)),
-                Err(error) => {
-                    tracing::warn!(%error, "cannot write the metadata history; creating it again");
-                    drop(store);
-                    *self.store.lock() = None;
-                    set_aside(&self.dir);
-                    self.open();
-                }
-            }
+            tasks::step(env, THREAD, Waker::noop(), || self.perform(work));
         }
+    }
+
+    fn perform(&mut self, work: Work) {
+        let store = self.store.lock().clone();
+        // sled may panic on corrupt files. The history is rebuilt then, as after any other error.
+        let written = catch_unwind(AssertUnwindSafe(|| match (work, &store) {
+            (Work::Flush(done), _) => {
+                // Whoever waited may be gone.
+                let _ = done.send(());
+                None
+            }
+            (_, None) => None,
+            (Work::SkipTo(offset), Some(store)) => Some(self.skip_to(store, offset)),
+            (Work::Batch(batch, base), Some(store)) => Some(self.write(store, &batch, &base)),
+        }));
+        let error = match written {
+            Ok(None) => return,
+            Ok(Some(Ok(applied))) => return drop(self.written.send_replace(applied)),
+            Ok(Some(Err(error))) => error.to_string(),
+            Err(panic) => tasks::panic_message(&*panic).to_owned(),
+        };
+        tracing::warn!(%error, "cannot write the metadata history; creating it again");
+        drop(store);
+        *self.store.lock() = None;
+        set_aside(&self.dir);
+        self.open();
     }
 
     fn open(&mut self) {

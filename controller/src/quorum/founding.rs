@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
+use ottla_model::Backoff;
 use ottla_model::{DirectoryId, NodeId};
 use ottla_proto::v1::GreetResponse;
 use tokio::time::sleep;
@@ -25,7 +26,7 @@ pub struct Founding {
 impl Founding {
     /// Greets the others until each has answered once and this node is part of a cluster.
     pub async fn run(self) {
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = Backoff::new(FIRST_PAUSE, PAUSE_MAX);
         let mut told = String::new();
         let mut answered = BTreeMap::new();
         loop {
@@ -44,8 +45,7 @@ impl Founding {
                     told = waiting;
                 }
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            sleep(backoff.on_failure()).await;
         }
     }
 

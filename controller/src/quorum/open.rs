@@ -11,6 +11,7 @@ use ottla_log::wal::WalConfig;
 use ottla_metadata::Endpoint;
 use ottla_model::NodeId;
 use ottla_shell::Dialer;
+use ottla_shell::tasks::Task;
 use tokio::task::JoinSet;
 
 use super::Quorum;
@@ -108,12 +109,17 @@ impl Quorum {
             status,
         };
         let mut tasks = JoinSet::new();
-        tasks.spawn(follower.run());
-        tasks.spawn(keeper.run());
+        Task::lasting("raft-status", follower.run()).start_in(&mut tasks);
+        Task::lasting("raft-snapshots", keeper.run()).start_in(&mut tasks);
         let (watching, founding) = (member.clone(), member.clone());
-        tasks.spawn(LeaderWatch { member: watching }.run());
-        tasks.spawn(Founding { member: founding }.run());
-        tasks.spawn(Admission::new(&member, patience, config.lost_after).run());
+        Task::lasting("raft-leader-watch", LeaderWatch { member: watching }.run())
+            .start_in(&mut tasks);
+        Task::finite("quorum-bootstrap", Founding { member: founding }.run()).start_in(&mut tasks);
+        Task::lasting(
+            "quorum-membership",
+            Admission::new(&member, patience, config.lost_after).run(),
+        )
+        .start_in(&mut tasks);
         Ok(Quorum {
             handler: RaftHandler::new(member.clone()),
             member,

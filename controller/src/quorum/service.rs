@@ -12,6 +12,7 @@ use ottla_model::checksum::crc32c;
 use ottla_proto::v1;
 use ottla_proto::v1::raft_service_server::RaftService;
 use ottla_shell::Peer;
+use ottla_shell::tasks::Task;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -161,7 +162,7 @@ impl RaftService for RaftHandler {
         let (sender, receiver) = mpsc::channel(ANSWERS_MAX);
         let raft = self.member.raft.clone();
         let requests = requests(from, first, messages, self.last_leader.clone());
-        self.runtime.spawn(async move {
+        Task::request(async move {
             let answers = raft.stream_append(requests);
             futures::pin_mut!(answers);
             while let Some(answer) = answers.next().await {
@@ -171,7 +172,8 @@ impl RaftService for RaftHandler {
                     break;
                 }
             }
-        });
+        })
+        .start_on(&self.runtime);
         Ok(Response::new(ReceiverStream::new(receiver).boxed()))
     }
 
@@ -225,9 +227,9 @@ impl RaftService for RaftHandler {
             snapshot: image,
         };
         let (raft, vote) = (self.member.raft.clone(), head.vote);
-        let installing = self
-            .runtime
-            .spawn(async move { raft.install_full_snapshot(vote, snapshot).await });
+        let installing =
+            Task::request(async move { raft.install_full_snapshot(vote, snapshot).await })
+                .start_on(&self.runtime);
         let answer = installing.await.map_err(stopped)?.map_err(stopped)?;
         let body = encode(&answer)?;
         Ok(Response::new(v1::InstallSnapshotResponse { body }))

@@ -11,6 +11,7 @@ use ottla_proto::v1;
 use ottla_proto::v1::control_request::Message as FromBroker;
 use ottla_proto::v1::control_response::Message as ToBroker;
 use ottla_shell::Peer;
+use ottla_shell::tasks::Task;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -33,12 +34,13 @@ pub fn serve(
     messages: Streaming<v1::ControlRequest>,
 ) -> BoxStream<'static, Result<v1::ControlResponse, Status>> {
     let (sender, receiver) = mpsc::channel(BUFFERED_MAX);
-    tokio::spawn(async move {
+    Task::request(async move {
         if let Err(last) = follow(&handler, &peer, messages, &sender).await {
             // The broker may have disconnected.
             drop(sender.send(last).await);
         }
-    });
+    })
+    .start();
     ReceiverStream::new(receiver).boxed()
 }
 
@@ -90,11 +92,11 @@ async fn follow(
         internal_endpoint: broker.internal_endpoint,
     };
     if handler.decisions.status().borrow().is_leader {
-        tokio::spawn(liveness::look_after(
-            handler.decisions.clone(),
-            suspect,
-            handler.prober.clone(),
-        ));
+        Task::finite(
+            "broker-probe",
+            liveness::look_after(handler.decisions.clone(), suspect, handler.prober.clone()),
+        )
+        .start();
     }
     ended
 }
@@ -241,11 +243,11 @@ async fn converse(
         while deciding.try_join_next().is_some() {}
         if let Some(request) = outcome.needs_decision.filter(|_| deciding.is_empty()) {
             let decisions = handler.decisions.clone();
-            deciding.spawn(async move {
+            Task::request(async move {
                 if let Err(error) = decisions.ask(request, DECISION_TIMEOUT).await {
                     tracing::debug!(%error, "the controller rejected a change that a heartbeat requires");
                 }
-            });
+            }).start_in(&mut deciding);
         }
         let reply = v1::BeatReply {
             fenced: outcome.fenced,

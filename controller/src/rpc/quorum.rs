@@ -11,6 +11,7 @@ use ottla_model::error::ApiError;
 use ottla_model::{DirectoryId, ErrorCode, NodeId};
 use ottla_proto::v1;
 use ottla_proto::v1::alter_quorum_request::Change;
+use ottla_shell::tasks::Task;
 use tonic::{Code, Status};
 
 use super::{ControllerHandler, DECISION_TIMEOUT, convert};
@@ -107,7 +108,10 @@ async fn carry_out(
 /// Hands over the active role. It goes on if the caller leaves.
 async fn hand_over(handler: &ControllerHandler, to: Option<NodeId>) {
     let quorum = Arc::clone(&handler.quorum);
-    let handing_over = tokio::spawn(async move { quorum.hand_over(to, HAND_OVER_PATIENCE).await });
+    let handing_over = Task::finite("controller-handover", async move {
+        quorum.hand_over(to, HAND_OVER_PATIENCE).await
+    })
+    .start();
     drop(handing_over.await);
 }
 

@@ -14,6 +14,7 @@ use ottla_model::{ErrorCode, MetadataOffset, NodeId};
 use ottla_proto::v1;
 use ottla_proto::v1::watch_metadata_response::Message;
 use ottla_shell::env;
+use ottla_shell::tasks::Task;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -66,12 +67,12 @@ pub fn serve(
         status: handler.quorum.status(),
     };
     let feed = Arc::clone(&handler.feed);
-    tokio::spawn(async move {
+    Task::request(async move {
         let node = watcher.node;
         if let Err(Gone::Stalled) = watcher.run(&feed).await {
             tracing::warn!(%node, "a metadata watcher accepted no message for too long and was disconnected");
         }
-    });
+    }).start();
     Ok(ReceiverStream::new(receiver).boxed())
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::{Client, ClientConfig, ClientError, Proxy};
+use ottla_shell::tasks::Task;
 use ottla_views::clients::{self, Connected};
 use ottla_views::groups::behind::{self, Behind};
 use ottla_views::observe::{self, Expected, Look};
@@ -149,7 +150,11 @@ impl Console {
             client: client.clone(),
             used: Instant::now(),
         });
-        tokio::spawn(close_when_idle(Arc::clone(&self.open)));
+        Task::finite(
+            "console-idle-timeout",
+            close_when_idle(Arc::clone(&self.open)),
+        )
+        .start();
         Ok(client)
     }
 

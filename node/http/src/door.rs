@@ -16,6 +16,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use ottla_client::ClientConfig;
 use ottla_shell::listener::ServeHttp;
 use ottla_shell::metrics::{Metrics, product};
+use ottla_shell::tasks::Task;
 use ottla_shell::transport::Unserved;
 use ottla_shell::{Connection, HeldStream, Place};
 use tokio::runtime::Handle;
@@ -216,7 +217,7 @@ impl Site {
 /// Serves HTTP connections on `runtime`, so that no page delays producers and consumers.
 pub fn door(site: Arc<Site>, runtime: Handle) -> ServeHttp {
     Arc::new(move |stream, place| {
-        runtime.spawn(serve(Arc::clone(&site), stream, place));
+        Task::request(serve(Arc::clone(&site), stream, place)).start_on(&runtime);
     })
 }
 
@@ -235,7 +236,8 @@ pub fn with_http2(routes: Routes, site: Arc<Site>, runtime: Handle) -> Routes {
         }
         // The task ends when the client resets its stream.
         let mut task = JoinSet::new();
-        task.spawn_on(respond(Arc::clone(&site), connection, request), &runtime);
+        Task::request(respond(Arc::clone(&site), connection, request))
+            .start_in_on(&mut task, &runtime);
         let response = async move {
             let response = task.join_next().await.and_then(Result::ok);
             response.unwrap_or_else(|| {

@@ -14,6 +14,7 @@ use ottla_proto::status::to_status;
 use ottla_proto::v1;
 use ottla_proto::v1::fault_service_server::{FaultService, FaultServiceServer};
 use ottla_shell::env::{self, Env, Links, Silencer};
+use ottla_shell::tasks::Task;
 use tokio::time::{Instant, sleep_until};
 use tonic::service::RoutesBuilder;
 use tonic::{Request, Response, Status};
@@ -92,7 +93,7 @@ impl Faults {
             %fault,
             "a drill injects a fault"
         );
-        tokio::spawn(self.clone().inflict(fault, begins));
+        Task::finite("drill-fault", self.clone().inflict(fault, begins)).start();
         Ok(())
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ottla_auth::{KeySet, TokenRules};
+use ottla_model::Backoff;
 use ottla_shell::env::spawn_blocking;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
@@ -31,26 +32,25 @@ pub async fn refresh(
     current: &ArcSwap<TokenRules>,
     unknown_key: &Notify,
 ) {
-    let mut backoff = BACKOFF_MIN;
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     loop {
         let fetched = spawn_blocking(fetch.clone()).await;
         match fetched.unwrap_or_else(|error| Err(error.to_string())) {
             Ok(rules) => {
-                if **current.load() != rules || backoff > BACKOFF_MIN {
+                if **current.load() != rules || backoff.attempts() > 0 {
                     tracing::info!("fetched the JWKS of the token issuer");
                     current.store(Arc::new(rules));
                 }
-                backoff = BACKOFF_MIN;
+                backoff.on_success();
                 sleep(REFRESH_INTERVAL_MIN).await;
                 let rest = REFRESH_INTERVAL - REFRESH_INTERVAL_MIN;
                 let _ = timeout(rest, unknown_key.notified()).await;
             }
             Err(error) => {
-                if backoff == BACKOFF_MIN {
+                if backoff.attempts() == 0 {
                     tracing::warn!(%error, "cannot fetch the JWKS of the token issuer; retrying");
                 }
-                sleep(backoff).await;
-                backoff = (backoff * 2).min(BACKOFF_MAX);
+                sleep(backoff.on_failure()).await;
             }
         }
     }

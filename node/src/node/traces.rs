@@ -13,6 +13,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::Trac
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use ottla_broker::traces::{FinishedTraces, Span, Traces};
 use ottla_shell::env::Runtime;
+use ottla_shell::tasks::Task;
 use ottla_shell::told;
 use ottla_tls::ClientTls;
 use tokio::sync::{mpsc, oneshot};
@@ -64,9 +65,8 @@ impl TraceSender {
             tls,
             headers: config.traces.headers.clone(),
         };
-        let task = thread
-            .handle()
-            .spawn(exporter.run(endpoint, finished, stopped));
+        let task = Task::lasting("trace-exporter", exporter.run(endpoint, finished, stopped))
+            .start_on(thread.handle());
         let sender = TraceSender { stop, task, thread };
         Ok(Some((traces, sender)))
     }

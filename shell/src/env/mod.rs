@@ -22,6 +22,7 @@ use rand::distr::uniform::{SampleRange, SampleUniform};
 use rand::distr::{Distribution, StandardUniform};
 use rand::{Rng as _, RngCore};
 
+use crate::tasks::Supervisor;
 pub use network::{Acceptor, Detached, Network, Socket, Tcp};
 pub use object_store::{ObjectStore, StoreFuture};
 pub use silence::{Links, Silencer};
@@ -39,6 +40,8 @@ pub struct Env {
     pub spawner: Arc<dyn Spawner>,
     /// `None`: the one that the node's configuration names, if any.
     pub object_store: Option<Arc<dyn ObjectStore>>,
+    /// Each node replaces it by its own.
+    pub supervisor: Arc<Supervisor>,
 }
 
 /// The time of day. It may jump; timeouts use the monotonic time of the process instead.
@@ -85,6 +88,7 @@ impl Env {
             random: Arc::new(System),
             spawner: Arc::new(System),
             object_store: None,
+            supervisor: Arc::default(),
         }
     }
 
@@ -112,8 +116,14 @@ fn with<T>(read: impl FnOnce(&Arc<Env>) -> T) -> T {
     CURRENT.with_borrow(|env| read(env.as_ref().unwrap_or(&SYSTEM)))
 }
 
-fn current() -> Arc<Env> {
+/// The current environment, for a thread that is not started through it.
+pub fn current() -> Arc<Env> {
     with(Arc::clone)
+}
+
+/// The supervisor of the current node.
+pub fn supervisor() -> Arc<Supervisor> {
+    with(|env| Arc::clone(&env.supervisor))
 }
 
 /// The time of day.

@@ -1,11 +1,11 @@
 //! Where a node's tasks, blocking calls and units run.
 
-use std::any::Any;
 use std::fmt::Debug;
 use std::future::Future;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use ottla_log::unit::{Next, Scheduler, Signal, Threads, Unit};
@@ -13,6 +13,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
 use super::{Env, System, current};
+use crate::tasks::{self, panic_message};
 
 /// The most threads for the blocking calls of one runtime.
 const BLOCKING_THREADS_MAX: usize = 16;
@@ -26,6 +27,9 @@ pub trait Spawner: Debug + Send + Sync + 'static {
     /// Runs a call that may block, or drops it if the node ends first. Called from a task.
     fn blocking(&self, call: Blocking);
     fn scheduler(&self) -> Arc<dyn Scheduler>;
+    /// Called before each step of a supervised task or unit, and as a part of that step. `waker`
+    /// asks for another step.
+    fn before_step(&self, _name: &'static str, _waker: &Waker) {}
 }
 
 /// Runs tasks until it is stopped or dropped.
@@ -113,16 +117,10 @@ pub fn spawn_blocking<T: Send + 'static>(
     let (env, (sender, result)) = (current(), oneshot::channel());
     Arc::clone(&env.spawner).blocking(Box::new(move || {
         let done = env.enter(|| catch_unwind(AssertUnwindSafe(call)));
-        let done = done.map_err(|panic| BlockingError::Panicked(reason_of(&*panic)));
+        let done = done.map_err(|panic| BlockingError::Panicked(panic_message(&*panic).into()));
         Box::new(move || drop(sender.send(done)))
     }));
     async { result.await.unwrap_or(Err(BlockingError::Cancelled)) }
-}
-
-fn reason_of(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    text.unwrap_or("unknown").to_owned()
 }
 
 /// The scheduler whose units run in the current environment.
@@ -135,21 +133,25 @@ pub fn scheduler() -> Arc<dyn Scheduler> {
 }
 
 #[derive(Debug)]
-struct InEnv<T> {
+struct InEnv {
     env: Arc<Env>,
-    inner: T,
+    inner: Arc<dyn Scheduler>,
 }
 
-impl Scheduler for InEnv<Arc<dyn Scheduler>> {
+impl Scheduler for InEnv {
     fn start(
         &self,
         name: &'static str,
         signal: Arc<Signal>,
-        inner: Box<dyn Unit>,
+        unit: Box<dyn Unit>,
     ) -> io::Result<()> {
-        let env = Arc::clone(&self.env);
-        self.inner
-            .start(name, signal, Box::new(InEnv { env, inner }))
+        let supervised = SupervisedUnit {
+            name,
+            env: Arc::clone(&self.env),
+            waker: Waker::from(Arc::clone(&signal)),
+            unit,
+        };
+        self.inner.start(name, signal, Box::new(supervised))
     }
 
     fn wait(&self, signal: &Signal, timeout: Option<Duration>) {
@@ -165,12 +167,21 @@ impl Scheduler for InEnv<Arc<dyn Scheduler>> {
     }
 }
 
-impl Unit for InEnv<Box<dyn Unit>> {
+/// A unit that runs in its node's environment, and whose panic stops the node.
+struct SupervisedUnit {
+    name: &'static str,
+    env: Arc<Env>,
+    waker: Waker,
+    unit: Box<dyn Unit>,
+}
+
+impl Unit for SupervisedUnit {
     fn step(&mut self) -> Next {
-        self.env.enter(|| self.inner.step())
+        let step = || tasks::step(&self.env, self.name, &self.waker, || self.unit.step());
+        self.env.enter(step)
     }
 
     fn is_waited_for(&self) -> bool {
-        self.inner.is_waited_for()
+        self.unit.is_waited_for()
     }
 }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use ottla_model::Backoff;
 use ottla_model::batch::BatchHeader;
 use ottla_model::{ErrorCode, Instant, LeaderEpoch, NodeId, Offset};
 
@@ -36,7 +37,7 @@ enum Phase {
 pub(super) struct Following {
     pub(super) leader: NodeId,
     phase: Phase,
-    refusals: u32,
+    backoff: Backoff,
     /// The highest log start that the leader reported in this epoch.
     leader_log_start: Offset,
     /// How far all replicas have compacted their logs, as the leader last reported.
@@ -56,13 +57,7 @@ impl Following {
     }
 
     fn retry_later(&mut self, now: Instant) {
-        self.phase = Phase::RetryAt(now + self.next_backoff());
-    }
-
-    fn next_backoff(&mut self) -> Duration {
-        let backoff = STATE_RETRY_BACKOFF_MIN * 2_u32.pow(self.refusals.min(10));
-        self.refusals += 1;
-        backoff.min(STATE_RETRY_BACKOFF_MAX)
+        self.phase = Phase::RetryAt(now + self.backoff.on_failure());
     }
 }
 
@@ -85,7 +80,7 @@ impl Partition {
         self.state = State::Following(Following {
             leader,
             phase: Phase::Disconnected,
-            refusals: 0,
+            backoff: Backoff::new(STATE_RETRY_BACKOFF_MIN, STATE_RETRY_BACKOFF_MAX),
             leader_log_start: Offset::ZERO,
             compacted_to: Offset::ZERO,
         });
@@ -99,7 +94,7 @@ impl Partition {
         if let State::Following(following) = &mut self.state
             && following.leader == leader
         {
-            following.refusals = 0;
+            following.backoff.on_success();
             self.state_position(Phase::Stated, effects);
         }
     }
@@ -235,14 +230,14 @@ impl Partition {
     fn fits(&mut self) {
         if let State::Following(following) = &mut self.state {
             following.phase = Phase::Stated;
-            following.refusals = 0;
+            following.backoff.on_success();
         }
     }
 
     /// Reports the position again, because the leader's pushes do not continue the log.
     fn realign(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         if let State::Following(following) = &mut self.state {
-            let again_at = now + following.next_backoff();
+            let again_at = now + following.backoff.on_failure();
             self.state_position(Phase::Realigning { again_at }, effects);
         }
     }
@@ -343,7 +338,7 @@ impl Partition {
         {
             if is_behind {
                 // This replica needs newer metadata; the retry is only a safety net.
-                following.refusals = 10;
+                following.backoff.saturate();
             }
             following.retry_later(now);
         }

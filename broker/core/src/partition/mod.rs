@@ -178,6 +178,12 @@ impl Partition {
         self.check_invariants();
     }
 
+    /// Gives up the replica's role after a step that did not finish, so that nothing is served
+    /// from a state that may be wrong. The core must get no further input.
+    pub fn abandon(&mut self) {
+        self.state = State::Idle;
+    }
+
     /// The time of the next tick, if there is no other input before.
     pub fn next_deadline(&self) -> Option<Instant> {
         let of_role = match &self.state {

@@ -112,6 +112,7 @@ impl Process {
             random: Arc::new(Dice),
             spawner: threads.clone(),
             object_store: config.tiered_storage.as_ref().map(|_| Arc::new(Store) as _),
+            supervisor: Arc::default(),
         };
         let (controls, (exits, exit)) = (Arc::default(), oneshot::channel());
         threads
