@@ -1,27 +1,12 @@
-//! The broker node: holds partitions, serves produce and fetch, replicates with other brokers and
-//! follows the metadata log. A shell: what ISR, high watermark and sequences mean is decided in
-//! `ottla-broker-core`.
-//!
-//! Its rooms may import only those below them: `node`, `doors`, `service`, `coordinators`,
-//! `upkeep`, `partitions`, `cluster`, `base`.
+//! The broker node: puts the broker's crates together, starts and stops them, and keeps the logs in
+//! shape. `ARCHITECTURE.md` has the map of those crates.
 
-mod base;
-mod cluster;
-mod coordinators;
-mod doors;
-#[cfg(test)]
-mod fixture;
 mod node;
-mod partitions;
-mod service;
-mod tier;
 mod upkeep;
 
-pub use base::config::{BrokerConfig, ClientListener, LogFilter, Runtimes, ScrubPace};
-pub use base::identity;
-pub use base::sizing::Machine;
-pub use base::{Fatal, LoginPolicy};
-pub use base::{TraceContext, traces};
-pub use doors::grpc::ProbeIdentity;
-pub use doors::kafka::kafka_apis;
 pub use node::{BrokerNode, Visit};
+pub use ottla_broker_base::config::{BrokerConfig, ClientListener, LogFilter, Runtimes, ScrubPace};
+pub use ottla_broker_base::sizing::Machine;
+pub use ottla_broker_base::{Fatal, LoginPolicy, TraceContext, identity, traces};
+pub use ottla_broker_grpc::ProbeIdentity;
+pub use ottla_broker_kafka::kafka_apis;

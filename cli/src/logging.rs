@@ -20,7 +20,7 @@ pub const OF_A_COMMAND: &str = "warn,openraft=error,sled=error";
 /// Modules that log peers that do not answer. While this process stops, that is expected.
 const TELL_OF_PEERS: [&str; 3] = [
     "openraft",
-    "ottla_broker::partitions::isr",
+    "ottla_broker_replicas::isr",
     "ottla_controller::active::worker",
 ];
 
@@ -126,7 +126,7 @@ mod tests {
         let told = is_news_while_stopping;
         assert!(!told("openraft", Level::ERROR));
         assert!(!told("openraft::core::heartbeat::worker", Level::WARN));
-        assert!(!told("ottla_broker::partitions::isr", Level::WARN));
+        assert!(!told("ottla_broker_replicas::isr", Level::WARN));
         assert!(told("openraft::core", Level::DEBUG));
         assert!(told("ottla_broker::node", Level::WARN));
         assert!(told("openraft_elsewhere", Level::WARN));

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use ottla_metadata::{Cause, MetadataImage, MetadataRecord};
 use ottla_model::NodeId;
-use ottla_shell::metrics::{Family, Histogram, IntCounter, IntCounterVec, Metrics, Sheet};
+use ottla_shell::metrics::{Counter, Counters, Family, Histogram, Metrics, Sheet};
 use tokio::sync::watch;
 
 use crate::feed::Feed;
@@ -89,9 +89,9 @@ const IMBALANCED: Family = Family::gauge(
 pub struct Measures {
     pub commit: Histogram,
     election: Histogram,
-    leader_changes: IntCounterVec,
-    unclean_elections: IntCounter,
-    fenced: IntCounter,
+    leader_changes: Counters,
+    unclean_elections: Counter,
+    fenced: Counter,
 }
 
 impl Measures {
@@ -102,7 +102,7 @@ impl Measures {
             commit: metrics.histogram(&COMMIT),
             election: metrics.histogram(&ELECTION),
             // An alert on its increase needs the zero before the first.
-            unclean_elections: leader_changes.with_label_values(&[unclean]),
+            unclean_elections: leader_changes.with_labels(&[unclean]),
             leader_changes,
             fenced: metrics.counter(&FENCED_TOTAL),
         }
@@ -116,7 +116,7 @@ impl Measures {
                     if change.leader.is_some_and(|to| to.leader().is_some()) =>
                 {
                     let cause = label(change.cause);
-                    self.leader_changes.with_label_values(&[cause]).inc();
+                    self.leader_changes.with_labels(&[cause]).inc();
                 }
                 MetadataRecord::BrokerChanged(change)
                     if change.fenced == Some(true)

@@ -93,7 +93,7 @@ fn tell(what: &str, waits: &mut [Duration]) {
 }
 
 #[test]
-#[ignore = "takes minutes, and says something only where nothing else runs"]
+#[ignore = "takes minutes on an idle machine; .ci/long storage-times runs it"]
 fn appends_wait_so_long_for_the_next_file() {
     let root = std::env::var_os("OTTLA_BENCH_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
     let modes = [Preparing::WhenNeeded, Preparing::InBackground];

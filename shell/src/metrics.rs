@@ -3,6 +3,7 @@
 //! its own, because one process may run several nodes.
 
 mod clients;
+mod counter;
 mod family;
 mod histogram;
 pub mod process;
@@ -12,12 +13,11 @@ mod sheet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use prometheus::{Opts, Registry, TextEncoder};
 
 pub use clients::{Clients, Connected, Introduced, product};
+pub use counter::{Counter, Counters};
 pub use family::{Family, Kind};
 pub use histogram::Histogram;
-pub use prometheus::{IntCounter, IntCounterVec};
 pub use requests::Requests;
 pub use sheet::{Section, Sheet};
 
@@ -37,9 +37,6 @@ pub struct Metrics {
 
 #[derive(Default)]
 struct Shared {
-    registry: Registry,
-    /// The families of the registry, which itself leaves out those without a value.
-    counted: Mutex<Vec<&'static Family>>,
     sources: Mutex<Vec<Source>>,
     kafka_sources: Mutex<Vec<Source>>,
 }
@@ -77,12 +74,12 @@ impl Metrics {
     }
 
     /// Registers a counter without labels.
-    pub fn counter(&self, family: &'static Family) -> IntCounter {
-        self.counters(family).with_label_values::<&str>(&[])
+    pub fn counter(&self, family: &'static Family) -> Counter {
+        self.counters(family).with_labels(&[])
     }
 
     /// Registers a family of counters.
-    pub fn counters(&self, family: &'static Family) -> IntCounterVec {
+    pub fn counters(&self, family: &'static Family) -> Counters {
         self.shared.counters(family)
     }
 
@@ -109,29 +106,18 @@ impl Metrics {
     /// All metrics, under Ottla's names. Takes some milliseconds with thousands of partitions, so
     /// it should run on a thread that may block.
     pub fn text(&self) -> String {
-        let mut sheet = Sheet::default();
-        let encoder = TextEncoder::new();
-        for family in self.shared.registry.gather() {
-            let mut text = String::new();
-            match encoder.encode_utf8(std::slice::from_ref(&family), &mut text) {
-                Ok(()) => sheet.add_text(family.name(), text),
-                Err(error) => tracing::error!(%error, "cannot print a metric"),
-            }
-        }
-        for family in self.shared.counted.lock().iter() {
-            sheet.open(family);
-        }
-        gather(&self.shared.sources, sheet)
+        gather(&self.shared.sources)
     }
 
     /// The metrics that dashboards and alerts for Apache Kafka query, under Kafka's names. Blocks
     /// as [`Metrics::text`] does.
     pub fn kafka_text(&self) -> String {
-        gather(&self.shared.kafka_sources, Sheet::default())
+        gather(&self.shared.kafka_sources)
     }
 }
 
-fn gather(sources: &Mutex<Vec<Source>>, mut sheet: Sheet) -> String {
+fn gather(sources: &Mutex<Vec<Source>>) -> String {
+    let mut sheet = Sheet::default();
     for source in sources.lock().iter() {
         source(&mut sheet);
     }
@@ -139,13 +125,11 @@ fn gather(sources: &Mutex<Vec<Source>>, mut sheet: Sheet) -> String {
 }
 
 impl Shared {
-    fn counters(&self, family: &'static Family) -> IntCounterVec {
-        let options = Opts::new(family.name, family.help);
-        let counters = IntCounterVec::new(options, family.labels).expect("names are valid");
-        match self.registry.register(Box::new(counters.clone())) {
-            Ok(()) => self.counted.lock().push(family),
-            Err(error) => tracing::error!(%error, name = family.name, "a metric is not exported"),
-        }
+    fn counters(&self, family: &'static Family) -> Counters {
+        let counters = Counters::default();
+        let shown = counters.clone();
+        let source = move |sheet: &mut Sheet| shown.put_into(sheet.open(family));
+        self.sources.lock().push(Box::new(source));
         counters
     }
 }
@@ -169,7 +153,9 @@ mod tests {
                 .text()
                 .contains("# TYPE ottla_writes_total counter\n")
         );
-        writes.with_label_values(&["new"]).inc_by(3);
+        for kind in ["new", "old", "new", "changed", "new"] {
+            writes.with_labels(&[kind]).inc();
+        }
         metrics.histogram(&DELAY).observe(Duration::from_millis(2));
         metrics.gather(|sheet| {
             let room = sheet.open(&ROOM);
@@ -177,7 +163,7 @@ mod tests {
         });
         let text = metrics.text();
         for line in [
-            "ottla_writes_total{kind=\"new\"} 3\n",
+            "ottla_writes_total{kind=\"changed\"} 1\nottla_writes_total{kind=\"new\"} 3\n",
             "# HELP ottla_room_bytes Room.\n# TYPE ottla_room_bytes gauge\n",
             "ottla_room_bytes{place=\"a \\\"b\\\\c\\\"\\n\",shelf=\"7\"} 12\n",
             "ottla_delay_seconds_bucket{le=\"0.001\"} 0\n",
@@ -193,7 +179,7 @@ mod tests {
     #[test]
     fn two_nodes_of_a_process_count_apart() {
         let (one, other) = (Metrics::new(), Metrics::new());
-        one.counters(&WRITES).with_label_values(&["new"]).inc();
+        one.counters(&WRITES).with_labels(&["new"]).inc();
         other.counters(&WRITES);
         assert!(one.text().contains("ottla_writes_total{"));
         assert!(!other.text().contains("ottla_writes_total{"));

@@ -236,7 +236,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_blocking_call_panics_in_its_task() {
-        let calling = async { drop(blocking::<()>(|| panic!("on purpose")).await) };
+        let calling = async { _ = blocking::<()>(|| panic!("on purpose")).await };
         let panicked = failure_after(|_| Task::finite("job", calling)).await;
         assert_eq!(panicked.unwrap(), "the task 'job' panicked: on purpose");
     }

@@ -1,60 +1,38 @@
-//! A broker's life: it starts, serves and stops. This room knows all others.
+//! A broker's life: it starts, serves and stops. This module knows all its parts.
 
 mod gauges;
-mod recovery;
+mod startup;
 
 use std::sync::{Arc, OnceLock};
 
 use ottla_auth::Secret;
+use ottla_broker_admin::{Broker, BrokerCell};
+use ottla_broker_base::config::{BrokerConfig, Runtimes};
+use ottla_broker_base::stop::Stop;
+use ottla_broker_base::{Caller, Fatal};
+use ottla_broker_grpc as grpc;
+use ottla_broker_grpc::Health;
+use ottla_broker_grpc::{ClientLayers, ProbeIdentity};
+use ottla_broker_replicas::dirs::LogDirs;
+use ottla_broker_replicas::recovery::{CLEAN_SHUTDOWN_FILE, Recovery};
+use ottla_broker_service::admin::change;
+use ottla_broker_service::schemas;
 use ottla_log::unit::Next;
 use ottla_model::admin::{AdminRequest, CreateTopic};
 use ottla_model::error::ApiError;
-use ottla_model::limits::{
-    ADMIN_MESSAGE_BYTES_MAX, CLIENT_MESSAGE_BYTES_MAX, CLUSTER_MESSAGE_BYTES_MAX,
-    FETCH_MESSAGE_BYTES_MAX, INTERNAL_MESSAGE_BYTES_MAX, SMALL_MESSAGE_BYTES_MAX,
-};
 use ottla_model::{BrokerEpoch, ClusterId, ErrorCode};
-use ottla_proto::messages::{PRODUCE_PATH, ReadByItself};
-use ottla_proto::v1::access_service_server::AccessServiceServer;
-use ottla_proto::v1::admin_service_server::AdminServiceServer;
-use ottla_proto::v1::cluster_service_server::ClusterServiceServer;
-use ottla_proto::v1::drill_service_server::DrillServiceServer;
-use ottla_proto::v1::group_service_server::GroupServiceServer;
-use ottla_proto::v1::log_service_server::LogServiceServer;
-use ottla_proto::v1::mirror_service_server::MirrorServiceServer;
-use ottla_proto::v1::operations_service_server::OperationsServiceServer;
-use ottla_proto::v1::replica_service_server::ReplicaServiceServer;
-use ottla_proto::v1::schema_service_server::SchemaServiceServer;
-use ottla_proto::v1::share_peer_service_server::SharePeerServiceServer;
-use ottla_proto::v1::share_service_server::ShareServiceServer;
-use ottla_proto::v1::transaction_service_server::TransactionServiceServer;
 use ottla_shell::env;
 use ottla_shell::listener::ServeKafka;
 use ottla_shell::metrics::Metrics;
 use ottla_shell::{Connection, error_chain};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::service::{Routes, RoutesBuilder};
 
-use crate::base::config::{BrokerConfig, Runtimes};
-use crate::base::stop::Stop;
-use crate::base::{Caller, Fatal, Listener};
-use crate::doors::grpc::{
-    AccessRpc, AdminRpc, ClusterRpc, Counted, DrillRpc, GroupRpc, Health, HoldUntilSent,
-    Identified, LogRpc, MirrorRpc, OperationsRpc, Paced, ProbeIdentity, ReplicaRpc, SchemaRpc,
-    SharePeerRpc, ShareRpc, TransactionRpc, Watches,
-};
-use crate::doors::kafka;
-use crate::partitions::dirs::LogDirs;
-use crate::service::admin::change;
-use crate::service::{Broker, BrokerCell};
 use crate::upkeep::producer_state;
-use recovery::{Starter, or_panic};
-
-/// The file that marks a clean shutdown. It holds the broker epoch of that run.
-const CLEAN_SHUTDOWN_FILE: &str = "clean-shutdown";
+use startup::Startup;
 
 /// Somebody who visits the node over HTTP.
 pub struct Visit {
@@ -77,7 +55,7 @@ impl Visit {
 
     /// The schema registry, with the visitor's permissions.
     pub fn schema_registry(self) -> Arc<dyn ottla_schema_rest::Registry> {
-        crate::doors::http::registry(&self.broker, self.caller)
+        schemas::rest::registry(&self.broker.schemas, self.caller)
     }
 
     /// Opens a session, and says how long it lasts, in seconds.
@@ -92,7 +70,7 @@ pub struct BrokerNode {
     identity: ProbeIdentity,
     health: Health,
     dirs: Arc<OnceLock<Arc<LogDirs>>>,
-    tasks: Arc<Mutex<Vec<JoinHandle<()>>>>,
+    tasks: Arc<Mutex<JoinSet<()>>>,
     config: Arc<BrokerConfig>,
     background: Arc<Stop>,
     recovered: watch::Receiver<bool>,
@@ -110,7 +88,7 @@ impl BrokerNode {
     ) -> BrokerNode {
         let cell = BrokerCell::default();
         let dirs = Arc::new(OnceLock::new());
-        let tasks = Arc::new(Mutex::new(Vec::new()));
+        let tasks = Arc::new(Mutex::default());
         let health = Health::starting();
         let identity = ProbeIdentity {
             node_id: config.node_id,
@@ -120,21 +98,23 @@ impl BrokerNode {
         };
         let (recovered_sender, recovered) = watch::channel(false);
         let background = Arc::new(Stop::default());
-        let starter = Starter {
-            config: config.clone(),
+        let startup = Startup {
+            recovery: Recovery {
+                config: config.clone(),
+                runtimes,
+                metrics: metrics.clone(),
+                fatal: Arc::clone(&fatal),
+                dirs: Arc::clone(&dirs),
+            },
             background: Arc::clone(&background),
             cell: cell.clone(),
-            dirs: Arc::clone(&dirs),
             tasks: Arc::clone(&tasks),
-            runtimes,
             health: health.clone(),
-            fatal: Arc::clone(&fatal),
-            metrics: metrics.clone(),
         };
         let recovering = background.start("recovery", move |_| {
-            match or_panic(|| starter.recover()) {
+            match startup.run() {
                 Ok(()) => drop(recovered_sender.send_replace(true)),
-                Err(reason) => (starter.fatal)(reason),
+                Err(reason) => (startup.recovery.fatal)(reason),
             }
             Next::Never
         });
@@ -154,98 +134,24 @@ impl BrokerNode {
         }
     }
 
-    fn log_service(
-        &self,
-        listener: Listener,
-    ) -> HoldUntilSent<ReadByItself<LogServiceServer<LogRpc>>> {
-        let cell = self.cell.clone();
-        let service = LogServiceServer::new(LogRpc { cell, listener })
-            .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(FETCH_MESSAGE_BYTES_MAX);
-        HoldUntilSent::new(ReadByItself::new(service, PRODUCE_PATH))
-    }
-
-    /// A service whose calls are counted, whose callers are known, and held to their quotas.
-    fn for_clients<S>(&self, service: S) -> Counted<Identified<Paced<S>>> {
-        let paced = Paced::new(service, &self.cell);
-        let identified = Identified::new(paced, self.cell.clone(), Arc::clone(&self.config));
-        Counted::new(identified, &self.metrics)
-    }
-
     /// The services for clients.
     pub fn client_routes(&self) -> Routes {
-        let mut routes = RoutesBuilder::default();
-        self.health.add_to(&mut routes);
-        let cell = &self.cell;
-        let admin = AdminServiceServer::new(AdminRpc(cell.clone()))
-            .max_decoding_message_size(ADMIN_MESSAGE_BYTES_MAX);
-        let access = AccessServiceServer::new(AccessRpc(cell.clone()))
-            .max_decoding_message_size(ADMIN_MESSAGE_BYTES_MAX);
-        let groups = GroupServiceServer::new(GroupRpc(cell.clone()))
-            .max_decoding_message_size(CLUSTER_MESSAGE_BYTES_MAX);
-        let cluster = HoldUntilSent::new(
-            ClusterServiceServer::new(ClusterRpc {
-                cell: cell.clone(),
-                watches: Arc::new(Watches::default()),
-            })
-            .max_decoding_message_size(CLUSTER_MESSAGE_BYTES_MAX),
-        );
-        let transactions = TransactionServiceServer::new(TransactionRpc {
-            cell: cell.clone(),
-            listener: Listener::Client,
-        });
-        let operations = OperationsServiceServer::new(OperationsRpc(cell.clone()))
-            .max_decoding_message_size(CLUSTER_MESSAGE_BYTES_MAX);
-        let drills = DrillServiceServer::new(DrillRpc(cell.clone()))
-            .max_decoding_message_size(SMALL_MESSAGE_BYTES_MAX);
-        let mirrors = MirrorServiceServer::new(MirrorRpc(cell.clone()))
-            .max_decoding_message_size(ADMIN_MESSAGE_BYTES_MAX);
-        let shares = HoldUntilSent::new(ShareServiceServer::new(ShareRpc(cell.clone())));
-        let schemas = SchemaServiceServer::new(SchemaRpc(cell.clone()))
-            .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX / 2);
-        let log = self.log_service(Listener::Client);
-        routes
-            .add_service(self.for_clients(log))
-            .add_service(self.for_clients(admin))
-            .add_service(self.for_clients(access))
-            .add_service(self.for_clients(cluster))
-            .add_service(self.for_clients(drills))
-            .add_service(self.for_clients(groups))
-            .add_service(self.for_clients(mirrors))
-            .add_service(self.for_clients(schemas))
-            .add_service(self.for_clients(shares))
-            .add_service(self.for_clients(transactions))
-            .add_service(self.for_clients(operations));
-        add_reflection(&mut routes);
-        routes.routes()
+        let layers = ClientLayers {
+            cell: self.cell.clone(),
+            config: Arc::clone(&self.config),
+            metrics: self.metrics.clone(),
+        };
+        grpc::client_routes(&layers, &self.health)
+    }
+
+    /// Adds the services for other nodes.
+    pub fn add_internal_services(&self, routes: &mut RoutesBuilder) {
+        grpc::add_internal_services(routes, &self.cell, self.identity.clone(), &self.health);
     }
 
     /// Serves Kafka clients on the client port.
     pub fn kafka(&self) -> ServeKafka {
-        kafka::door(self.cell.clone())
-    }
-
-    /// Adds the services for other nodes. They include `LogService`, because brokers forward plain
-    /// records to each other, and may not be able to reach the address for clients.
-    pub fn add_internal_services(&self, routes: &mut RoutesBuilder) {
-        let service = ReplicaRpc {
-            cell: self.cell.clone(),
-            identity: self.identity.clone(),
-        };
-        self.health.add_to(routes);
-        routes.add_service(self.log_service(Listener::Internal));
-        routes.add_service(TransactionServiceServer::new(TransactionRpc {
-            cell: self.cell.clone(),
-            listener: Listener::Internal,
-        }));
-        routes.add_service(
-            SharePeerServiceServer::new(SharePeerRpc(self.cell.clone()))
-                .max_decoding_message_size(INTERNAL_MESSAGE_BYTES_MAX),
-        );
-        routes.add_service(HoldUntilSent::new(
-            ReplicaServiceServer::new(service)
-                .max_decoding_message_size(INTERNAL_MESSAGE_BYTES_MAX),
-        ));
+        ottla_broker_kafka::serve(self.cell.clone())
     }
 
     /// The cluster to which the broker's directory belonged when it started.
@@ -321,10 +227,6 @@ impl BrokerNode {
         }
     }
 
-    pub fn broker(&self) -> Option<Arc<Broker>> {
-        self.cell.ready().cloned()
-    }
-
     /// Controlled shutdown: moves the leaders to other brokers, stops, and closes the logs cleanly.
     pub async fn shutdown(&self) {
         self.background.stop();
@@ -350,11 +252,9 @@ impl BrokerNode {
         self.health.stop().await;
         if let Some(broker) = self.cell.ready() {
             epoch = broker.registration.epoch();
-            broker.leader_links.stop();
+            broker.manager.stop_following();
         }
-        for task in std::mem::take(&mut *self.tasks.lock()) {
-            task.abort();
-        }
+        self.tasks.lock().abort_all();
         self.background.stop();
         if let Some(dirs) = self.dirs.get().cloned() {
             let manager = self.cell.ready().map(|broker| Arc::clone(&broker.manager));
@@ -392,22 +292,5 @@ impl BrokerNode {
 impl Drop for BrokerNode {
     fn drop(&mut self) {
         self.background.stop();
-    }
-}
-
-/// Adds reflection of the services for clients, in both versions: older tools support only
-/// `v1alpha`.
-pub fn add_reflection(routes: &mut RoutesBuilder) {
-    let builder = || {
-        tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(ottla_proto::CLIENT_DESCRIPTORS)
-            .register_encoded_file_descriptor_set(ottla_proto::ERROR_DESCRIPTORS)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-    };
-    // The descriptors are our own and were checked when they were compiled.
-    if let (Ok(v1), Ok(v1alpha)) = (builder().build_v1(), builder().build_v1alpha()) {
-        routes
-            .add_service(v1.max_decoding_message_size(SMALL_MESSAGE_BYTES_MAX))
-            .add_service(v1alpha.max_decoding_message_size(SMALL_MESSAGE_BYTES_MAX));
     }
 }

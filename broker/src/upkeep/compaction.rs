@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ottla_broker_core::partition::Partition;
+use ottla_broker_replicas::manager::ReplicaManager;
+use ottla_broker_replicas::replica::{Replica, Stored};
+use ottla_broker_tier::Tiering;
 use ottla_log::unit::Next;
 use ottla_log::{CompactionNeed, KnownProducers, LogError};
 use ottla_model::Offset;
@@ -13,9 +16,6 @@ use ottla_model::TopicIdPartition;
 use ottla_shell::{Clock, error_chain};
 
 use super::periodic::CaughtUp;
-use crate::partitions::manager::ReplicaManager;
-use crate::partitions::replica::{Replica, Stored};
-use crate::tier::Tiering;
 
 /// How long a log is skipped after its files could not be read or written.
 const FAILURE_PAUSE: Duration = Duration::from_secs(600);

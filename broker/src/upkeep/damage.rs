@@ -6,18 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_broker_cluster::controllers::Controllers;
+use ottla_broker_cluster::image::ImageStore;
+use ottla_broker_cluster::registration::Registration;
+use ottla_broker_replicas::DamageFound;
+use ottla_broker_replicas::dirs::Losses;
+use ottla_broker_replicas::manager::ReplicaManager;
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, MetadataOffset, TopicIdPartition};
 use ottla_proto::v1;
-use ottla_shell::env;
+use ottla_shell::tasks;
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::cluster::controllers::Controllers;
-use crate::cluster::image::ImageStore;
-use crate::cluster::registration::Registration;
-use crate::partitions::DamageFound;
-use crate::partitions::dirs::Losses;
-use crate::partitions::manager::ReplicaManager;
 
 /// How long a report may take before it is sent again.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -70,9 +69,7 @@ impl DamageReports {
         work: impl FnOnce(&ReplicaManager) -> T + Send + 'static,
     ) -> Option<T> {
         let manager = Arc::clone(&self.manager);
-        let done = env::spawn_blocking(move || work(&manager)).await;
-        done.inspect_err(|_| tracing::error!("the handling of corrupt replicas panicked"))
-            .ok()
+        tasks::blocking(move || work(&manager)).await
     }
 
     /// Reports to the active controller, and lets the replicas refill once that is applied.

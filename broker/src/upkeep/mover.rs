@@ -5,16 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_broker_replicas::dirs::{LogDir, LogDirs};
+use ottla_broker_replicas::manager::ReplicaManager;
+use ottla_broker_replicas::replica::{Claim, Replica, Stored};
 use ottla_log::unit::Next;
 use ottla_log::{LogError, PartitionLog, ReadError};
 use ottla_model::Offset;
 use ottla_model::batch::BatchHeader;
 use ottla_shell::error_chain;
 use tokio::time::Instant;
-
-use crate::partitions::dirs::{LogDir, LogDirs};
-use crate::partitions::manager::ReplicaManager;
-use crate::partitions::replica::{Claim, Replica, Stored};
 
 /// The most bytes that one step copies.
 const STEP_BYTES: usize = 4 * 1024 * 1024;

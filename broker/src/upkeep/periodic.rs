@@ -1,24 +1,18 @@
-//! Work that is due from time to time: expired state, retention, stray logs, and the throughput.
+//! Work that is due from time to time: retention, stray logs, and the throughput.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker_base::Measures;
+use ottla_broker_cluster::image::ImageStore;
+use ottla_broker_cluster::registration::Registration;
+use ottla_broker_replicas::manager::ReplicaManager;
 use ottla_model::MetadataOffset;
 use ottla_shell::Clock;
-use ottla_shell::env;
+use ottla_shell::tasks;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::base::Measures;
-use crate::cluster::image::ImageStore;
-use crate::cluster::registration::Registration;
-use crate::partitions::manager::ReplicaManager;
-
-const TICK: Duration = Duration::from_millis(50);
-/// How often all replicas remove expired state.
-const SWEEP: Duration = Duration::from_secs(60);
-/// How many replicas do so before other tasks get the thread.
-const SWEPT_TOGETHER: usize = 500;
 /// How often retention runs while the disk is full.
 const SHORT_OF_ROOM_PAUSE: Duration = Duration::from_secs(1);
 
@@ -42,24 +36,6 @@ pub async fn note_throughput(measures: Arc<Measures>, clock: Clock, image: Arc<I
             .remove_deleted(|id| image.topic(id).is_some());
         let total = measures.traffic.total(is_internal);
         measures.throughput.note(clock.now(), total);
-    }
-}
-
-/// Ticks the replicas whose time has come, and now and then all of them.
-pub async fn tick(manager: Arc<ReplicaManager>) {
-    let mut ticks = interval(TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut sweep = tokio::time::Instant::now() + SWEEP;
-    loop {
-        let now = ticks.tick().await;
-        manager.tick();
-        if now >= sweep {
-            sweep = now + SWEEP;
-            for some in manager.all().chunks(SWEPT_TOGETHER) {
-                some.iter().for_each(|replica| replica.tick_always());
-                tokio::task::yield_now().await;
-            }
-        }
     }
 }
 
@@ -98,12 +74,7 @@ pub async fn retention(manager: Arc<ReplicaManager>, every: Duration, mut caught
         }
         let manager = Arc::clone(&manager);
         let short = manager.dirs().is_short();
-        if env::spawn_blocking(move || manager.apply_retention(short))
-            .await
-            .is_err()
-        {
-            tracing::error!("retention panicked");
-        }
+        tasks::blocking(move || manager.apply_retention(short)).await;
         if short {
             tokio::time::sleep(SHORT_OF_ROOM_PAUSE).await;
         }
@@ -120,10 +91,5 @@ pub async fn set_strays_aside(
         return;
     }
     let image = store.current();
-    if env::spawn_blocking(move || manager.set_strays_aside(&image))
-        .await
-        .is_err()
-    {
-        tracing::error!("setting stray logs aside panicked");
-    }
+    tasks::blocking(move || manager.set_strays_aside(&image)).await;
 }

@@ -5,12 +5,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker_base::stop::Stop;
+use ottla_broker_replicas::manager::ReplicaManager;
+use ottla_broker_replicas::replica::Replica;
 use ottla_log::unit::Next;
 use ottla_shell::error_chain;
-
-use crate::base::stop::Stop;
-use crate::partitions::manager::ReplicaManager;
-use crate::partitions::replica::Replica;
 
 /// How often the unit checks whether there was a checkpoint.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -4,12 +4,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ottla_broker_base::config::ScrubPace;
+use ottla_broker_base::stop::Stop;
+use ottla_broker_replicas::DamageFound;
+use ottla_broker_replicas::dirs::{LogDir, LogDirs};
 use ottla_log::unit::Next;
-
-use crate::base::config::ScrubPace;
-use crate::base::stop::Stop;
-use crate::partitions::DamageFound;
-use crate::partitions::dirs::{LogDir, LogDirs};
 
 /// Reads the segments of a directory, one log in each step and round after round, until stopped.
 pub fn start(

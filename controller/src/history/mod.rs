@@ -213,7 +213,10 @@ impl Writer {
         }));
         let error = match written {
             Ok(None) => return,
-            Ok(Some(Ok(applied))) => return drop(self.written.send_replace(applied)),
+            Ok(Some(Ok(applied))) => {
+                self.written.send_replace(applied);
+                return;
+            }
             Ok(Some(Err(error))) => error.to_string(),
             Err(panic) => tasks::panic_message(&*panic).to_owned(),
         };

@@ -20,6 +20,7 @@ use crate::Hooks;
 use crate::config::{NodeConfig, Overrides};
 
 mod secured;
+mod supervision;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -29,8 +30,13 @@ fn ports() -> [u16; 2] {
     bound.map(|port| port.local_addr().unwrap().port())
 }
 
-/// Starts a node. The first one of a cluster is its controller, on the internal port `controller`.
-async fn start(dir: &Path, id: i32, [client, internal]: [u16; 2], controller: u16) -> Node {
+async fn start(dir: &Path, id: i32, ports: [u16; 2], controller: u16) -> Node {
+    let config = config(dir, id, ports, controller);
+    Node::start(config, Hooks::default()).await.unwrap()
+}
+
+/// The first node of a cluster is its controller, on the internal port `controller`.
+fn config(dir: &Path, id: i32, [client, internal]: [u16; 2], controller: u16) -> NodeConfig {
     let roles = match id {
         1 => "\"controller\", \"broker\"",
         _ => "\"broker\"",
@@ -44,10 +50,7 @@ async fn start(dir: &Path, id: i32, [client, internal]: [u16; 2], controller: u1
         dir.display()
     );
     std::fs::create_dir_all(dir.join(id.to_string())).unwrap();
-    let config = NodeConfig::parse(&dir.join("ottla.toml"), &text, Overrides::default());
-    Node::start(config.unwrap(), Hooks::default())
-        .await
-        .unwrap()
+    NodeConfig::parse(&dir.join("ottla.toml"), &text, Overrides::default()).unwrap()
 }
 
 /// A client of a cluster that has just started, and a new topic.

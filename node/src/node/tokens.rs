@@ -1,7 +1,6 @@
 //! The public keys with which tokens are checked: from a file, or from the issuer's address.
 
 use std::fs;
-use std::io::Read as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,16 +9,18 @@ use arc_swap::ArcSwap;
 use ottla_auth::{KeySet, TokenRules};
 use ottla_model::Backoff;
 use ottla_shell::env::spawn_blocking;
+use ottla_shell::error_chain;
+use ottla_tls::{ClientTls, Files};
+use tokio::runtime::Builder;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use crate::config::TokensSection;
 
 /// How long the issuer may take to answer.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The most bytes that are read of an answer.
-const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
+const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
 /// Anybody can send tokens with unknown keys. They cause at most one fetch in this time.
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(5);
@@ -88,47 +89,49 @@ fn rules(section: &TokensSection, keys: KeySet) -> TokenRules {
     }
 }
 
+/// Blocks on a runtime of its own, so it must not be called from a task.
 fn fetch(address: &str, authorities: Option<&Path>) -> Result<String, String> {
-    let public = ottla_tls::public_authorities();
-    let files = authorities.into_iter().chain(public.as_deref());
-    let trusted = files.filter_map(|file| fs::read(file).ok());
-    let trusted: Vec<Certificate<'static>> = trusted.flat_map(|pem| certificates(&pem)).collect();
-    let tls = TlsConfig::builder()
-        .root_certs(RootCerts::from(trusted))
-        .unversioned_rustls_crypto_provider(ottla_tls::crypto())
-        .build();
-    let agent = ureq::Agent::config_builder()
-        .tls_config(tls)
+    let own = authorities.map(Path::to_owned);
+    let files = Files {
+        certificate: None,
+        key: None,
+        authorities: ottla_tls::public_authorities().or(own.clone()),
+    };
+    let tls = ClientTls::load_trusting(files, own).map_err(|error| error.to_string())?;
+    let mut tls = (*tls.config()).clone();
+    tls.alpn_protocols.clear();
+    let client = reqwest::Client::builder()
+        .tls_backend_preconfigured(tls)
         .https_only(true)
-        .timeout_global(Some(PATIENCE))
-        .build()
-        .new_agent();
-    let answer = agent.get(address).call();
-    let mut answer = answer.map_err(|error| error.to_string())?;
-    let mut text = String::new();
-    let mut body = answer.body_mut().as_reader().take(ANSWER_BYTES_MAX);
-    body.read_to_string(&mut text)
-        .map_err(|error| error.to_string())?;
-    Ok(text)
-}
-
-fn certificates(pem: &[u8]) -> Vec<Certificate<'static>> {
-    let items = ureq::tls::parse_pem(pem).filter_map(Result::ok);
-    let certificates = items.filter_map(|item| match item {
-        ureq::tls::PemItem::Certificate(certificate) => Some(certificate),
-        _ => None,
-    });
-    certificates.collect()
+        .user_agent(concat!("ottla/", env!("CARGO_PKG_VERSION")))
+        .timeout(PATIENCE);
+    let fetching = async {
+        let response = client.build()?.get(address).send().await?;
+        let (mut response, mut body) = (response.error_for_status()?, Vec::new());
+        while body.len() < ANSWER_BYTES_MAX
+            && let Some(chunk) = response.chunk().await?
+        {
+            body.extend_from_slice(&chunk);
+        }
+        Ok::<_, reqwest::Error>(body)
+    };
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| error.to_string())?;
+    let body = runtime.block_on(fetching);
+    // A lookup of the issuer's name may still hang.
+    runtime.shutdown_background();
+    let body = body.map_err(|error| error_chain(&error))?;
+    String::from_utf8(body).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write as _;
+    use std::io::{Read as _, Write as _};
     use std::net::TcpListener;
     use std::thread;
 
     use ottla_tls::issue::{Folder, Validity};
-    use ottla_tls::{ClientCertificates, Files, ServerTls};
+    use ottla_tls::{ClientCertificates, ServerTls};
     use rustls::{ServerConnection, StreamOwned};
 
     use super::*;

@@ -1,26 +1,24 @@
 //! Counts the requests of clients, by protocol and API, and their errors by code.
 
-use prometheus::{IntCounter, IntCounterVec};
-
-use super::{Family, Shared};
+use super::{Counter, Counters, Family, Shared};
 
 const REQUESTS: Family = Family::counter(
     "ottla_requests_total",
     "Requests of clients. Each message of a produce or fetch stream counts as one.",
-    &["protocol", "api"],
+    &["api", "protocol"],
 );
 const ERRORS: Family = Family::counter(
     "ottla_request_errors_total",
     "Errors in responses to clients. A response may have one for each partition.",
-    &["protocol", "api", "code"],
+    &["api", "code", "protocol"],
 );
 
 /// The counters of requests. The number of their labels is bounded, because protocols, APIs and
 /// codes are names of the program and not of clients.
 #[derive(Debug, Clone)]
 pub struct Requests {
-    served: IntCounterVec,
-    errors: IntCounterVec,
+    served: Counters,
+    errors: Counters,
 }
 
 impl Requests {
@@ -32,12 +30,12 @@ impl Requests {
     }
 
     /// The counter of an API. For frequent requests, it should be kept.
-    pub fn of(&self, protocol: &str, api: &str) -> IntCounter {
-        self.served.with_label_values(&[protocol, api])
+    pub fn of(&self, protocol: &str, api: &str) -> Counter {
+        self.served.with_labels(&[api, protocol])
     }
 
     /// Counts an error.
     pub fn failed(&self, protocol: &str, api: &str, code: &str) {
-        self.errors.with_label_values(&[protocol, api, code]).inc();
+        self.errors.with_labels(&[api, code, protocol]).inc();
     }
 }

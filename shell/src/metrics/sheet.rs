@@ -8,7 +8,7 @@ use super::{Family, Histogram};
 
 /// The metrics of one scrape, by name.
 #[derive(Debug, Default)]
-pub struct Sheet(BTreeMap<String, Section>);
+pub struct Sheet(BTreeMap<&'static str, Section>);
 
 /// The values of one metric.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub struct Section {
 impl Sheet {
     /// The place for the values of a metric. Several sources may add to one.
     pub fn open(&mut self, family: &Family) -> &mut Section {
-        let section = self.0.entry(family.name.to_owned());
+        let section = self.0.entry(family.name);
         section.or_insert_with(|| Section {
             name: family.name,
             labels: family.labels,
@@ -32,16 +32,6 @@ impl Sheet {
                 family.kind.name()
             ),
         })
-    }
-
-    /// Adds a metric as text.
-    pub(super) fn add_text(&mut self, name: &str, text: String) {
-        let section = Section {
-            name: "",
-            labels: &[],
-            text,
-        };
-        self.0.insert(name.to_owned(), section);
     }
 
     pub(super) fn into_text(self) -> String {

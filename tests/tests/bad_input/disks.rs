@@ -23,7 +23,7 @@ fn server_on(mount: &str, dir: &Path, client: u16, internal: u16, more: &str) ->
 }
 
 #[test]
-#[ignore = "mounts a file system, which needs root"]
+#[ignore = "mounts a file system, which needs root; .ci/run runs it"]
 fn a_disk_that_cannot_be_used_ends_the_server_with_one_clear_line() {
     let on = |mount: &str| {
         let dir = tempfile::tempdir().expect("a directory");
@@ -46,7 +46,7 @@ fn a_disk_that_cannot_be_used_ends_the_server_with_one_clear_line() {
 }
 
 #[tokio::test]
-#[ignore = "mounts a file system, which needs root"]
+#[ignore = "mounts a file system, which needs root; .ci/run runs it"]
 async fn a_disk_that_fills_up_refuses_producers_and_ends_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
     let (client, internal) = (free_port(), free_port());

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use ottla_broker_admin::Broker;
+use ottla_broker_admin::lag::{Progress, committed, sizes, uncommitted};
 use ottla_broker_core::groups::{GroupSize, GroupState, Name};
 use ottla_shell::metrics::{Family, Sheet};
 
 use super::{GROUP_NAME_BYTES_MAX, GROUPS_MAX, LEFT_OUT};
-use crate::service::Broker;
-use crate::service::lag::{Progress, committed, sizes, uncommitted};
 
 const GROUPS: Family = Family::gauge(
     "ottla_consumer_groups",

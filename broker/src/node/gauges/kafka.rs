@@ -4,13 +4,13 @@
 use std::fmt::Display;
 use std::time::Instant;
 
+use ottla_broker_admin::Broker;
+use ottla_broker_base::traffic::TrafficCounts;
 use ottla_shell::metrics::{Family, Kind, Sheet, process};
 use parking_lot::Mutex;
 
 use super::partitions::{Counts, Row, Standing, rows};
 use super::topics::traffic;
-use crate::base::traffic::TrafficCounts;
-use crate::service::Broker;
 
 pub const HELP: &str = "As in Apache Kafka; see docs/metrics.md.";
 /// The name of the client port, as Kafka's clients see it.

@@ -4,14 +4,14 @@
 
 use std::collections::BTreeMap;
 
+use ottla_broker_admin::Broker;
+use ottla_broker_admin::lag::{committed, sizes};
 use ottla_metadata::{MetadataImage, PartitionImage, TopicImage};
 use ottla_model::{NodeId, TopicIdPartition};
 use ottla_shell::metrics::{Family, Sheet};
 
 use super::groups::is_short;
 use super::{GROUPS_MAX, PARTITIONS_MAX};
-use crate::service::Broker;
-use crate::service::lag::{committed, sizes};
 
 const HELP: &str = "As in kafka_exporter; see docs/metrics.md.";
 

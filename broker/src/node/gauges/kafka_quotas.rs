@@ -4,12 +4,12 @@
 use std::time::Instant;
 
 use ottla_access::{LimitKey, Payer};
+use ottla_broker_admin::Broker;
+use ottla_broker_base::meters::Recent;
 use ottla_shell::metrics::{Family, Sheet};
 use parking_lot::Mutex;
 
 use super::kafka::HELP;
-use crate::base::meters::Recent;
-use crate::service::Broker;
 
 /// The most payers with values of their own.
 const PAYERS_MAX: usize = 1_000;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ottla_broker_admin::Broker;
 use ottla_metadata::MetadataImage;
 use ottla_model::mirror::MirrorState;
 use ottla_shell::metrics::{Family, Sheet};
 
 use super::PARTITIONS_MAX;
-use crate::service::Broker;
 
 const COPIED: Family = Family::counter(
     "ottla_mirror_copied_bytes_total",
@@ -41,7 +41,11 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
         stopped.put(&[name], topics.count());
     }
     let copied = sheet.open(&COPIED);
-    for link in image.mirrors.keys().filter_map(|it| broker.mirrors.get(it)) {
+    for link in image
+        .mirrors
+        .keys()
+        .filter_map(|it| broker.mirrors.mirrors.get(it))
+    {
         let link = &link.link;
         copied.put(&[&link.name], link.copied_bytes.load(Ordering::Relaxed));
     }
@@ -64,7 +68,11 @@ fn lags<'a>(
     let mut lags = BTreeMap::new();
     let mirrors = image.mirrors.iter();
     for (name, _) in mirrors.filter(|(_, it)| !it.definition.is_paused) {
-        let copies = broker.mirrors.get(name).map(|it| it.link.progress());
+        let copies = broker
+            .mirrors
+            .mirrors
+            .get(name)
+            .map(|it| it.link.progress());
         for (progress, behind) in copies.unwrap_or_default() {
             let topic = image.topic(progress.id.topic);
             let topic = topic.filter(|it| it.read_only().is_some_and(|it| it.state.is_fetching()));

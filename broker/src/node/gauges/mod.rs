@@ -15,9 +15,8 @@ mod topics;
 
 use std::sync::{Arc, Weak};
 
+use ottla_broker_admin::Broker;
 use ottla_shell::metrics::{Family, Metrics, Sheet};
-
-use crate::service::Broker;
 
 /// The most replicas of a broker with values of their own, in the order of their topics' names.
 pub const PARTITIONS_MAX: usize = 2_000;

@@ -1,9 +1,8 @@
 //! A broker's disk, journal, memory and registration.
 
+use ottla_broker_admin::Broker;
+use ottla_broker_service::produce::BYTES_IN_FLIGHT;
 use ottla_shell::metrics::{Family, Sheet};
-
-use crate::service::Broker;
-use crate::service::produce::BYTES_IN_FLIGHT;
 
 const FENCED: Family = Family::gauge(
     "ottla_broker_fenced",
@@ -114,6 +113,9 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
     }
 }
 
-fn of(name: &'static str, room: &crate::base::memory::UnreadRoom) -> (&'static str, u64, usize) {
+fn of(
+    name: &'static str,
+    room: &ottla_broker_base::memory::UnreadRoom,
+) -> (&'static str, u64, usize) {
     (name, room.used_bytes() as u64, room.limit_bytes())
 }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use ottla_broker_admin::Broker;
 use ottla_broker_core::partition::Role;
+use ottla_broker_replicas::replica::Replica;
 use ottla_metadata::{MetadataImage, PartitionImage, TopicImage};
 use ottla_model::{Offset, TopicIdPartition};
 use ottla_shell::metrics::{Family, Sheet};
 
 use super::{LEFT_OUT, PARTITIONS_MAX};
-use crate::partitions::replica::Replica;
-use crate::service::Broker;
 
 const OF_PARTITION: &[&str] = &["topic", "partition"];
 

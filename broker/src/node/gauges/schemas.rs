@@ -1,8 +1,7 @@
 //! The schema registry, and the validation of records against it.
 
+use ottla_broker_admin::Broker;
 use ottla_shell::metrics::{Family, Sheet};
-
-use crate::service::Broker;
 
 const BYTES: Family = Family::gauge(
     "ottla_schema_registry_bytes",
@@ -21,7 +20,7 @@ const VIOLATIONS: Family = Family::counter(
 );
 
 pub fn gather(broker: &Broker, sheet: &mut Sheet) {
-    let shard = broker.schema_coordinators.serving().pop();
+    let shard = broker.schemas.shards.serving().pop();
     let sizes = shard.and_then(|it| {
         it.look(|it| (it.registry.bytes(), it.registry.schema_count()))
             .ok()

@@ -1,10 +1,16 @@
 //! The metrics of a broker that was in use.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_shell::metrics::Metrics;
+use ottla_broker_admin::Broker;
+use ottla_broker_replicas::fixture::LoneBroker;
 
-use crate::fixture::LoneBroker;
+fn lone_broker() -> LoneBroker<Arc<Broker>> {
+    let lone = LoneBroker::start(Broker::start);
+    super::register(&lone.metrics, &lone.broker);
+    lone
+}
 
 /// The value of a series, by its name and labels.
 fn value(text: &str, series: &str) -> Option<f64> {
@@ -17,8 +23,8 @@ fn value(text: &str, series: &str) -> Option<f64> {
 
 #[tokio::test]
 async fn a_broker_says_what_it_holds_and_what_it_did() {
-    let metrics = Metrics::new();
-    let lone = LoneBroker::start_with(&metrics).await;
+    let lone = lone_broker();
+    let metrics = lone.metrics.clone();
     lone.write(100).await;
     lone.write(100).await;
     let text = metrics.text();
@@ -68,8 +74,8 @@ async fn a_broker_says_what_it_holds_and_what_it_did() {
 /// The broker's parts must be free when it is gone, even if the metrics are still there.
 #[tokio::test]
 async fn metrics_do_not_keep_a_broker() {
-    let metrics = Metrics::new();
-    let lone = LoneBroker::start_with(&metrics).await;
+    let lone = lone_broker();
+    let metrics = lone.metrics.clone();
     let weak = std::sync::Arc::downgrade(&lone.broker);
     assert!(metrics.text().contains("ottla_replicas 1"));
     lone.stop().await;

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use ottla_broker_admin::Broker;
+use ottla_broker_backup as backup;
 use ottla_shell::metrics::{Family, Sheet};
-
-use crate::service::{Broker, backup};
 
 const CACHED: Family = Family::gauge(
     "ottla_tiered_cache_bytes",
@@ -67,7 +67,7 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
         return;
     };
     let (bucket, cached) = (&tiering.bucket, tiering.cached_bytes());
-    let (age, age_max) = backup::age(broker, tiering).unwrap_or_default();
+    let (age, age_max) = backup::age(&broker.backups, tiering).unwrap_or_default();
     let status = tiering.status.lock();
     for (family, value) in [
         (&CACHED, cached as u64),

@@ -1,9 +1,8 @@
 //! What clients write to topics and read from them. Each leader counts for its partitions.
 
+use ottla_broker_admin::Broker;
+use ottla_broker_base::traffic::TrafficCounts;
 use ottla_shell::metrics::{Family, Sheet};
-
-use crate::base::traffic::TrafficCounts;
-use crate::service::Broker;
 
 /// The name of the topics that share their counters.
 const OTHER: &str = "other";

@@ -1,0 +1,324 @@
+//! Calls to other brokers, on behalf of clients whose partitions they lead.
+
+mod backup;
+mod mirrors;
+mod schemas;
+pub mod share;
+mod sizes;
+mod transactions;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_access::Principal;
+use ottla_broker_base::net::data_channel;
+use ottla_broker_base::{Caller, Isolation, OffsetAt, TRACE_PARENT, TraceContext};
+use ottla_broker_core::partition::Acks;
+use ottla_metadata::{BrokerRegistration, Endpoint};
+use ottla_model::error::ApiError;
+use ottla_model::limits::{CLIENT_MESSAGE_BYTES_MAX, FETCH_MESSAGE_BYTES_MAX};
+use ottla_model::{ErrorCode, NodeId, Offset, TimestampMs, TopicIdPartition};
+use ottla_proto::status::from_status;
+use ottla_proto::v1;
+use ottla_proto::v1::list_offsets_partition::Position;
+use ottla_proto::v1::log_service_client::LogServiceClient;
+use ottla_shell::Dialer;
+use parking_lot::Mutex;
+use tokio::time::timeout;
+use tonic::metadata::MetadataValue;
+use tonic::transport::Channel;
+use tonic::{Request, Status};
+pub use transactions::{Ended, partition_id, partitions};
+
+/// The header that names the original client, as `ADDRESS CLIENT-ID`.
+pub const ON_BEHALF_OF: &str = "ottla-on-behalf-of";
+/// The name of the user that the call is made for. Absent if the broker calls for itself.
+pub const PRINCIPAL: &str = "ottla-principal-bin";
+/// How many characters of a client id are forwarded.
+const FORWARDED_CLIENT_ID_MAX: usize = 256;
+/// How much longer than the leader this broker waits.
+const MARGIN: Duration = Duration::from_secs(1);
+/// How long a leader may take to find an offset.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The connections to other brokers. There is one for each broker, opened when it is first used.
+#[derive(Debug, Default)]
+pub(crate) struct Peers {
+    dialer: Dialer,
+    channels: Mutex<BTreeMap<NodeId, (Endpoint, Channel)>>,
+}
+
+impl Peers {
+    pub fn new(dialer: Dialer) -> Peers {
+        let channels = Mutex::default();
+        Peers { dialer, channels }
+    }
+
+    /// The broker, called on behalf of a client.
+    pub fn get(&self, broker: &BrokerRegistration, caller: &Caller) -> Peer {
+        let endpoint = &broker.internal_endpoint;
+        let open = || {
+            let channel = data_channel(broker.broker, endpoint, &self.dialer);
+            (endpoint.clone(), channel)
+        };
+        let mut channels = self.channels.lock();
+        let known = channels.entry(broker.broker).or_insert_with(open);
+        if known.0 != *endpoint {
+            *known = open();
+        }
+        let client = LogServiceClient::new(known.1.clone())
+            .max_decoding_message_size(FETCH_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
+        let address = caller.address.map(|address| address.to_string());
+        // ACLs depend on the address, so no client id may make the header unreadable.
+        let client_id = caller.client_id.chars().take(FORWARDED_CLIENT_ID_MAX);
+        let client_id: String = client_id
+            .map(|it| if matches!(it, ' '..='~') { it } else { '?' })
+            .collect();
+        let on_behalf_of = format!("{} {client_id}", address.as_deref().unwrap_or("-"));
+        Peer {
+            id: broker.broker,
+            client,
+            channel: known.1.clone(),
+            on_behalf_of: caller.principal.as_ref().map(|_| on_behalf_of),
+            principal: caller.principal.clone(),
+            trace: None,
+        }
+    }
+}
+
+/// A partition of a request to another broker.
+#[derive(Debug, Clone, Copy)]
+pub struct At<'a> {
+    pub id: TopicIdPartition,
+    /// The topic's name, for messages.
+    pub topic: &'a str,
+}
+
+impl At<'_> {
+    fn wire(self) -> v1::TopicPartition {
+        v1::TopicPartition {
+            topic: self.topic.to_owned(),
+            topic_id: Bytes::copy_from_slice(self.id.topic.as_bytes()),
+            partition: self.id.partition.0,
+        }
+    }
+}
+
+/// Another broker, called on behalf of a client.
+pub struct Peer {
+    id: NodeId,
+    client: LogServiceClient<Channel>,
+    channel: Channel,
+    /// `None` if this broker calls for itself.
+    on_behalf_of: Option<String>,
+    principal: Option<Principal>,
+    /// The trace that the client's call belongs to.
+    pub trace: Option<TraceContext>,
+}
+
+impl Peer {
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(Ok(value)) = self.on_behalf_of.as_ref().map(MetadataValue::try_from) {
+            request.metadata_mut().insert(ON_BEHALF_OF, value);
+        }
+        if let Some(principal) = &self.principal {
+            let name = MetadataValue::from_bytes(principal.name().as_bytes());
+            request.metadata_mut().insert_bin(PRINCIPAL, name);
+        }
+        let trace = self.trace.map(|trace| trace.to_string());
+        if let Some(Ok(value)) = trace.map(MetadataValue::try_from) {
+            request.metadata_mut().insert(TRACE_PARENT, value);
+        }
+        request
+    }
+
+    fn failed(&self, status: &Status) -> ApiError {
+        from_status(status).unwrap_or_else(|| {
+            let message = format!("broker {} failed: {}", self.id, status.message());
+            ApiError::new(ErrorCode::NetworkException, message)
+        })
+    }
+
+    fn late(&self) -> ApiError {
+        let message = format!("broker {} did not respond in time", self.id);
+        ApiError::new(ErrorCode::RequestTimedOut, message)
+    }
+
+    fn empty(&self) -> ApiError {
+        let message = format!("broker {} returned no result", self.id);
+        ApiError::new(ErrorCode::UnknownServerError, message)
+    }
+
+    /// Appends a batch at the partition's leader. Returns the offset of its first record.
+    pub async fn append(
+        &mut self,
+        at: At<'_>,
+        batch: Bytes,
+        acks: Acks,
+        patience: Duration,
+    ) -> Result<Offset, ApiError> {
+        let acks = match acks {
+            Acks::None => v1::Acks::None,
+            Acks::Leader => v1::Acks::Leader,
+            Acks::All => v1::Acks::All,
+        };
+        let message = v1::ProduceRequest {
+            request_id: 0,
+            acks: acks.into(),
+            timeout_ms: u32::try_from(patience.as_millis()).unwrap_or(u32::MAX),
+            partitions: vec![v1::ProducePartition {
+                partition: Some(at.wire()),
+                leader_epoch: None,
+                batch,
+            }],
+            transactional_id: String::new(),
+        };
+        let request = self.request(tokio_stream::once(message));
+        let client = &mut self.client;
+        let called = async move { client.produce(request).await?.into_inner().message().await };
+        let response = timeout(patience + MARGIN, called).await;
+        let response = response.map_err(|_| self.late())?;
+        let response = response.map_err(|status| self.failed(&status))?;
+        let result = response.and_then(|response| response.results.into_iter().next());
+        let result = result.ok_or_else(|| self.empty())?;
+        match result.error {
+            Some(error) => Err(ApiError::from(&error)),
+            None => Ok(Offset(result.base_offset)),
+        }
+    }
+
+    /// Reads committed batches, and waits for new ones.
+    pub async fn fetch(
+        &mut self,
+        at: At<'_>,
+        from: Offset,
+        max_bytes: usize,
+        max_wait: Duration,
+        isolation: Isolation,
+    ) -> Result<Bytes, ApiError> {
+        let fetch = v1::FetchRequest {
+            request_id: 0,
+            max_wait_ms: u32::try_from(max_wait.as_millis()).unwrap_or(u32::MAX),
+            min_bytes: 1,
+            max_bytes: u32::try_from(max_bytes).unwrap_or(u32::MAX),
+            partitions: vec![v1::FetchPartition {
+                partition: Some(at.wire()),
+                offset: from.0,
+                max_bytes: 0,
+                leader_epoch: None,
+            }],
+            read_committed: isolation == Isolation::Committed,
+        };
+        let request = self.request(v1::FetchOnceRequest { fetch: Some(fetch) });
+        let response = timeout(max_wait + LOOKUP_TIMEOUT, self.client.fetch_once(request)).await;
+        let response = response.map_err(|_| self.late())?;
+        let response = response.map_err(|status| self.failed(&status))?;
+        let fetched = response.into_inner().fetch.unwrap_or_default();
+        // A partition without new records is left out.
+        let Some(result) = fetched.results.into_iter().next() else {
+            return Ok(Bytes::new());
+        };
+        match result.error {
+            Some(error) => Err(ApiError::from(&error)),
+            None => Ok(result.batches),
+        }
+    }
+
+    /// The ends of partitions that the broker leads, in their order; `None` for those that it does
+    /// not lead.
+    pub async fn latest_offsets(
+        &mut self,
+        all: &[At<'_>],
+    ) -> Result<Vec<Option<Offset>>, ApiError> {
+        let each = all.iter().map(|at| (*at, Position::Latest(true)));
+        let results = self.list_offsets(each, Isolation::Uncommitted).await?;
+        let results = results.into_iter();
+        Ok(results.map(|result| result.offset.map(Offset)).collect())
+    }
+
+    /// When the first records at these offsets or behind them were written; `None` if the broker
+    /// does not lead the partition, or cannot tell.
+    pub async fn timestamps(
+        &mut self,
+        all: &[(At<'_>, Offset)],
+    ) -> Result<Vec<Option<TimestampMs>>, ApiError> {
+        let each = all
+            .iter()
+            .map(|(at, offset)| (*at, Position::FromOffset(offset.0)));
+        let results = self.list_offsets(each, Isolation::Uncommitted).await?;
+        let times = results.into_iter().map(|it| it.timestamp_ms);
+        Ok(times.map(|time| time.map(TimestampMs)).collect())
+    }
+
+    async fn list_offsets(
+        &mut self,
+        all: impl Iterator<Item = (At<'_>, Position)>,
+        isolation: Isolation,
+    ) -> Result<Vec<v1::ListOffsetsResult>, ApiError> {
+        let partitions = all.map(|(at, position)| v1::ListOffsetsPartition {
+            partition: Some(at.wire()),
+            position: Some(position),
+            ..Default::default()
+        });
+        let partitions = partitions.collect();
+        let request = self.request(v1::ListOffsetsRequest {
+            partitions,
+            read_committed: isolation == Isolation::Committed,
+        });
+        let response = timeout(LOOKUP_TIMEOUT, self.client.list_offsets(request)).await;
+        let response = response.map_err(|_| self.late())?;
+        let response = response.map_err(|status| self.failed(&status))?;
+        Ok(response.into_inner().results)
+    }
+
+    /// Finds the offset of a position; `None` if no record has the timestamp or a later one.
+    pub async fn find_offset(
+        &mut self,
+        at: At<'_>,
+        position: OffsetAt,
+        isolation: Isolation,
+    ) -> Result<Option<Offset>, ApiError> {
+        let position = match position {
+            OffsetAt::Earliest => Position::Earliest(true),
+            OffsetAt::Latest => Position::Latest(true),
+            OffsetAt::Time(TimestampMs(time)) => Position::TimestampMs(time),
+            OffsetAt::From(offset) => Position::FromOffset(offset.0),
+            _ => {
+                let message = "brokers do not ask each other for this position";
+                return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
+            }
+        };
+        let asked = std::iter::once((at, position));
+        let results = self.list_offsets(asked, isolation).await?;
+        let result = results.into_iter().next();
+        let result = result.ok_or_else(|| self.empty())?;
+        match result.error {
+            Some(error) => Err(ApiError::from(&error)),
+            None => Ok(result.offset.map(Offset)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{caller, lone_image};
+
+    #[tokio::test]
+    async fn the_address_of_a_client_is_forwarded_whatever_its_client_id() {
+        let image = lone_image().1.current();
+        let caller = Caller {
+            address: Some([192, 0, 2, 1].into()),
+            client_id: "größe\n".into(),
+            ..caller()
+        };
+        let request = Peers::default()
+            .get(image.broker(NodeId(1)).unwrap(), &caller)
+            .request(());
+        let header = request.metadata().get(ON_BEHALF_OF).unwrap();
+        assert_eq!(header.to_str().unwrap(), "192.0.2.1 gr??e?");
+    }
+}

@@ -1,0 +1,25 @@
+//! The services of `ottla.v1` that carry records, and what all gRPC services of a broker share:
+//! callers, deadlines, quotas and the memory of responses. `ottla-broker-grpc` has the others.
+
+pub mod call;
+mod counted;
+mod delete_records;
+mod fetch;
+pub mod group_views;
+pub mod held_body;
+mod identified;
+mod list_offsets;
+mod log;
+pub mod named;
+mod paced;
+mod peer_calls;
+mod produce;
+mod publish;
+pub mod replica;
+pub mod services;
+mod share;
+mod share_peer;
+mod subscribe;
+
+pub use replica::ProbeIdentity;
+pub use services::ClientLayers;

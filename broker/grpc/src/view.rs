@@ -1,0 +1,112 @@
+//! Converts the metadata image into the messages for clients.
+
+use bytes::Bytes;
+use ottla_broker_admin::Broker;
+use ottla_broker_grpc_data::named::endpoint;
+use ottla_metadata::{BrokerRegistration, MetadataImage, PartitionImage, TopicImage};
+use ottla_model::NodeId;
+use ottla_proto::v1;
+use ottla_shell::Clock;
+
+/// The cluster without topics, as this broker sees it. A broker that lacks the listener has no
+/// address for clients.
+pub fn cluster(broker: &Broker, image: &MetadataImage, listener: Option<&str>) -> v1::ClusterView {
+    v1::ClusterView {
+        cluster_id: image
+            .cluster_id
+            .map(|id| id.to_string())
+            .unwrap_or_default(),
+        metadata_offset: image.offset.0,
+        active_controller_id: broker.image.active_controller().map(|id| id.0),
+        brokers: image
+            .brokers
+            .values()
+            .map(|it| registered_broker(it, listener))
+            .collect(),
+        topics: Vec::new(),
+        answered_by: broker.config.node_id.0,
+        controllers: image
+            .controllers
+            .iter()
+            .map(|(id, controller)| v1::ControllerView {
+                node_id: id.0,
+                internal_endpoint: Some(endpoint(&controller.internal_endpoint)),
+            })
+            .collect(),
+        is_open: !broker.config.access.is_closed || broker.config.access.only_reports,
+    }
+}
+
+/// This broker as it describes itself: its registration, and the time by its clock.
+pub fn broker_view(broker: &BrokerRegistration, listener: Option<&str>) -> v1::BrokerView {
+    v1::BrokerView {
+        clock_ms: Some(Clock::start().wall().0),
+        ..registered_broker(broker, listener)
+    }
+}
+
+fn registered_broker(broker: &BrokerRegistration, listener: Option<&str>) -> v1::BrokerView {
+    v1::BrokerView {
+        node_id: broker.broker.0,
+        client_endpoint: broker.endpoint(listener).map(endpoint),
+        rack: broker.rack.clone().unwrap_or_default(),
+        fenced: broker.fenced,
+        in_controlled_shutdown: broker.in_controlled_shutdown,
+        broker_epoch: broker.epoch.0,
+        version: broker.version.clone(),
+        internal_endpoint: Some(endpoint(&broker.internal_endpoint)),
+        clock_ms: None,
+        draining: broker.draining,
+    }
+}
+
+pub fn topic(image: &MetadataImage, topic: &TopicImage) -> v1::TopicView {
+    let ids = |nodes: &[NodeId]| nodes.iter().map(|id| id.0).collect();
+    let partitions = topic
+        .partitions
+        .iter()
+        .enumerate()
+        .map(|(index, partition)| v1::PartitionView {
+            partition: i32::try_from(index).unwrap_or(i32::MAX),
+            leader_id: partition.leader.map(|id| id.0),
+            leader_epoch: partition.leader_epoch.0,
+            partition_epoch: partition.partition_epoch.0,
+            replicas: ids(&partition.replicas),
+            isr: ids(&partition.isr),
+            elr: ids(&partition.elr),
+            min_insync_replicas: i32::try_from(image.min_insync_replicas(topic, partition))
+                .unwrap_or(i32::MAX),
+            adding: ids(&partition.adding),
+        })
+        .collect();
+    v1::TopicView {
+        name: topic.name.to_string(),
+        topic_id: Bytes::copy_from_slice(topic.id.as_bytes()),
+        partitions,
+        internal: topic.name.is_internal(),
+    }
+}
+
+pub fn topic_summary(topic: &TopicImage) -> v1::TopicSummary {
+    let count = |wanted: &dyn Fn(&PartitionImage) -> bool| {
+        let matching = topic
+            .partitions
+            .iter()
+            .filter(|partition| wanted(partition))
+            .count();
+        i32::try_from(matching).unwrap_or(i32::MAX)
+    };
+    v1::TopicSummary {
+        name: topic.name.to_string(),
+        topic_id: Bytes::copy_from_slice(topic.id.as_bytes()),
+        partitions: count(&|_| true),
+        replication_factor: topic
+            .partitions
+            .iter()
+            .map(|partition| i32::try_from(partition.replicas.len()).unwrap_or(i32::MAX))
+            .max()
+            .unwrap_or(0),
+        under_replicated: count(&PartitionImage::is_under_replicated),
+        leaderless: count(&|partition| partition.leader.is_none()),
+    }
+}

@@ -1,0 +1,19 @@
+//! The connections of Kafka's clients, and the APIs that carry records. Responses leave in the
+//! order of the requests, as in Kafka. `ottla-broker-kafka` has the other APIs and the table of all.
+
+pub mod api;
+pub mod call;
+mod connection;
+pub mod errors;
+pub mod fetch;
+mod frames;
+mod listener;
+pub mod login;
+pub mod names;
+pub mod pause;
+pub mod produce;
+pub mod retriable;
+pub mod sessions;
+mod share_fetch;
+
+pub use listener::serve;

@@ -1,0 +1,19 @@
+//! The replicas of a broker: their logs, their recovery, their replication, and what limits their
+//! writes and reads.
+
+mod damage_found;
+pub mod dirs;
+pub mod disk_reads;
+pub mod disk_space;
+#[cfg(any(test, feature = "fixture"))]
+pub mod fixture;
+pub mod isr;
+mod journal_room;
+pub mod manager;
+pub mod pending;
+pub mod recovery;
+pub mod replica;
+pub mod replication;
+mod timers;
+
+pub use damage_found::DamageFound;

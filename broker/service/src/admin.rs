@@ -1,0 +1,174 @@
+//! The changes of the cluster that clients request: who may make them, and how the audit log
+//! describes them.
+
+use ottla_access::{Operation, Resource};
+use ottla_broker_base::Caller;
+use ottla_broker_cluster::decisions::{Refused, decide};
+use ottla_model::ErrorCode;
+use ottla_model::admin::{AdminReply, AdminRequest};
+use ottla_model::config::DEAD_LETTER_TOPIC;
+use ottla_model::drill::{DrillRequest, DrillStep};
+use ottla_model::error::ApiError;
+use tokio::time::Instant;
+
+use super::access::permit_changes;
+use super::audit::audit;
+use crate::BrokerContext;
+
+/// Has the active controller decide a change, and waits until this broker has applied it.
+pub async fn change(
+    broker: &BrokerContext,
+    caller: &Caller,
+    deadline: Instant,
+    request: AdminRequest,
+) -> Result<AdminReply, Refused> {
+    tracing::debug!(%caller, ?request, "a change of the cluster is requested");
+    permit_change(broker, caller, &request)?;
+    change_permitted(broker, caller, deadline, request).await
+}
+
+/// Like [`change`], for a caller whose permissions were checked.
+pub async fn change_permitted(
+    broker: &BrokerContext,
+    caller: &Caller,
+    deadline: Instant,
+    request: AdminRequest,
+) -> Result<AdminReply, Refused> {
+    let name = match &request {
+        AdminRequest::DeleteTopic(delete) => Some(&delete.name),
+        AdminRequest::CreatePartitions(create) => Some(&create.name),
+        _ => None,
+    };
+    if let Some(name) = name.filter(|name| name.is_internal()) {
+        let message = format!("{name} is an internal topic and cannot be changed so");
+        return Err(ApiError::new(ErrorCode::InvalidTopic, message)
+            .in_field("name")
+            .into());
+    }
+    super::tiered::check_request(broker, &request)?;
+    let admitted = broker.admit_change(caller, &request)?;
+    let change = change_in_words(&request);
+    let author = caller.principal.as_ref();
+    let decided = decide(
+        &broker.controllers,
+        &broker.image,
+        deadline,
+        author,
+        request,
+    )
+    .await;
+    match &decided {
+        Err(_) => broker.not_changed(caller, admitted),
+        Ok(_) => {
+            if let Some(change) = change {
+                audit!(caller, change, "changed");
+            }
+        }
+    }
+    decided
+}
+
+/// Refuses a caller that may not make a change.
+pub fn permit_change(
+    broker: &BrokerContext,
+    caller: &Caller,
+    request: &AdminRequest,
+) -> Result<(), ApiError> {
+    let cluster = Resource::cluster();
+    let (operation, resource) = match request {
+        // Whoever may create topics in the cluster may create each, and whoever may create this one
+        // needs no more.
+        AdminRequest::CreateTopic(create) => {
+            let topic = Resource::topic(create.name.as_str());
+            match broker.permits(caller, Operation::Create, cluster) {
+                true => (Operation::Create, cluster),
+                false => (Operation::Create, topic),
+            }
+        }
+        // The broker needs it for its own records, whoever uses a group first.
+        AdminRequest::CreateInternalTopic(_) => return Ok(()),
+        AdminRequest::AlterTopic(alter) => {
+            let topic = Resource::topic(alter.name.as_str());
+            (Operation::AlterConfigs, topic)
+        }
+        AdminRequest::CreatePartitions(create) => {
+            (Operation::Alter, Resource::topic(create.name.as_str()))
+        }
+        AdminRequest::DeleteTopic(delete) => {
+            (Operation::Delete, Resource::topic(delete.name.as_str()))
+        }
+        AdminRequest::AlterCluster(_) => (Operation::AlterConfigs, cluster),
+        AdminRequest::AlterGroup(alter) => {
+            let group = Resource::group(&alter.group);
+            // Brokers write the dead letters, on behalf of whoever names their topic.
+            let named = alter.set.iter().filter(|it| it.0 == DEAD_LETTER_TOPIC);
+            for topic in named.map(|it| it.1.trim()).filter(|it| !it.is_empty()) {
+                broker.permit(caller, Operation::AlterConfigs, group)?;
+                broker.permit(caller, Operation::Write, Resource::topic(topic))?;
+            }
+            (Operation::AlterConfigs, group)
+        }
+        AdminRequest::UnregisterBroker(_)
+        | AdminRequest::DrainBroker(_)
+        | AdminRequest::Upgrade { .. }
+        | AdminRequest::Drill(_)
+        | AdminRequest::Mirror(_)
+        | AdminRequest::Tier(_)
+        | AdminRequest::Backup(_)
+        | AdminRequest::ElectLeaders(_)
+        | AdminRequest::Reassign(_) => (Operation::Alter, cluster),
+        AdminRequest::AlterAccess(changes) => return permit_changes(broker, caller, changes),
+    };
+    broker.permit(caller, operation, resource)
+}
+
+/// What a request changes. `None` for what is logged elsewhere, or changes nothing that people
+/// made.
+fn change_in_words(request: &AdminRequest) -> Option<String> {
+    let settings = |set: &[(String, String)], unset: &[String]| {
+        let set = set.iter().map(|(name, value)| format!("{name}={value}"));
+        let unset = unset.iter().map(|name| format!("{name} to its default"));
+        set.chain(unset).collect::<Vec<_>>().join(", ")
+    };
+    match request {
+        AdminRequest::CreateTopic(it) if !it.validate_only => {
+            Some(format!("topic {} created", it.name))
+        }
+        AdminRequest::AlterTopic(it) if !it.validate_only => {
+            let settings = settings(&it.set, &it.unset);
+            Some(format!("topic {}: {settings}", it.name))
+        }
+        AdminRequest::AlterCluster(it) if !it.validate_only => {
+            Some(format!("cluster: {}", settings(&it.set, &it.unset)))
+        }
+        AdminRequest::AlterGroup(it) if !it.validate_only => Some(format!(
+            "group {}: {}",
+            it.group,
+            settings(&it.set, &it.unset)
+        )),
+        AdminRequest::CreatePartitions(it) if !it.validate_only => {
+            Some(format!("topic {}: {} partitions", it.name, it.total))
+        }
+        AdminRequest::DeleteTopic(it) => Some(format!("topic {} deleted", it.name)),
+        AdminRequest::UnregisterBroker(it) => Some(format!("broker {} unregistered", it.broker)),
+        AdminRequest::DrainBroker(it) => Some(match it.drains {
+            true => format!("broker {} drained", it.broker),
+            false => format!("broker {} no longer drained", it.broker),
+        }),
+        AdminRequest::Upgrade {
+            validate_only: false,
+        } => Some("feature level raised".to_owned()),
+        AdminRequest::ElectLeaders(it) => Some(match it.unclean {
+            true => "leaders elected, unclean if none was in sync".to_owned(),
+            false => "preferred leaders elected".to_owned(),
+        }),
+        AdminRequest::Reassign(it) => Some(format!("{} partitions reassigned", it.len())),
+        AdminRequest::Drill(DrillRequest { drill, step }) => match step {
+            DrillStep::Begin => Some(format!("drill {drill:x} begun")),
+            DrillStep::Inject(fault) => Some(format!("drill {drill:x}: {fault}")),
+            DrillStep::End => Some(format!("drill {drill:x} ended")),
+            DrillStep::Check(_) | DrillStep::Renew => None,
+        },
+        _ => None,
+    }
+}

@@ -1,0 +1,37 @@
+//! The use cases that records and their coordinators need, one file each. They work on domain
+//! types, so that every protocol gets the same checks. Each call names its caller.
+
+pub mod access;
+pub mod admin;
+pub mod audit;
+pub mod committed;
+mod context;
+pub mod coordinator;
+mod data_plane;
+pub mod fetch;
+pub mod groups;
+pub mod joining;
+pub mod level;
+pub mod lookup;
+pub mod markers;
+pub mod offset_import;
+pub mod offsets;
+mod permit;
+pub mod produce;
+pub mod producers;
+pub mod publish;
+pub mod quotas;
+pub mod records;
+pub mod schemas;
+pub mod subscribe;
+pub mod tiered;
+pub mod traced;
+pub mod transactions;
+pub mod trim;
+pub mod validation;
+
+pub use context::BrokerContext;
+pub use data_plane::DataPlane;
+pub use groups::GroupCoordinator;
+pub use schemas::SchemaRegistry;
+pub use transactions::TransactionCoordinator;

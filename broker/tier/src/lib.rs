@@ -1,0 +1,147 @@
+//! Tiered storage: leaders upload committed records to the object store, the controllers commit
+//! that, and only then replicas delete them. All calls of the store run on a thread of their own.
+
+mod bucket;
+mod cuts;
+mod garbage;
+mod pace;
+mod points;
+mod reads;
+mod rewrite;
+mod round;
+mod schedule;
+mod schemas;
+mod search;
+mod sharing;
+mod status;
+mod upload;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use futures::FutureExt;
+use ottla_model::admin::AdminRequest;
+use ottla_model::error::ApiError;
+use ottla_model::tier::{Tier, TierRequest};
+use ottla_model::{ErrorCode, TopicIdPartition};
+use ottla_shell::Clock;
+use ottla_shell::env::ObjectStore;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+pub use self::points::RestorePoint;
+pub use self::reads::RemoteRead;
+pub use self::search::Wanted;
+use ottla_broker_base::config::BrokerConfig;
+use ottla_broker_cluster::controllers::Controllers;
+use ottla_broker_cluster::decisions::decide;
+use ottla_broker_cluster::image::ImageStore;
+use ottla_broker_replicas::disk_reads::DiskReads;
+
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The tiered storage of a broker that has an object store.
+pub struct Tiering {
+    pub bucket: bucket::Bucket,
+    pub status: Mutex<status::Status>,
+    runtime: Handle,
+    clock: Clock,
+    image: Arc<ImageStore>,
+    controllers: Arc<Controllers>,
+    disk_reads: Arc<DiskReads>,
+    reads: reads::Reads,
+    uploads: upload::Uploads,
+    searches: Semaphore,
+    sweeps: Semaphore,
+    /// Whether most brokers are known to have the same store.
+    is_shared: AtomicBool,
+    /// Then nothing in the store is written or deleted.
+    pub is_read_only: bool,
+    cuts: Mutex<cuts::Cuts>,
+    oldest_point: Mutex<Option<garbage::OldestPoint>>,
+    /// Held while this broker makes a restore point, or deletes some.
+    pub making_point: tokio::sync::Mutex<()>,
+    rewrites: Semaphore,
+    compaction_memory_bytes: usize,
+}
+
+impl Tiering {
+    pub fn new(
+        (store, runtime): (Arc<dyn ObjectStore>, Handle),
+        config: &BrokerConfig,
+        clock: Clock,
+        image: &Arc<ImageStore>,
+        controllers: &Arc<Controllers>,
+        disk_reads: &Arc<DiskReads>,
+    ) -> Arc<Tiering> {
+        Arc::new(Tiering {
+            bucket: bucket::Bucket::new(store, Arc::clone(image)),
+            status: Mutex::default(),
+            runtime,
+            clock,
+            image: Arc::clone(image),
+            controllers: Arc::clone(controllers),
+            disk_reads: Arc::clone(disk_reads),
+            reads: reads::Reads::default(),
+            uploads: upload::Uploads::default(),
+            searches: Semaphore::new(search::SEARCHES_MAX),
+            sweeps: Semaphore::new(garbage::SWEEPS_MAX),
+            is_shared: AtomicBool::new(false),
+            is_read_only: config.is_store_read_only,
+            cuts: Mutex::default(),
+            oldest_point: Mutex::default(),
+            making_point: tokio::sync::Mutex::default(),
+            rewrites: Semaphore::new(rewrite::REWRITES_MAX),
+            compaction_memory_bytes: config.compaction_memory_bytes,
+        })
+    }
+
+    async fn commit(&self, request: TierRequest) -> Result<(), ApiError> {
+        commit(&self.controllers, &self.image, COMMIT_TIMEOUT, request).await
+    }
+
+    /// Runs work on the store's thread. It ends if the caller goes away.
+    async fn run<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let mut task = JoinSet::new();
+        task.spawn_on(work.boxed(), &self.runtime);
+        let joined = task.join_next().await.and_then(Result::ok);
+        joined.unwrap_or_else(|| Err(storage_error("the broker is shutting down")))
+    }
+
+    /// Whether the metadata still has this state. If not, its objects may be gone.
+    fn is_current(&self, id: TopicIdPartition, tier: &Tier) -> bool {
+        self.image
+            .current()
+            .tiers
+            .get(&id)
+            .is_some_and(|it| **it == *tier)
+    }
+}
+
+/// Has the active controller commit a change, and waits until this broker has applied it.
+pub async fn commit(
+    controllers: &Controllers,
+    image: &ImageStore,
+    timeout: Duration,
+    request: TierRequest,
+) -> Result<(), ApiError> {
+    let (deadline, request) = (Instant::now() + timeout, AdminRequest::Tier(request));
+    let decided = decide(controllers, image, deadline, None, request).await;
+    decided.map(drop).map_err(|refused| refused.error)
+}
+
+fn storage_error(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::StorageError, message.into())
+}
+
+/// The partition has changed under some work, which begins again.
+fn outdated() -> ApiError {
+    ApiError::new(ErrorCode::FencedLeaderEpoch, "the partition has changed")
+}

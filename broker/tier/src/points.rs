@@ -1,0 +1,113 @@
+//! Restore points in the store, under `restore-points/CLUSTER/`. Each is one checksummed section
+//! with a `StoredRestorePoint`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_broker_base::blocking::read_blocking;
+use ottla_broker_core::tier::{Corruption, seal, unseal};
+use ottla_metadata::{MetadataImage, snapshot_from_bytes, snapshot_to_bytes};
+use ottla_model::backup::{Captured, PointId};
+use ottla_model::error::ApiError;
+use ottla_model::tier::TierChange;
+use ottla_model::{ClusterId, MetadataOffset};
+use ottla_proto::{backup, v1};
+use prost::Message;
+
+use super::{Tiering, storage_error};
+
+const FOLDER: &str = "restore-points";
+const POINT_BYTES_MAX: u64 = 1 << 30;
+
+pub struct RestorePoint {
+    pub id: PointId,
+    /// Its tiers are committed ones from before the captured partitions.
+    pub image: MetadataImage,
+    pub captured: Captured,
+}
+
+impl RestorePoint {
+    fn encode(mut self) -> Bytes {
+        Arc::make_mut(&mut self.image.access).secret.clear();
+        let stored = v1::StoredRestorePoint {
+            metadata_snapshot: snapshot_to_bytes(&self.image),
+            captured: Some(backup::captured_wire(&self.captured)),
+        };
+        seal(self.id, stored.encode_to_vec())
+    }
+
+    fn decode(id: PointId, content: Bytes) -> anyhow::Result<RestorePoint> {
+        let stored = v1::StoredRestorePoint::decode(content)?;
+        Ok(RestorePoint {
+            id,
+            image: snapshot_from_bytes(&stored.metadata_snapshot)?,
+            captured: backup::captured(stored.captured.unwrap_or_default())?,
+        })
+    }
+}
+
+fn key(id: PointId) -> String {
+    format!("{FOLDER}/{id}.point")
+}
+
+fn parse_key(key: &str) -> Option<PointId> {
+    PointId::parse(key.split_once('/')?.1.strip_suffix(".point")?)
+}
+
+impl Tiering {
+    /// Of one cluster, or of all.
+    pub async fn list_points(
+        self: &Arc<Self>,
+        cluster: Option<ClusterId>,
+    ) -> Result<BTreeSet<PointId>, ApiError> {
+        let (this, folder) = (
+            Arc::clone(self),
+            cluster.map_or(FOLDER.to_owned(), |it| format!("{FOLDER}/{it}")),
+        );
+        self.run(async move { this.bucket.list(&folder, parse_key).await })
+            .await
+    }
+
+    pub async fn put_point(self: &Arc<Self>, point: RestorePoint) -> Result<(), ApiError> {
+        let (this, key) = (Arc::clone(self), key(point.id));
+        let bytes = read_blocking(|| point.encode()).await?;
+        if bytes.len() as u64 > POINT_BYTES_MAX {
+            return Err(storage_error("metadata and group offsets exceed 1 GiB"));
+        }
+        self.run(async move { this.bucket.put_at(&key, vec![bytes]).await })
+            .await
+    }
+
+    pub async fn get_point(self: &Arc<Self>, id: PointId) -> Result<RestorePoint, ApiError> {
+        let this = Arc::clone(self);
+        let verify = move |it: Bytes| Ok::<_, Corruption>(it.slice_ref(unseal(id, &it)?));
+        let get = async move { this.bucket.get(key(id), 0..POINT_BYTES_MAX, verify).await };
+        let content = self.run(get).await?;
+        let point = read_blocking(move || RestorePoint::decode(id, content)).await?;
+        point.map_err(|error| {
+            storage_error(format!("a newer version has written {}: {error}", key(id)))
+        })
+    }
+
+    /// Deletes this cluster's points that began before a metadata offset.
+    pub async fn delete_points(self: &Arc<Self>, before: MetadataOffset) -> Result<(), ApiError> {
+        let (this, folder) = (
+            Arc::clone(self),
+            format!("{FOLDER}/{}", self.bucket.cluster()),
+        );
+        self.run(async move {
+            this.bucket
+                .delete_if(&folder, parse_key, |it| it.offset < before)
+                .await
+        })
+        .await?;
+        self.delete_schemas(before).await
+    }
+
+    pub async fn check_manifest(self: &Arc<Self>, partition: TierChange) -> Result<(), ApiError> {
+        let (this, manifest) = (Arc::clone(self), partition.upload.map(|(it, _)| it));
+        self.run(async move { this.bucket.manifest(partition.id, manifest).await.map(drop) })
+            .await
+    }
+}

@@ -1,0 +1,5 @@
+//! The structure of the workspace, its conventions and its manual, as tests.
+
+mod edges;
+mod terms;
+mod tidy;
