@@ -22,7 +22,7 @@ OFFSETS_TOPIC = "__consumer_offsets"
 def build() -> Path:
     """Builds the programs; the folder that has them."""
     built = subprocess.run(["cargo", "build", "--release", "--locked", "-p", "ottla-client",
-                            "--examples", "--message-format", "json"], cwd=ROOT, check=True,
+                            "--features", "benchmarks", "--examples", "--message-format", "json"], cwd=ROOT, check=True,
                            stdout=subprocess.PIPE, text=True).stdout
     messages = [json.loads(line) for line in built.splitlines()]
     programs = [message["executable"] for message in messages if message.get("executable")]

@@ -1,7 +1,7 @@
 //! Measures a group of many members: how long it takes until each has its partitions, and how long
 //! the others wait for records when one leaves.
 //!
-//!     cargo run --release -p ottla-client --example crowd -- 127.0.0.1:9092 1000 1000
+//!     cargo run -r -p ottla-client -F benchmarks --example crowd -- 127.0.0.1:9092 1000 1000
 //!
 //! The arguments are a broker, the number of members and that of partitions.
 

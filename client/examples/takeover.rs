@@ -1,6 +1,6 @@
 //! Measures how long groups wait for their next coordinator when the present one dies.
 //!
-//!     cargo run --release -p ottla-client --example takeover -- 127.0.0.1:9092 1000000
+//!     cargo run -r -p ottla-client -F benchmarks --example takeover -- 127.0.0.1:9092 1000000
 //!
 //! The arguments are a broker and the number of offsets to commit. It prints the id of the broker
 //! that coordinates the observed group, and expects a line of input after that broker was killed.

@@ -1,7 +1,7 @@
 //! What the threads of stores cost under load: three stores, as of three nodes on one machine, take
 //! batches at a fixed rate each for ten seconds.
 //!
-//! `cargo run --release -p ottla-log --example store_cost -- DIR MEGABYTES_PER_SECOND`
+//! `cargo run -r -p ottla-log -F benchmarks --example store_cost -- DIR MEGABYTES_PER_SECOND`
 
 use std::collections::BTreeMap;
 use std::error::Error;

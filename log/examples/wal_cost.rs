@@ -1,7 +1,7 @@
 //! What appends to a write-ahead log cost: groups of frames, each written and synced, over files
 //! that are recycled, as a broker's journal does. Prints a row of a table for each size of groups.
 //!
-//! `cargo run --release -p ottla-log --example wal_cost -- DIR`
+//! `cargo run -r -p ottla-log -F benchmarks --example wal_cost -- DIR`
 
 use std::error::Error;
 use std::fs;

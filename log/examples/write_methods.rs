@@ -2,7 +2,7 @@
 //! it. Writes over files that were filled before, as a write-ahead log does with the files that it
 //! recycles, and prints a table. Checksums and the log itself are left out.
 //!
-//! `cargo run --release -p ottla-log --example write_methods -- DIR`
+//! `cargo run -r -p ottla-log -F benchmarks --example write_methods -- DIR`
 
 use std::error::Error;
 use std::fs::{self, File, OpenOptions};

@@ -2,7 +2,7 @@
 //! on the file system in question:
 //!
 //! ```text
-//! cargo test --release -p ottla-log --test roll_latency -- --ignored --nocapture
+//! cargo test -r -p ottla-log -F benchmarks --test roll_latency -- --ignored --nocapture
 //! ```
 //!
 //! `OTTLA_BENCH_DIR` names another place than the one for temporary files; with `OTTLA_BENCH_BUSY`

@@ -235,3 +235,6 @@ impl Network for ReservedPorts {
         Tcp.connect(host, port)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -5,10 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use ottla_bench::{BenchTopic, Rate, Report, STAMP_BYTES, Scene, Settings, TopicShape, Writing};
 use ottla_client::{Acks, Client, Compression, ProducerConfig};
-use ottla_lab::bench::{
-    self, BenchTopic, Rate, Report, STAMP_BYTES, Scene, Settings, TopicShape, Writing,
-};
 
 use super::produce::AcksArg;
 use crate::args::{KeyValue, RequestArgs, batch_bytes, many, topic_setting};
@@ -267,7 +265,7 @@ async fn produce(args: ProduceArgs) -> CommandResult {
     let settings = writing_settings(&stage.topic, &writing, args.warmup);
     let scene = stage.scene(settings, args.warmup);
     let report = stage
-        .perform(&scene, bench::produce(&scene, &writing))
+        .perform(&scene, ottla_bench::produce(&scene, &writing))
         .await;
     stage.finish(&args.request, report).await
 }
@@ -291,7 +289,7 @@ async fn latency(args: LatencyArgs) -> CommandResult {
     };
     let scene = stage.scene(settings, warmup);
     let report = stage
-        .perform(&scene, bench::latency(&scene, &writing))
+        .perform(&scene, ottla_bench::latency(&scene, &writing))
         .await;
     stage.finish(&args.request, report).await
 }
@@ -308,7 +306,7 @@ async fn consume(args: ConsumeArgs) -> CommandResult {
         let settings = writing_settings(&stage.topic, &writing, Duration::ZERO);
         let scene = stage.scene(settings, Duration::ZERO);
         let filled = stage
-            .perform(&scene, bench::produce(&scene, &writing))
+            .perform(&scene, ottla_bench::produce(&scene, &writing))
             .await;
         if !filled.as_ref().is_ok_and(Report::passed) || scene.stop.load(Ordering::Relaxed) {
             // If the topic could not be filled, the report of the writes is the result.
@@ -318,7 +316,7 @@ async fn consume(args: ConsumeArgs) -> CommandResult {
     let settings = reading_settings(&stage.topic, args.consumers);
     let scene = stage.scene(settings, Duration::ZERO);
     let report = stage
-        .perform(&scene, bench::consume(&scene, args.group))
+        .perform(&scene, ottla_bench::consume(&scene, args.group))
         .await;
     stage.finish(&args.request, report).await
 }

@@ -104,6 +104,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "ottla-bench",
+        &["ottla-client", "ottla-model", "ottla-views"],
+    ),
+    (
         "ottla-lab",
         &[
             "ottla-access",
@@ -124,6 +128,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         &[
             "ottla-access",
             "ottla-auth",
+            "ottla-bench",
             "ottla-client",
             "ottla-java",
             "ottla-lab",

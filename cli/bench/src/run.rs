@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::future::LocalBoxFuture;
 use ottla_client::ClientConfig;
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
@@ -64,72 +65,81 @@ impl Meters {
     }
 }
 
+/// A benchmark. It is boxed, so that it is compiled in this crate and with its optimisation.
+pub type Benchmark<'a> = LocalBoxFuture<'a, anyhow::Result<Report>>;
+
 /// Writes the requested load.
-pub async fn produce(scene: &Scene, writing: &Writing) -> anyhow::Result<Report> {
-    let meters = Meters::new(scene.warmup);
-    let mut workers = Workers::new();
-    add_writers(&mut workers, scene, writing, &meters, None)?;
-    let (clock, running) = workers.start().await?;
-    let intervals = watch(scene, clock, &meters, running.finish(&scene.stop)).await?;
-    Ok(meters.report("produce", scene.settings.clone(), intervals))
+pub fn produce<'a>(scene: &'a Scene, writing: &'a Writing) -> Benchmark<'a> {
+    Box::pin(async move {
+        let meters = Meters::new(scene.warmup);
+        let mut workers = Workers::new();
+        add_writers(&mut workers, scene, writing, &meters, None)?;
+        let (clock, running) = workers.start().await?;
+        let intervals = watch(scene, clock, &meters, running.finish(&scene.stop)).await?;
+        Ok(meters.report("produce", scene.settings.clone(), intervals))
+    })
 }
 
 /// Reads all records of the topic, by partition or as a consumer group.
-pub async fn consume(scene: &Scene, in_group: bool) -> anyhow::Result<Report> {
-    let group = match in_group {
-        true => Some(Group::open(scene.client.clone(), &scene.settings.topic).await?),
-        false => None,
-    };
-    let meters = Meters::new(scene.warmup);
-    let mut workers = Workers::new();
-    let shared = readers(scene, &meters);
-    for reader in 0..scene.settings.consumers {
-        let (client, shared) = (scene.client.clone(), shared.clone());
-        match group.clone() {
-            Some(group) => workers.add("consumer", move |gate| {
-                group_read::read(client, group, shared, gate)
-            })?,
-            None => workers.add("consumer", move |gate| {
-                read::catch_up(client, reader, shared, gate)
-            })?,
+pub fn consume(scene: &Scene, in_group: bool) -> Benchmark<'_> {
+    Box::pin(async move {
+        let group = match in_group {
+            true => Some(Group::open(scene.client.clone(), &scene.settings.topic).await?),
+            false => None,
+        };
+        let meters = Meters::new(scene.warmup);
+        let mut workers = Workers::new();
+        let shared = readers(scene, &meters);
+        for reader in 0..scene.settings.consumers {
+            let (client, shared) = (scene.client.clone(), shared.clone());
+            match group.clone() {
+                Some(group) => workers.add("consumer", move |gate| {
+                    group_read::read(client, group, shared, gate)
+                })?,
+                None => workers.add("consumer", move |gate| {
+                    read::catch_up(client, reader, shared, gate)
+                })?,
+            }
         }
-    }
-    let (clock, running) = workers.start().await?;
-    let intervals = watch(scene, clock, &meters, running.finish(&scene.stop)).await;
-    if let Some(group) = group {
-        group.close(scene.progress).await;
-    }
-    let intervals = intervals?;
-    Ok(meters.report("consume", scene.settings.clone(), intervals))
+        let (clock, running) = workers.start().await?;
+        let intervals = watch(scene, clock, &meters, running.finish(&scene.stop)).await;
+        if let Some(group) = group {
+            group.close(scene.progress).await;
+        }
+        let intervals = intervals?;
+        Ok(meters.report("consume", scene.settings.clone(), intervals))
+    })
 }
 
 /// Writes at a fixed rate, and consumes what was written if there are consumers.
-pub async fn latency(scene: &Scene, writing: &Writing) -> anyhow::Result<Report> {
-    let meters = Meters::new(scene.warmup);
-    let tail = Tail {
-        run: uuid::Uuid::new_v4().as_u64_pair().0,
-        written: Arc::new(AtomicU64::new(u64::MAX)),
-    };
-    let shared = readers(scene, &meters);
-    let mut workers = Workers::new();
-    for reader in 0..scene.settings.consumers {
-        let (client, shared, tail) = (scene.client.clone(), shared.clone(), tail.clone());
-        workers.add("consumer", move |gate| {
-            read::follow(client, reader, shared, tail, gate)
-        })?;
-    }
-    add_writers(&mut workers, scene, writing, &meters, Some(tail.run))?;
-    let (clock, mut following) = workers.start().await?;
-    let writers = following.split_off(scene.settings.consumers);
-    let work = async {
-        let written = writers.finish(&scene.stop).await;
-        // Only acknowledged records are certain to arrive.
-        let acknowledged = meters.acknowledged.lock().succeeded();
-        tail.written.store(acknowledged, Ordering::Release);
-        written.and(following.finish(&scene.stop).await)
-    };
-    let intervals = watch(scene, clock, &meters, work).await?;
-    Ok(meters.report("latency", scene.settings.clone(), intervals))
+pub fn latency<'a>(scene: &'a Scene, writing: &'a Writing) -> Benchmark<'a> {
+    Box::pin(async move {
+        let meters = Meters::new(scene.warmup);
+        let tail = Tail {
+            run: uuid::Uuid::new_v4().as_u64_pair().0,
+            written: Arc::new(AtomicU64::new(u64::MAX)),
+        };
+        let shared = readers(scene, &meters);
+        let mut workers = Workers::new();
+        for reader in 0..scene.settings.consumers {
+            let (client, shared, tail) = (scene.client.clone(), shared.clone(), tail.clone());
+            workers.add("consumer", move |gate| {
+                read::follow(client, reader, shared, tail, gate)
+            })?;
+        }
+        add_writers(&mut workers, scene, writing, &meters, Some(tail.run))?;
+        let (clock, mut following) = workers.start().await?;
+        let writers = following.split_off(scene.settings.consumers);
+        let work = async {
+            let written = writers.finish(&scene.stop).await;
+            // Only acknowledged records are certain to arrive.
+            let acknowledged = meters.acknowledged.lock().succeeded();
+            tail.written.store(acknowledged, Ordering::Release);
+            written.and(following.finish(&scene.stop).await)
+        };
+        let intervals = watch(scene, clock, &meters, work).await?;
+        Ok(meters.report("latency", scene.settings.clone(), intervals))
+    })
 }
 
 fn readers(scene: &Scene, meters: &Meters) -> read::Shared {

@@ -4,8 +4,9 @@ use std::time::Duration;
 use ottla_client::{
     Client, ClientConfig, ConsumerConfig, NewTopic, ProducerConfig, ProducerRecord, StartPosition,
 };
-use ottla_node::Cluster;
 use tokio::time::timeout;
+
+use super::Cluster;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

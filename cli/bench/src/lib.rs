@@ -21,6 +21,9 @@ mod write;
 pub use amount::Rate;
 pub use payload::STAMP_BYTES;
 pub use report::{Report, Settings};
-pub use run::{Scene, consume, latency, produce};
+pub use run::{Benchmark, Scene, consume, latency, produce};
 pub use topic::{BenchTopic, TopicShape};
 pub use write::Writing;
+
+/// Gets a line for people about work in progress. Called from any thread.
+pub type Progress = fn(&str);
