@@ -12,7 +12,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 COPY = ROOT / "target/planted"
-SIMULATION = COPY / "target/release/ottla-sim"
+SIMULATION = COPY / "target/ci/ottla-sim"
 VARIABLE = "OTTLA_PLANTED"
 # The search is random, so one fault in so many may be missed.
 MISSED_ONE_IN = 8
@@ -37,8 +37,8 @@ def build(faults: Faults) -> None:
         if not path.exists() or path.read_bytes() != content:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(content)
-    cargo = ["cargo", "build", "--release", "--locked", "--target-dir", "target", "--bin", "ottla-sim"]
-    subprocess.run([*cargo, "-p", "ottla-cli", "-p", "ottla-sim"], cwd=COPY, check=True)
+    cargo = ["cargo", "build", "--profile", "ci", "--locked", "--target-dir", "target", "--bin", "ottla-sim"]
+    subprocess.run([*cargo, "-p", "ottla-sim"], cwd=COPY, check=True)
 
 
 def simulate(fault: str, *arguments: str) -> str:

@@ -5,6 +5,7 @@ import os
 import random
 import shutil
 import signal
+import subprocess
 import tempfile
 from pathlib import Path
 from unittest import mock
@@ -24,6 +25,7 @@ def pytest_addoption(parser):
     add("--ottla", type=path, default=TARGET / "release/ottla", help="the program under test")
     add("--operator", type=path, default=TARGET / "operator/debug/ottla-operator", help="the operator under test")
     add("--seed", type=int, help="repeats the random choices of a run")
+    add("--part", help="only the long tests of this part of .ci/long; use it with -m long")
     add("--prepare", action="store_true", help="only download and build what the tests need from registries")
     add("--build-releases", action="store_true", help="build the released versions, even if OTTLA_RELEASES has them")
     add("--load", help="test_grow, test_quorum: bytes or records per second, or full")
@@ -39,6 +41,19 @@ def pytest_configure(config):
     config.stash[KEPT] = []
     # Fixtures stop their processes after SIGTERM, too.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config, items):
+    """Refuses a long test that no part of .ci/long runs, and applies --part. .ci/run has all other tests."""
+    parts = subprocess.check_output([ROOT / ".ci/long", "--system-parts"], text=True).split()
+    part_of = {item: "".join(mark.args) for item in items if (mark := item.get_closest_marker("long"))}
+    for item, part in part_of.items():
+        if part not in parts:
+            raise pytest.UsageError(f"{item.nodeid} runs neither in .ci/run nor in .ci/long: "
+                                    f"mark it with long(PART), where PART is one of {', '.join(parts)}")
+    if config.option.part:
+        items[:] = [item for item in items if part_of.get(item) == config.option.part]
 
 
 def pytest_runtestloop(session):

@@ -15,7 +15,7 @@ FIRST_PORT = 22_000
 TIMEOUT = 300
 
 
-@pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.parametrize("case", CASES, ids=lambda it: it.name)
 def test_case(ottla, case):
     port = FIRST_PORT + 100 * CASES.index(case)

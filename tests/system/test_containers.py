@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from harness import ROOT, fail
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.long("containers")
 
 RECORDS = 1_000
 

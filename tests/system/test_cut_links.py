@@ -30,7 +30,7 @@ def write(cluster):
 
 
 @pytest.mark.parametrize("closes", [pytest.param(False, id="swallowed"),
-                                    pytest.param(True, id="closed", marks=pytest.mark.long)])
+                                    pytest.param(True, id="closed", marks=pytest.mark.long("controllers"))])
 def test_cut_links(cluster, closes, pytestconfig):
     old_brokers = pytestconfig.option.old_brokers
     write_max, may_fence = (WRITE_MAX_MIXED, True) if old_brokers else (WRITE_MAX, False)

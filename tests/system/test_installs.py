@@ -176,7 +176,7 @@ def test_deb(directory, ottla):
                        only(directory, "*.deb")])
 
 
-@pytest.mark.long
+@pytest.mark.long("installs")
 def test_git(directory):
     revision = run("git", "-C", ROOT, "rev-parse", "HEAD").strip()
     # In a used target directory, cargo would take the binary of the checkout without compiling.

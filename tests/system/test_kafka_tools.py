@@ -14,7 +14,7 @@ import pytest
 from harness import TARGET, fail, wait_for
 from harness.java import KAFKA_FOLDER, kafka_classpath
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.long("kafka-tools")
 
 SECONDS_MAX = 60
 

@@ -40,7 +40,7 @@ class Caller:
         self.thread.join()
 
 
-@pytest.mark.parametrize("kills", [8, pytest.param(30, marks=pytest.mark.long)])
+@pytest.mark.parametrize("kills", [8, pytest.param(30, marks=pytest.mark.long("controllers"))])
 def test_lost_answers(cluster, kills):
     behind_relays(cluster)
     callers = [Caller(cluster, number) for number in range(CALLERS)]

@@ -13,7 +13,7 @@ from clients.logins import log_in_as_admin
 from clients.relay import Relay
 from harness import fail, wait_for
 
-pytestmark = [pytest.mark.alone, pytest.mark.long]
+pytestmark = [pytest.mark.alone, pytest.mark.long("slow-link")]
 
 GAP_MAX = 2
 # From the first fetch response to the first record. It includes the client's warm-up, and is well below

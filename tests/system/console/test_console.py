@@ -87,7 +87,7 @@ def test_walk_on_a_secured_cluster(options, cluster):
          options | {"broker": cluster.bootstrap, "administrator": administrator(cluster)})
 
 
-@pytest.mark.long
+@pytest.mark.long("charts")
 def test_charts(options, cluster):
     topic = "archive"
     cluster.run("topic", "create", topic, "--partitions", "3", "--replication-factor", "1")

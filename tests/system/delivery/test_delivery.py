@@ -34,10 +34,10 @@ def librdkafka():
 
 
 def rust():
-    """The example of the Rust client, which the tests of the workspace have built."""
-    subprocess.run(["cargo", "build", "--quiet", "--locked", "--workspace", "--example",
+    """The example of the Rust client, which .ci/run has built."""
+    subprocess.run(["cargo", "build", "--quiet", "--locked", "--workspace", "--profile", "ci", "--example",
                     "delivery"], cwd=ROOT, check=True)
-    return ["env", "OTTLA_BOOTSTRAP=SERVERS", TARGET / "debug" / "examples" / "delivery"]
+    return ["env", "OTTLA_BOOTSTRAP=SERVERS", TARGET / "ci" / "examples" / "delivery"]
 
 
 def prepare(_):
@@ -101,7 +101,6 @@ def kill_at_random(cluster, copiers, seed, until):
     return killed
 
 
-@pytest.mark.long
 def test_delivery(start_cluster, seed):
     commands = {name: install() for name, install in CLIENTS.items()}
     # The strategy and the command of each group.

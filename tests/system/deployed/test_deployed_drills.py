@@ -89,7 +89,7 @@ def test_drill(cluster, drill):
     check_drill(cluster, drill, 2 if drill == "broker" else 1)
 
 
-@pytest.mark.long
+@pytest.mark.long("drills")
 @pytest.mark.parametrize("drill", DRILLS)
 def test_drill_ten_times(cluster, drill):
     check_drill(cluster, drill, 10, *["--slo-ms", 300] * (drill == "controller"))

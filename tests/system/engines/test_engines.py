@@ -11,7 +11,7 @@ from engines.story import Story
 from harness.java import build
 
 
-@pytest.mark.long
+@pytest.mark.long("engines")
 @pytest.mark.parametrize("name", ["flink", "spark", "flume", "debezium", "spring"])
 def test_engine(start_cluster, name):
     classpath = build(Path(__file__).with_name(name))

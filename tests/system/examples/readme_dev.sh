@@ -1,15 +1,21 @@
 #!/usr/bin/env bash
 # The README's main command: a cluster comes up, takes a record, gives it back, and stops on Ctrl-C.
+#
+#     tests/system/examples/readme_dev.sh [OTTLA]    default: builds and runs it with cargo
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 out=$(mktemp)
 trap 'rm -f "$out"' EXIT
-# Building takes minutes, and starting seconds.
-cargo build --release --quiet
-cargo run --release --quiet -- dev > "$out" &
+if [ $# = 0 ]; then
+    # Building takes minutes, and starting seconds.
+    cargo build --release --quiet
+    cargo run --release --quiet -- dev > "$out" &
+else
+    "$1" dev > "$out" &
+fi
 dev=$!
 trap 'rm -f "$out"; kill "$dev" 2>/dev/null || true' EXIT
-ottla=target/release/ottla
+ottla=${1:-target/release/ottla}
 # The table of nodes is printed once all of them serve.
 deadline=$((SECONDS + 60))
 until grep -q 127.0.0.1:9092 "$out"; do

@@ -11,7 +11,12 @@ pytestmark = pytest.mark.alone
 HERE = Path(__file__).resolve().parent
 
 
-def test_main_command():
+def test_main_command(ottla):
+    run(HERE / "readme_dev.sh", ottla)
+
+
+@pytest.mark.long("readme")
+def test_main_command_with_its_build():
     """Builds the clone, whatever --ottla says."""
     run(HERE / "readme_dev.sh")
 

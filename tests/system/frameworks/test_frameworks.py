@@ -13,7 +13,8 @@ from engines.story import Story
 from harness import ROOT, fail, free_ports, run
 from harness.java import build, kafka_classpath
 
-pytestmark = [pytest.mark.long, pytest.mark.shape("--nodes", "3")]
+pytestmark = pytest.mark.shape("--nodes", "3")
+long = pytest.mark.long("frameworks")
 
 TIMEOUT = 120
 # The topics of Apache's smoke test for Streams.
@@ -30,10 +31,14 @@ LINES = 3_000
 MOVED, READ = 5_000, 2_000
 
 
-@pytest.fixture(scope="module")
-def classpath():
+def prepare(_):
     # With Apache Kafka's own server and tools, for what is moved from there.
     return build(Path(__file__).parent, kafka_classpath())
+
+
+@pytest.fixture(scope="module")
+def classpath():
+    return prepare(None)
 
 
 @pytest.fixture
@@ -58,6 +63,7 @@ def read_pairs(cluster, topic):
     return [tuple(line.split(":")) for line in out.splitlines()]
 
 
+@long
 @pytest.mark.parametrize(("protocol", "guarantees"), [
     pytest.param("classic", GUARANTEES, id="classic"),
     pytest.param("streams", GUARANTEES[:1], id="streams")])
@@ -131,7 +137,7 @@ def test_streams(cluster, story, protocol, guarantees):
             fail(f"{guarantee}: {len(found)} payments, not {len(paid)}")
 
 
-@pytest.mark.parametrize("guarantee", GUARANTEES)
+@pytest.mark.parametrize("guarantee", [GUARANTEES[0], pytest.param(GUARANTEES[1], marks=long)])
 def test_smoke(cluster, story, guarantee):
     """Apache's smoke test: counts, sums, averages, windows and joins, with state stores, repartition
     and changelog topics. One of two instances is killed and replaced."""
@@ -198,6 +204,7 @@ class Worker:
                                                         for it in status["tasks"])
 
 
+@long
 def test_connect(cluster, story):
     """Lines go from a file to a topic, exactly once, and from there to another file. One of two
     workers is killed."""
@@ -264,6 +271,7 @@ def apache_kafka(story, classpath):
     return client
 
 
+@long
 def test_mirror(cluster, story, classpath):
     """MirrorMaker 2, configured as docs/from-kafka.md says, copies a topic, its settings and the
     offsets of a group. The group goes on in Ottla, and leaves nothing out."""

@@ -640,7 +640,7 @@ STEPS = [manifests, first_record, topics_and_users, setting, drills, mirror, ipv
          rename, rotate, upgrade, grow, drift, broken, listeners, outside, delete, backup, released, plain]
 
 
-@pytest.mark.long
+@pytest.mark.long("kubernetes")
 def test_operator(directory, ottla, pytestconfig):
     """Each step builds on the earlier ones. --only selects among those after the first three."""
     options, writer = pytestconfig.option, None

@@ -23,7 +23,7 @@ from mirror.source import (
     assert_same_values,
 )
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.long("mirror")
 
 TOPICS = ["plain", "compacted", "transactional"]
 WORDS = ["tea", "milk", "honey", "sugar", "lemon", "ginger", "mint"]

@@ -49,7 +49,7 @@ def prepare(_):
 
 
 @pytest.mark.parametrize(("seconds", "requests"), [
-    pytest.param(30, 0, id="short"), pytest.param(None, 100_000, id="long", marks=pytest.mark.long)])
+    pytest.param(30, 0, id="short"), pytest.param(None, 100_000, id="long", marks=pytest.mark.long("oracle"))])
 def test_same_answers(directory, start_cluster, pytestconfig, seconds, requests):
     given = pytestconfig.option
     [only] = given.only or [None]

@@ -219,7 +219,7 @@ def prepare(_):
 
 # Rebalances are counted for each group, restarts for each node.
 @pytest.mark.parametrize(("moves", "rebalances", "restarts"), [
-    pytest.param(30, 6, 2, id="short"), pytest.param(500, 100, 10, id="long", marks=pytest.mark.long)])
+    pytest.param(30, 6, 2, id="short"), pytest.param(500, 100, 10, id="long", marks=pytest.mark.long("routine-events"))])
 def test_routine_events(start_cluster, seed, moves, rebalances, restarts):
     prepare(None)
     cluster = start_cluster("--nodes", "3")

@@ -66,7 +66,7 @@ class Workers:
 
 @pytest.mark.shape("--nodes", "3")
 @pytest.mark.parametrize(("count", "members", "rounds"), [
-    pytest.param(6_000, 10, 3, id="short"), pytest.param(1_000_000, 50, 40, id="long", marks=pytest.mark.long)])
+    pytest.param(6_000, 10, 3, id="short"), pytest.param(1_000_000, 50, 40, id="long", marks=pytest.mark.long("share"))])
 def test_every_job_is_finished_once(cluster, seed, count, members, rounds):
     prepare(None)
     choice = random.Random(seed).choice

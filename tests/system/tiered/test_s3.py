@@ -38,7 +38,7 @@ def local_bytes(cluster):
 
 @pytest.mark.shape("--nodes", "3")
 @pytest.mark.parametrize(("total", "kills"), [
-    pytest.param(60_000_000, 2, id="small"), pytest.param(10_000_000_000, 20, id="10GB", marks=pytest.mark.long)])
+    pytest.param(60_000_000, 2, id="small"), pytest.param(10_000_000_000, 20, id="10GB", marks=pytest.mark.long("tiered"))])
 def test_every_record_is_read_once(cluster, s3, seed, total, kills):
     """Brokers keep a twentieth. Every second node that is killed loses its broker's data."""
     dice, count, kept, errors = random.Random(seed), total // RECORD_BYTES, total // 20 // PARTITIONS, []

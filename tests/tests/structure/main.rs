@@ -1,5 +1,6 @@
 //! The structure of the workspace, its conventions and its manual, as tests.
 
+mod ci;
 mod edges;
 mod terms;
 mod tidy;
