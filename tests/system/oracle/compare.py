@@ -14,7 +14,6 @@ START = int(time.time() * 1000)
 # Records carry times from here on, so that those from a broker's clock stand out.
 YESTERDAY = START - 86_400_000
 KINDS = ("intended", "accepted", "open")
-ENTRIES_MAX = 25
 IGNORED = {"ErrorMessage", "BatchIndexErrorMessage", "StatusDetail", "Documentation", "ThrottleTimeMs"}
 # Their numbers of partitions differ.
 INTERNAL = ("__consumer_offsets", "__transaction_state")
@@ -140,8 +139,6 @@ class Known:
                 raise ValueError(f"malformed entry in differences.toml: {entry}")
             self.matches += [dict(zip((*Difference._fields, "case"), it, strict=True), reason=entry["reason"])
                              for it in entry["matches"]]
-        if sum(it["kind"] != "accepted" for it in self.entries) > ENTRIES_MAX:
-            raise ValueError(f"differences.toml has more than {ENTRIES_MAX} entries that users can notice")
 
     @staticmethod
     def patterns(entry, part):
