@@ -7,8 +7,8 @@ from pathlib import Path
 
 from .base import ROOT, TARGET, fail, run
 
-COMMITS = ["2ea8dc8", "4c0b70e"]
 COMPAT = ROOT / "tests/compat"
+COMMITS = (COMPAT / "releases.txt").read_text().split()
 BUILT = TARGET / "releases"
 
 

@@ -1,10 +1,12 @@
 """Has a released version write the data that tests/compat/opens expects."""
 
+import json
 import os
 import signal
 import subprocess
+import tempfile
 
-from . import releases
+from . import releases, tiers
 from .base import run, wait_for
 from .records import KEYED
 
@@ -19,6 +21,15 @@ TOPICS = {
 }
 COMPACTED_RECORDS = 15_000
 TRANSACTIONS = 20
+TIERED_RECORDS = 20_000
+# Subject, type and text. tests/compat/state reads them by their ids, 1 to 4.
+SCHEMAS = [
+    ("orders-value", "avro", json.dumps({"type": "record", "name": "Order", "fields": [{"name": "n", "type": "int"}]})),
+    ("orders-value", "avro", json.dumps({"type": "record", "name": "Order", "fields": [
+        {"name": "n", "type": "long"}, {"name": "city", "type": "string", "default": "Oslo"}]})),
+    ("pings-value", "protobuf", 'syntax = "proto3"; message Ping { string id = 1; }'),
+    ("counts-value", "json", json.dumps({"type": "object", "properties": {"a": {"type": "integer"}}})),
+]
 
 
 def create(cluster, topic, partitions, *settings):
@@ -68,6 +79,24 @@ def write_state(cluster):
     cluster.run("acl", "add", "--allow", "User:bob", "--operation", "read", "--topic", "plain", "--group-prefix", "bill")
 
 
+def write_tiered(cluster):
+    """Records that are only in the object store."""
+    create(cluster, "tiered", 2, "retention.ms=-1", "remote.storage.enable=true", "local.retention.ms=1000",
+           "segment.bytes=65536")
+    cluster.produce("tiered", (f"k{n}\ttiered-{n}" for n in range(TIERED_RECORDS)), *KEYED, "--batch-bytes", 16384)
+    wait_for("local segments are deleted", lambda: min(tiers.offsets(cluster, "tiered", "earliest-local")) > 0)
+
+
+def write_schemas(cluster):
+    """Schemas of each type, a subject with two versions, and a record that names a schema."""
+    for subject, kind, text in SCHEMAS:
+        with tempfile.NamedTemporaryFile("w") as file:
+            print(text, file=file, flush=True)
+            cluster.run("schema", "register", subject, file.name, "--type", kind)
+    create(cluster, "orders", 1, "retention.ms=-1")
+    cluster.produce("orders", [json.dumps({"n": 7, "city": "Bergen"})], "--subject", "orders-value")
+
+
 def pack(cluster, archive):
     """Packs the data of stopped nodes, with @DIR@ in place of their directory."""
     for file in [cluster.data_dir / "cluster.json", *cluster.data_dir.glob("node-*/ottla.toml")]:
@@ -84,7 +113,11 @@ def store(start_cluster, program):
     for ending in ("clean", "killed"):
         cluster = start_cluster(*shape, program=program)
         write_records(cluster)
-        if releases.feature_level(cluster) > 1:
+        level = releases.feature_level(cluster)
+        if level >= 3:
+            write_tiered(cluster)
+            write_schemas(cluster)
+        if level >= 2:
             write_state(cluster)
             environment = os.environ | {"OTTLA_BOOTSTRAP": cluster.bootstrap}
             (folder / f"{ending}.state.txt").write_text(run(releases.COMPAT / "state", program, env=environment))
