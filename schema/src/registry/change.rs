@@ -63,6 +63,9 @@ impl Registry {
             revision: self.counters.revision + 1,
         };
         for record in [Record::Counters(counters)].into_iter().chain(records) {
+            if cfg!(debug_assertions) {
+                self.check_change(&record);
+            }
             self.replay(&record);
             log.push(record);
         }

@@ -9,6 +9,7 @@
 
 mod change;
 mod dump;
+mod invariants;
 mod read;
 mod record;
 mod request;

@@ -165,6 +165,8 @@ impl Registry {
             deleted: false,
             definition: known.unwrap_or_else(|| Arc::new(definition)),
         };
+        // Only an import may fill a gap.
+        debug_assert!(!is_known || added.version > last, "versions do not rise");
         let records = self.records_for(&added, context)?;
         self.write(id, records, log);
         self.version(

@@ -43,9 +43,12 @@ fn submit(subject: &str, intent: Intent, definition: Definition) -> Arc<Submit> 
 
 impl Logged {
     fn ask(&mut self, request: &Request) -> Result<Reply, Code> {
-        self.registry
-            .serve(request, &|_, _| true, CONTEXT, &mut self.log)
-            .map_err(|it| it.error_code)
+        let before = self.log.len();
+        let reply = self
+            .registry
+            .serve(request, &|_, _| true, CONTEXT, &mut self.log);
+        self.registry.check_step(&self.log[before..]);
+        reply.map_err(|it| it.error_code)
     }
 
     /// The version and the id.
@@ -60,11 +63,10 @@ impl Logged {
             .prepare(&submit(subject, intent, definition))
             .map_err(|it| it.error_code)?
             .evaluate();
-        match self
-            .registry
-            .commit(evaluated, CONTEXT, &mut self.log)
-            .expect("nothing has changed")
-        {
+        let before = self.log.len();
+        let reply = self.registry.commit(evaluated, CONTEXT, &mut self.log);
+        self.registry.check_step(&self.log[before..]);
+        match reply.expect("nothing has changed") {
             Ok(Reply::Version(it)) => Ok((it.version, it.id)),
             other => Err(other.expect_err("a version").error_code),
         }
@@ -130,12 +132,12 @@ impl Logged {
             .enumerate()
             .filter(|(at, it)| last[&it.0] == *at)
         {
-            replica.registry.replay(
-                &Record::decode(key.as_bytes(), value)
-                    .expect("valid")
-                    .expect("known"),
-            );
+            let record = Record::decode(key.as_bytes(), value).expect("valid");
+            let record = record.expect("known");
+            replica.registry.replay(&record);
+            replica.registry.check_replayed(&[record]);
         }
+        replica.registry.check_invariants();
         replica
     }
 }

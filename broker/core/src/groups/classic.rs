@@ -18,6 +18,7 @@ use super::request::{
     ClientName, ConsumerFormat, JoinRefused, Leaving, MemberRef, Reply, ReplyId, Sync, Synced,
 };
 
+mod invariants;
 mod joining;
 
 /// The first rebalance of an empty group waits for further members at most this many times

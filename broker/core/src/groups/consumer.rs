@@ -13,12 +13,13 @@ use ottla_model::{ErrorCode, Instant, TopicId};
 
 use super::Context;
 use super::effects::Effects;
-use super::partitions::{contains, count, insert, iter, union, without};
+use super::partitions::{contains, insert, iter, union, without};
 use super::record::{CurrentValue, MemberValue, Name, Partitions, Record};
 use super::request::{Beat, Beaten, Commit, GroupState, MemberDescription, Topics};
 
 mod assignment;
 mod classic_members;
+mod invariants;
 mod subscription;
 #[cfg(test)]
 pub(super) mod tests;
@@ -537,23 +538,6 @@ impl ConsumerGroup {
         let is_to_have = |(topic, partition)| contains(&member.target, topic, partition);
         iter(&current.assigned).any(|it| !is_to_have(it))
             || iter(&member.target).any(|it| !has(it) && self.is_free(it.0, it.1))
-    }
-
-    /// No partition has two owners, and each belongs to a member that holds it.
-    pub fn check_invariants(&self) {
-        let held: usize = self
-            .members
-            .values()
-            .map(|member| count(&member.holds()))
-            .sum();
-        assert_eq!(held, self.owners.len(), "partitions with several owners");
-        for ((topic, partition), owner) in &self.owners {
-            let holds = self.members.get(owner).is_some_and(|member| {
-                contains(&member.current.assigned, *topic, *partition)
-                    || contains(&member.current.revoking, *topic, *partition)
-            });
-            assert!(holds, "{owner} does not hold {topic}-{partition}");
-        }
     }
 }
 

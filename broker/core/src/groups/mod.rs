@@ -12,6 +12,7 @@ mod consumer;
 mod deletion;
 mod effects;
 mod history;
+mod invariants;
 mod limits;
 mod migration;
 mod mirrored;
@@ -63,7 +64,7 @@ pub type ListedOffset = (Name, i32, Result<Option<CommittedOffset>, ErrorCode>);
 #[cfg(test)]
 mod simulation;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 #[derive(Debug, Clone)]
 enum Group {
@@ -71,6 +72,17 @@ enum Group {
     Consumer(ConsumerGroup),
     Share(ShareGroup),
     Streams(StreamsGroup),
+}
+
+impl Group {
+    fn next_deadline(&self) -> Option<Instant> {
+        match self {
+            Group::Classic(group) => group.next_deadline(),
+            Group::Consumer(group) => group.next_deadline(),
+            Group::Share(group) => group.next_deadline(),
+            Group::Streams(group) => group.next_deadline(),
+        }
+    }
 }
 
 /// What a step may look at.
@@ -210,13 +222,7 @@ impl Groups {
     }
 
     fn set_deadline(&mut self, name: &Name) {
-        let next = match self.groups.get(name) {
-            Some(Group::Classic(group)) => group.next_deadline(),
-            Some(Group::Consumer(group)) => group.next_deadline(),
-            Some(Group::Share(group)) => group.next_deadline(),
-            Some(Group::Streams(group)) => group.next_deadline(),
-            None => None,
-        };
+        let next = self.groups.get(name).and_then(Group::next_deadline);
         if let Some(before) = self.of_groups.remove(name) {
             self.deadlines.remove(&(before, name.clone()));
         }
@@ -323,6 +329,7 @@ impl Groups {
 
     pub fn sync(&mut self, context: &Context<'_>, id: ReplyId, sync: Sync, effects: &mut Effects) {
         let name = sync.at.group.clone();
+        effects.set_group(&name);
         match self.groups.get_mut(&name) {
             Some(Group::Classic(group)) => group.sync(context.now, id, sync, effects),
             Some(Group::Consumer(group)) => {
@@ -414,16 +421,6 @@ impl Groups {
     /// Ends a step: what it noted becomes part of the histories, and is recorded.
     pub fn keep_history(&mut self, effects: &mut Effects) {
         self.histories.keep(effects);
-    }
-
-    pub fn check_invariants(&self) {
-        for group in self.groups.values() {
-            match group {
-                Group::Consumer(group) => group.check_invariants(),
-                Group::Streams(group) => group.check_invariants(),
-                Group::Classic(_) | Group::Share(_) => {}
-            }
-        }
     }
 }
 

@@ -152,6 +152,7 @@ impl Coordinator {
     }
 
     fn take(&mut self, mut effects: Effects) {
+        self.groups.check_step(&effects);
         self.groups.keep_history(&mut effects);
         self.log.extend(effects.records);
         self.replies.extend(effects.replies);
@@ -168,6 +169,7 @@ impl Coordinator {
         let mut groups = Groups::default();
         for record in &self.log {
             groups.replay(record);
+            groups.check_replayed(std::slice::from_ref(record));
         }
         groups.take_over(self.now, &self.settings);
         groups.check_invariants();

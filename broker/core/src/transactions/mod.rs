@@ -12,6 +12,7 @@
 
 mod answer;
 mod effects;
+mod invariants;
 mod markers;
 mod mirrored;
 mod pause;
@@ -262,25 +263,6 @@ impl Transactions {
             self.of_ids.insert(id.clone(), deadline);
             self.deadlines.insert((deadline, id.clone()));
         }
-    }
-
-    #[cfg(test)]
-    pub(crate) fn check_invariants(&self) {
-        for (id, value) in &self.ids {
-            let unmarked = self.markers.of(id);
-            assert_eq!(unmarked.is_some(), value.state.is_prepared(), "{id}");
-            if let Some(unmarked) = unmarked {
-                assert!(unmarked.is_subset(&value.partitions), "{id}");
-            }
-            if value.state.is_idle() {
-                assert!(value.partitions.is_empty(), "{id}");
-            }
-            if value.state == State::Ongoing {
-                assert!(self.of_ids.contains_key(id), "{id} has no deadline");
-                assert_eq!(value.previous, None, "{id}");
-            }
-        }
-        assert_eq!(self.of_ids.len(), self.deadlines.len());
     }
 }
 

@@ -97,6 +97,7 @@ impl Coordinator {
         let context = self.context();
         let mut effects = Effects::default();
         step(&mut self.state, &context, id, &mut effects);
+        self.state.check_step(&effects);
         self.next_producer += i64::from(effects.used_producer);
         self.log.extend(effects.records);
         self.steps.push_back(Step {
@@ -183,6 +184,7 @@ impl Coordinator {
         for record in &self.log {
             self.state.replay(record);
         }
+        self.state.check_replayed();
         let context = self.context();
         self.state.take_over(&context);
         self.state.check_invariants();

@@ -3,6 +3,7 @@ use std::time::Duration;
 use super::super::tests::{Coordinator, name, topic_id};
 use super::super::{Beat, Beaten, Partitions};
 use super::*;
+use crate::groups::partitions::count;
 
 /// A client that does what the coordinator says.
 #[derive(Clone)]

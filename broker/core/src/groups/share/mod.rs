@@ -7,12 +7,12 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_model::{ErrorCode, Instant, TopicId, TopicIdPartition};
 
 use super::consumer::Refused;
-use super::{ClientName, Effects, Group, Groups, Name, Partitions, Record};
+use super::{ClientName, Effects, Group, Groups, Name, Partitions, Record, partitions};
 pub use members::ShareHeartbeat;
 pub use state::{ShareState, StateCall, StateReply};
 
@@ -88,6 +88,25 @@ impl ShareGroup {
             group: effects.group(),
             record,
         });
+    }
+
+    /// Every member has an epoch and a session, and the target assignment has exactly the
+    /// partitions of the subscribed topics.
+    pub(super) fn check_invariants(&self) {
+        assert!(
+            self.session_ends.keys().eq(self.members.keys()),
+            "the sessions are not those of the members"
+        );
+        for (id, member) in &self.members {
+            assert!(member.epoch > 0, "member {id} has no epoch");
+            assert!(member.topics.is_sorted(), "the topics of {id} are unsorted");
+        }
+        if let Some(targets) = &self.targets {
+            let targeted = BTreeSet::from_iter(targets.values().flat_map(partitions::iter));
+            let topics = self.current.topics.iter();
+            let all = topics.flat_map(|(topic, count)| (0..*count).map(|index| (*topic, index)));
+            assert_eq!(targeted, all.collect(), "the target assignment is stale");
+        }
     }
 
     /// Deletes a group without members.

@@ -277,7 +277,7 @@ impl StreamsGroup {
         }
     }
 
-    /// No task is active twice, and `holders` has what the members hold.
+    /// No task is active twice.
     pub fn check_invariants(&self) {
         for (task, holders) in &self.holders {
             let active = holders
@@ -288,6 +288,10 @@ impl StreamsGroup {
                 "{task:?} is active in several of {holders:?}"
             );
         }
+    }
+
+    /// `holders` has what the members hold, after any sequence of records.
+    pub fn check_indexes(&self) {
         let held: usize = self
             .members
             .values()
