@@ -1,6 +1,6 @@
 //! One partition of a share group, over ranges of offsets. It knows nothing of batches.
 //!
-//! A change counts at once, and raises the version. The shell lets nobody learn of it before that
+//! A change counts at once, and raises the version. The leader lets nobody learn of it before that
 //! version is stored, so nothing is ever rolled back.
 
 use std::collections::BTreeMap;
@@ -15,7 +15,6 @@ use super::spans::Spans;
 use super::{AckType, Acknowledgement, Cause, Progress, Span, State, Unfinished};
 use crate::groups::Name;
 
-const ALL: Range<Offset> = Offset::ZERO..Offset(i64::MAX);
 const AVAILABLE: State = State::Available {
     from: Instant::ZERO,
 };
@@ -90,16 +89,22 @@ pub struct SharePartition {
     consumers: i64,
     version: u64,
     has_news: bool,
-    /// The shell takes them.
+    /// The leader takes them after each step.
     pub counts: Counts,
 }
 
 impl SharePartition {
     /// Continues from stored progress. Offsets from `valid_end` on were truncated from the log.
-    /// Deliveries that were under way count as failed, but none as a record's last.
+    /// Deliveries that were under way count as failed, but none as a record's last. Ranges that
+    /// are empty or were never delivered are ignored.
     pub fn load(now: Now<'_>, stored: &Progress, valid_end: Offset) -> SharePartition {
         let mut spans = Spans::default();
+        let next = stored.next.min(valid_end).max(Offset::ZERO);
         for it in &stored.unfinished {
+            let offsets = it.offsets.start.max(Offset::ZERO)..it.offsets.end.min(next);
+            if offsets.is_empty() {
+                continue;
+            }
             let (delivery_count, state) = match it.archiving {
                 Some(cause) => (it.delivery_count, State::Archiving(cause)),
                 None => (
@@ -108,14 +113,13 @@ impl SharePartition {
                 ),
             };
             spans.set(Span {
-                offsets: it.offsets.clone(),
-                delivery_count,
+                offsets,
+                delivery_count: delivery_count.max(0),
                 state,
             });
         }
-        spans.remove(&(valid_end..ALL.end));
         SharePartition {
-            next: stored.next.min(valid_end),
+            next,
             log_start: Offset::ZERO,
             spans,
             members: BTreeMap::new(),
@@ -473,6 +477,12 @@ impl SharePartition {
                 self.finish(config, &span.offsets);
             }
         }
+    }
+
+    pub fn check_invariants(&self) {
+        let (log_start, next) = (self.log_start, self.next);
+        assert!(log_start <= next, "{next} is below the log's start");
+        self.spans.check_invariants(log_start..next);
     }
 
     fn fail(&mut self, now: Now<'_>, span: Span) {

@@ -54,6 +54,21 @@ impl Sessions {
         update: &SessionUpdate<'_>,
         sessions_max: usize,
     ) -> Result<Arc<BTreeSet<TopicIdPartition>>, ErrorCode> {
+        let before = (self.all.len(), self.partitions);
+        let updated = self.apply(key, update, sessions_max);
+        // Most requests only raise their session's epoch, and need no scan of all sessions.
+        if before != (self.all.len(), self.partitions) {
+            self.check_invariants();
+        }
+        updated
+    }
+
+    fn apply(
+        &mut self,
+        key: &SessionKey,
+        update: &SessionUpdate<'_>,
+        sessions_max: usize,
+    ) -> Result<Arc<BTreeSet<TopicIdPartition>>, ErrorCode> {
         if self.partitions + update.added.len() > PARTITIONS_MAX && update.epoch != CLOSES_SESSION {
             return Err(ErrorCode::ShareSessionLimitReached);
         }
@@ -113,7 +128,15 @@ impl Sessions {
             .filter(|(_, it)| it.connection == connection);
         let ended = Vec::from_iter(ended.map(|(key, _)| key.clone()));
         ended.iter().for_each(|key| self.remove(key));
+        self.check_invariants();
         ended
+    }
+
+    fn check_invariants(&self) {
+        let partitions = self.partitions;
+        assert!(partitions <= PARTITIONS_MAX, "{partitions} partitions");
+        let counts = self.all.values().map(|session| session.partitions.len());
+        debug_assert_eq!(counts.sum::<usize>(), partitions);
     }
 
     fn remove(&mut self, key: &SessionKey) {

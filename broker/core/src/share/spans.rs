@@ -111,4 +111,34 @@ impl Spans {
             _ => drop(self.by_start.insert(span.offsets.start, span)),
         }
     }
+
+    /// `deliverable` goes from the log's start to the first offset that was never delivered.
+    pub fn check_invariants(&self, deliverable: Range<Offset>) {
+        let records = self.records;
+        assert_eq!(records == 0, self.by_start.is_empty(), "{records} records");
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let mut before: Option<&Span> = None;
+        for (start, span) in &self.by_start {
+            assert_eq!(*start, span.offsets.start);
+            assert!(span.records() > 0, "{span:?} is empty");
+            assert!(
+                span.offsets.end <= deliverable.end,
+                "{span:?} is undelivered"
+            );
+            if let Some(before) = before.replace(span) {
+                assert!(before.offsets.end <= *start, "{before:?} overlaps {span:?}");
+                assert!(!span.continues(before), "{span:?} continues {before:?}");
+            }
+            match span.state {
+                State::Available { .. } => {
+                    assert!(deliverable.start <= *start, "{span:?} is deleted")
+                }
+                State::Acquired { .. } => assert!(span.delivery_count > 0, "{span:?} is uncounted"),
+                State::Archiving(_) => {}
+            }
+        }
+        assert_eq!(self.iter().map(Span::records).sum::<i64>(), records);
+    }
 }

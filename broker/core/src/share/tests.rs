@@ -103,6 +103,7 @@ impl Leader {
     fn pass(&mut self, time: Duration) {
         self.time = self.time + time;
         self.core.tick(now(self.time, &self.config));
+        self.core.check_invariants();
     }
 
     fn crash(&mut self, member: &str) {

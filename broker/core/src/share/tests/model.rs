@@ -114,6 +114,7 @@ proptest! {
                 }
             }
             leader.core.trim(&leader.config, Offset(log_start));
+            leader.core.check_invariants();
             fail(&mut model, log_start, |_, _, _| false);
             let start = model.keys().next().copied().unwrap_or(END);
             assert_eq!(leader.start_and_lag(), (start, model.len() as i64));
