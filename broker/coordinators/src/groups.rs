@@ -11,7 +11,7 @@ use ottla_model::limits::ORDINARY_BATCH_BYTES_MAX;
 use ottla_model::{Instant, LeaderEpoch, ProducerId, TimestampMs};
 
 use super::group_records::{before_level_3, from_wire, to_wire};
-use super::machine::{Decided, Machine, Moment, ReadFault, Write};
+use super::machine::{Checked, Decided, Machine, Moment, ReadFault, Write};
 use super::topics::ImageTopics;
 
 /// A batch is closed when it has this many bytes.
@@ -105,6 +105,14 @@ impl Machine for Groups {
 
     fn committed(&mut self, _: u64) -> bool {
         false
+    }
+
+    fn check_invariants(&self, after: Checked<'_, Self>) {
+        match after {
+            Checked::Replay(records) => self.check_replayed(records),
+            Checked::TakeOver => Groups::check_invariants(self),
+            Checked::Step(effects) => self.check_step(effects),
+        }
     }
 }
 

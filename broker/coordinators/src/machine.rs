@@ -50,6 +50,16 @@ pub enum ReadFault {
     Json(#[from] serde_json::Error),
 }
 
+/// What a state machine has just done, so that a check can keep to what has changed.
+pub enum Checked<'a, M: Machine> {
+    /// It has applied these records. The log is compacted, and may go on.
+    Replay(&'a [M::Record]),
+    /// It has applied the whole log, and begins to serve.
+    TakeOver,
+    /// It serves, and has taken a step with these effects.
+    Step(&'a M::Effects),
+}
+
 /// A replicated state machine over the partitions of an internal topic.
 pub trait Machine: Default + Send + 'static {
     type Record: Send + 'static;
@@ -94,6 +104,9 @@ pub trait Machine: Default + Send + 'static {
     /// What was written up to there is committed. Returns whether there may be something new for
     /// those who watch the state.
     fn committed(&mut self, written: u64) -> bool;
+
+    /// Panics if the state breaks a rule. Only builds with debug assertions call it.
+    fn check_invariants(&self, after: Checked<'_, Self>);
 }
 
 /// What the effects of a step come to. A fatal reply waits for a write, if only one that changes

@@ -12,7 +12,7 @@ use ottla_model::{Instant, LeaderEpoch};
 use ottla_schema::registry::{Context, Record, Registry, Reply};
 use ottla_schema::{Code, Result};
 
-use super::machine::{Decided, Machine, Moment, ReadFault, Write};
+use super::machine::{Checked, Decided, Machine, Moment, ReadFault, Write};
 
 /// The size at which a step's records go on in another batch.
 const BATCH_BYTES: usize = 512 << 10;
@@ -132,5 +132,13 @@ impl Machine for SchemaCoordinator {
 
     fn committed(&mut self, _: u64) -> bool {
         false
+    }
+
+    fn check_invariants(&self, after: Checked<'_, Self>) {
+        match after {
+            Checked::Replay(records) => self.registry.check_replayed(records),
+            Checked::TakeOver => self.registry.check_invariants(),
+            Checked::Step(effects) => self.registry.check_step(&effects.records),
+        }
     }
 }

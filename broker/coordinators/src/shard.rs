@@ -29,7 +29,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout_at};
 
-use super::machine::{Decided, Machine, Moment, Write, decide};
+use super::machine::{Checked, Decided, Machine, Moment, Write, decide};
 
 /// How many bytes of the log are read at once.
 const READ_BYTES: usize = 1 << 20;
@@ -246,6 +246,7 @@ impl<M: Machine> Shard<M> {
     /// Writes the records of a step, and lets its replies wait for them. Called with the state
     /// locked, so that records are written in the order of the decisions.
     fn carry_out(&self, inner: &mut Inner<M>, moment: &Moment<'_>, effects: M::Effects) {
+        check(&inner.machine, Checked::Step(&effects));
         let Decided {
             writes,
             replies,
@@ -465,6 +466,7 @@ impl<M: Machine> Shard<M> {
             let mut inner = self.inner.lock();
             if inner.life == life {
                 inner.machine.take_over(&self.moment(&image), epoch);
+                check(&inner.machine, Checked::TakeOver);
                 inner.serving = Some(epoch);
                 self.tell_news();
                 tracing::debug!(partition = %self.replica.id, %epoch, "coordinates");
@@ -500,9 +502,16 @@ impl<M: Machine> Shard<M> {
         for record in &applied {
             inner.machine.replay(record);
         }
+        check(&inner.machine, Checked::Replay(&applied));
         // Without a batch there is nothing to read up to the limit.
         inner.next = if next > from { next } else { limit };
         Ok(())
+    }
+}
+
+fn check<M: Machine>(machine: &M, after: Checked<'_, M>) {
+    if cfg!(debug_assertions) {
+        machine.check_invariants(after);
     }
 }
 

@@ -19,7 +19,7 @@ use ottla_model::{
     TopicIdPartition,
 };
 
-use super::machine::{Decided, Machine, Moment, ReadFault, Write};
+use super::machine::{Checked, Decided, Machine, Moment, ReadFault, Write};
 
 /// The pause after something was due and there was no new producer id for it.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -170,6 +170,14 @@ impl Machine for Coordinator {
     fn committed(&mut self, written: u64) -> bool {
         self.transactions.committed(written);
         self.transactions.pending().next().is_some()
+    }
+
+    fn check_invariants(&self, after: Checked<'_, Self>) {
+        match after {
+            Checked::Replay(_) => self.transactions.check_replayed(),
+            Checked::TakeOver => self.transactions.check_invariants(),
+            Checked::Step(effects) => self.transactions.check_step(effects),
+        }
     }
 }
 
