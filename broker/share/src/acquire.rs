@@ -1,6 +1,7 @@
 //! Reads records of the partitions that this broker leads, and locks them for a member.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,8 +20,8 @@ use ottla_shell::env;
 use tokio::time::{Instant, timeout_at};
 
 use super::at;
-use super::led::Led;
 use crate::ShareGroups;
+use crate::partition_handle::SharePartitionHandle;
 
 /// How long even a request that waits for no records waits for the state of its partitions. Once it
 /// is answered, `latest` skips no record that is produced later.
@@ -42,7 +43,7 @@ pub struct Limits {
 
 /// Records that are locked for a member that does not know yet. Dropping it takes them back.
 pub struct Lease {
-    pub(super) led: Arc<Led>,
+    pub(super) leader: Arc<SharePartitionHandle>,
     member: Name,
     version: u64,
     pub(super) acquired: Vec<Acquired>,
@@ -55,8 +56,8 @@ impl Lease {
         let mut rest = self.acquired.clone();
         rest.iter_mut()
             .for_each(|it| it.offsets.start = it.offsets.start.max(from));
-        self.led
-            .step(|core, now| core.put_back(now.config, &self.member, &rest));
+        self.leader
+            .serve(|core, now| core.put_back(now.config, &self.member, &rest));
         self.acquired
             .iter_mut()
             .for_each(|it| it.offsets.end = it.offsets.end.min(from));
@@ -66,24 +67,26 @@ impl Lease {
     /// Waits until the acquisition is stored. Returns what the member gets.
     pub(super) async fn deliver(
         &mut self,
-        broker: &ShareGroups,
+        shares: &ShareGroups,
     ) -> Result<Vec<Acquired>, PartitionError> {
-        let stored = self.led.await_stored(self.version).await;
-        stored.map_err(|code| broker.share_error(self.led.id(), code))?;
+        let stored = self.leader.await_stored(self.version).await;
+        stored.map_err(|code| shares.share_error(self.leader.id(), code))?;
         let acquired = std::mem::take(&mut self.acquired);
         let delivered = self
-            .led
-            .step(|core, now| core.deliver(now, &self.member, &acquired));
-        self.led.replica.traffic.read(&self.batches);
-        Ok(delivered.map(|it| it.0).unwrap_or_default())
+            .leader
+            .serve(|core, now| core.deliver(now, &self.member, &acquired));
+        self.leader.replica.traffic.read(&self.batches);
+        Ok(delivered
+            .map(|delivered| delivered.result)
+            .unwrap_or_default())
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
         if !self.acquired.is_empty() {
-            self.led
-                .step(|core, now| core.put_back(now.config, &self.member, &self.acquired));
+            self.leader
+                .serve(|core, now| core.put_back(now.config, &self.member, &self.acquired));
         }
     }
 }
@@ -98,7 +101,7 @@ pub struct Leases {
 }
 
 struct Acquisition<'a> {
-    broker: &'a ShareGroups,
+    shares: &'a ShareGroups,
     caller: &'a Caller,
     member: &'a Name,
     limits: &'a Limits,
@@ -110,22 +113,24 @@ struct Acquisition<'a> {
 
 /// Waits for records as the limits say, and while `is_open`. An error of a partition ends the wait.
 pub async fn acquire(
-    (broker, caller): (&ShareGroups, &Caller),
+    shares: &ShareGroups,
+    caller: &Caller,
     key: &SessionKey,
     mut ids: Vec<TopicIdPartition>,
-    (limits, budget): (&Limits, &CallBudget),
+    limits: &Limits,
+    budget: &CallBudget,
     is_open: impl Fn() -> bool,
 ) -> Result<Leases, ApiError> {
     let began = Instant::now();
-    let allowed = broker
+    let allowed = shares
         .fetch_bytes_max(caller)
-        .min(broker.image.current().cluster_config().fetch_bytes_max);
+        .min(shares.image.current().cluster_config().fetch_bytes_max);
     let max_bytes = limits.max_bytes.min(allowed).clamp(1, FETCH_BYTES_MAX);
     // No partition is always first.
     let first = env::random_range(0..ids.len().max(1) as i32);
     ids.rotate_left(first as usize);
     let mut it = Acquisition {
-        broker,
+        shares,
         caller,
         member: &key.member,
         limits,
@@ -200,70 +205,60 @@ impl Acquisition<'_> {
         &mut self,
         group: &Name,
         ids: &[TopicIdPartition],
-        known: &mut [Option<Arc<Led>>],
-    ) -> (Vec<(Arc<Led>, Offset)>, bool) {
+        known: &mut [Option<Arc<SharePartitionHandle>>],
+    ) -> (Vec<(Arc<SharePartitionHandle>, Offset)>, bool) {
         let (mut ready, mut is_loading, demand) = (Vec::new(), false, self.demand());
         for (id, known) in ids.iter().zip(known) {
-            let led = match known.as_ref().map(|it| it.stored()) {
+            let leader = match known.as_ref().and_then(|known| known.end_reason()) {
                 // Altered offsets are loaded anew. Other ends would only repeat themselves.
-                Some(Err(code)) if code != ErrorCode::FencedStateEpoch => {
-                    Err(self.broker.share_error(*id, code))
+                Some(code) if code != ErrorCode::FencedStateEpoch => {
+                    Err(self.shares.share_error(*id, code))
                 }
-                _ => self.broker.share_partition(self.caller, group, *id),
+                _ => self.shares.share_partition(self.caller, group, *id),
             };
-            let led = match led {
-                Ok(led) => known.insert(led),
+            let leader = match leader {
+                Ok(leader) => known.insert(leader),
                 Err(error) => {
                     self.fail(*id, error);
                     continue;
                 }
             };
             // Registered first, so that no change in between is missed.
-            led.waiters.add(&self.waiter, 0);
-            led.replica.wait_for_change(&self.waiter, 0);
-            let bounds = led.replica.fetch_bounds(Some(led.leader_epoch)).ok();
-            let stepped = led.step(|core, now| {
-                let is_new = core.attend(now.time, self.member);
-                let wanted = bounds.and_then(|bounds| {
-                    core.trim(now.config, bounds.log_start);
-                    let limit = if now.config.reads_committed {
-                        bounds.stable?
-                    } else {
-                        bounds.limit
-                    };
-                    core.wanted(now, Offset::ZERO, &demand)
-                        .filter(|it| *it < limit)
-                });
-                (is_new, wanted)
-            });
-            let mut inner = led.inner.lock();
-            inner.used_at = self.broker.clock.now();
-            if let Some(((is_new, wanted), version)) = stepped {
-                inner.joined_at = if is_new { version } else { inner.joined_at };
-                ready.extend(wanted.map(|it| (Arc::clone(led), it)));
-            }
-            is_loading |= stepped.is_none() || led.stored().is_ok_and(|it| it < inner.joined_at);
+            leader.waiters.add(&self.waiter, 0);
+            leader.replica.wait_for_change(&self.waiter, 0);
+            let polled = leader.poll(&demand);
+            ready.extend(polled.first.map(|first| (Arc::clone(leader), first)));
+            is_loading |= polled.is_loading;
         }
         (ready, is_loading)
     }
 
-    async fn read(&self, led: &Led, offset: Offset, max_bytes: usize) -> (FetchedPart, bool) {
+    async fn read(
+        &self,
+        leader: &SharePartitionHandle,
+        offset: Offset,
+        max_bytes: usize,
+    ) -> (FetchedPart, bool) {
         let part = FetchPart {
-            at: at(led.id()),
+            at: at(leader.id()),
             offset,
             max_bytes,
-            leader_epoch: Some(led.leader_epoch),
+            leader_epoch: Some(leader.leader_epoch),
             is_strict: true,
         };
-        let isolation = Isolation::new(led.group.config().reads_committed);
-        read_now(self.broker, self.caller, part, isolation, &self.waiter).await
+        let isolation = Isolation::new(leader.group.config().reads_committed);
+        read_now(self.shares, self.caller, part, isolation, &self.waiter).await
     }
 
-    async fn has_bytes(&self, ready: &[(Arc<Led>, Offset)], min_bytes: usize) -> bool {
+    async fn has_bytes(
+        &self,
+        ready: &[(Arc<SharePartitionHandle>, Offset)],
+        min_bytes: usize,
+    ) -> bool {
         let mut bytes = 1;
-        for (led, offset) in ready {
+        for (leader, offset) in ready {
             if bytes < min_bytes {
-                let (read, _) = self.read(led, *offset, min_bytes).await;
+                let (read, _) = self.read(leader, *offset, min_bytes).await;
                 let is_cut = read
                     .readable
                     .is_some_and(|it| end_of(&read.batches).is_some_and(|end| end < it.end));
@@ -277,18 +272,18 @@ impl Acquisition<'_> {
         bytes >= min_bytes
     }
 
-    async fn take_all(&mut self, ready: &[(Arc<Led>, Offset)], room: usize) {
+    async fn take_all(&mut self, ready: &[(Arc<SharePartitionHandle>, Offset)], room: usize) {
         let mut demand = self.demand();
-        for (led, _) in ready {
+        for (leader, _) in ready {
             let left = self.limits.max_records - demand.taken;
             if left <= 0 || demand.is_closed || self.found.bytes >= room {
                 break;
             }
-            let _turn = led.turn.lock().await;
-            let share = led.step(|core, now| core.fair_share(now.config));
-            demand.records = share.map_or(0, |it| it.0).min(left);
+            let _turn = leader.turn.lock().await;
+            let share = leader.serve(|core, now| core.fair_share(now.config));
+            demand.records = share.map_or(0, |share| share.result).min(left);
             let mut lease = Lease {
-                led: Arc::clone(led),
+                leader: Arc::clone(leader),
                 member: self.member.clone(),
                 version: 0,
                 acquired: Vec::new(),
@@ -302,11 +297,11 @@ impl Acquisition<'_> {
     }
 
     async fn take(&mut self, lease: &mut Lease, demand: &mut Demand, room: usize) {
-        let (led, mut from) = (Arc::clone(&lease.led), Offset::ZERO);
+        let (leader, mut from) = (Arc::clone(&lease.leader), Offset::ZERO);
         for reads in 0..READS_MAX {
-            let wanted = led.step(|core, now| core.wanted(now, from, demand));
+            let wanted = leader.serve(|core, now| core.wanted(now, from, demand));
             let Some(offset) = wanted
-                .and_then(|it| it.0)
+                .and_then(|wanted| wanted.result)
                 .filter(|_| self.found.bytes < room)
             else {
                 return;
@@ -317,17 +312,17 @@ impl Acquisition<'_> {
             } else {
                 1
             };
-            let estimate = demand.records as usize * led.inner.lock().record_bytes * factor;
+            let estimate = demand.records as usize * leader.record_bytes.load(Relaxed) * factor;
             let left = room - self.found.bytes;
             let (read, must_tell) = self
-                .read(&led, offset, (estimate + estimate / 8).min(left))
+                .read(&leader, offset, (estimate + estimate / 8).min(left))
                 .await;
             match read.error {
                 // The log's start has just moved.
                 Some(it) if it.error.code == ErrorCode::OffsetOutOfRange => break,
                 Some(error) if lease.acquired.is_empty() => {
                     self.must_tell |= must_tell;
-                    return self.found.errors.push((led.id(), error));
+                    return self.found.errors.push((leader.id(), error));
                 }
                 _ => {}
             }
@@ -336,14 +331,17 @@ impl Acquisition<'_> {
                 return;
             }
             let read = (offset, &read.batches[..], &read.aborted[..]);
-            let offered = led.step(|core, now| offer(core, now, read, demand, &mut lease.acquired));
-            let Some(((batches, end), version)) = offered else {
+            let offered =
+                leader.serve(|core, now| offer(core, now, read, demand, &mut lease.acquired));
+            let Some(offered) = offered else {
                 return;
             };
-            led.inner.lock().record_bytes = bytes.div_ceil((end - offset).max(1) as usize);
+            let (batches, end) = offered.result;
+            let record_bytes = bytes.div_ceil((end - offset).max(1) as usize);
+            leader.record_bytes.store(record_bytes, Relaxed);
             self.found.bytes += size(&batches);
             lease.batches.extend(batches);
-            (lease.version, from) = (version, end);
+            (lease.version, from) = (offered.version, end);
         }
         // There may be more.
         self.waiter.notify_one();

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::Caller;
-use ottla_broker_cluster::peers::Peer;
 use ottla_broker_cluster::peers::share::{InFlight, Inspected};
-use ottla_broker_cluster::router::{Place, by_leader};
+use ottla_broker_cluster::router::{Place, by_leader, leader_of};
 use ottla_broker_coordinators::Machine as _;
 use ottla_broker_core::groups::{
     Beaten, Context, Effects, GroupDescription, GroupKind, Groups, Name, ShareHeartbeat,
@@ -17,7 +16,7 @@ use ottla_broker_service::audit::audit;
 use ottla_broker_service::coordinator::partition_in;
 use ottla_broker_service::groups;
 use ottla_model::error::ApiError;
-use ottla_model::{ErrorCode, NodeId, TopicIdPartition};
+use ottla_model::{ErrorCode, TopicIdPartition};
 
 use super::check_level;
 use crate::ShareGroups;
@@ -34,46 +33,34 @@ fn unavailable(group: &str, code: ErrorCode) -> ApiError {
 }
 
 async fn decided<T: Send + 'static>(
-    broker: &ShareGroups,
+    shares: &ShareGroups,
     caller: &Caller,
     group: &str,
     decide: impl FnOnce(&mut Groups, &Context<'_>, &mut Effects) -> Result<T, (ErrorCode, String)>,
 ) -> Result<T, ApiError> {
-    let decided = groups::decided(&broker.groups, caller, group, decide).await;
+    let decided = groups::decided(&shares.groups, caller, group, decide).await;
     decided
         .map_err(|code| unavailable(group, code))?
         .map_err(|(code, message)| ApiError::new(code, message))
 }
 
-/// Another broker; `None` for this one.
-pub(super) fn peer(
-    broker: &ShareGroups,
-    caller: &Caller,
-    node: Option<NodeId>,
-) -> Result<Option<Peer>, ApiError> {
-    match broker.router.to_broker(node, caller)? {
-        Place::Here => Ok(None),
-        Place::At(peer) => Ok(Some(peer)),
-    }
-}
-
-pub(super) fn coordinator_peer(
-    broker: &ShareGroups,
+pub(super) fn find_coordinator(
+    shares: &ShareGroups,
     caller: &Caller,
     group: &str,
-) -> Result<Option<Peer>, ApiError> {
-    let image = broker.image.current();
-    let partition = partition_in(&image, Groups::TOPIC, group).and_then(|it| image.partition(it));
-    peer(broker, caller, partition.and_then(|it| it.leader))
+) -> Result<Place, ApiError> {
+    let image = shares.image.current();
+    let leader = partition_in(&image, Groups::TOPIC, group).and_then(|id| leader_of(&image, id));
+    shares.router.to_broker(leader, caller)
 }
 
 /// Reads or writes state at the group's coordinator, wherever that is.
 pub(super) async fn sync_state(
-    broker: &ShareGroups,
+    shares: &ShareGroups,
     group: &Name,
     calls: Vec<StateCall>,
 ) -> Result<Vec<StateReply>, ApiError> {
-    if broker
+    if shares
         .image
         .current()
         .topic_by_name(Groups::TOPIC)
@@ -81,40 +68,49 @@ pub(super) async fn sync_state(
     {
         return Ok(vec![Err(ErrorCode::FencedStateEpoch); calls.len()]);
     }
-    match coordinator_peer(broker, &Caller::this_broker("share group"), group)? {
-        Some(peer) => peer.sync_share_state(group, calls).await,
-        None => sync_state_here(broker, group, calls).await,
+    match find_coordinator(shares, &Caller::this_broker("share group"), group)? {
+        Place::At(peer) => peer.sync_share_state(group, calls).await,
+        Place::Here => sync_state_here(shares, group, calls).await,
     }
 }
 
 pub async fn sync_state_here(
-    broker: &ShareGroups,
+    shares: &ShareGroups,
     group: &Name,
     calls: Vec<StateCall>,
 ) -> Result<Vec<StateReply>, ApiError> {
     let caller = Caller::this_broker("share group");
-    decided(broker, &caller, group, |groups, _, effects| {
+    decided(shares, &caller, group, |groups, _, effects| {
         Ok(groups.share_state(group, calls, effects))
     })
     .await
 }
 
-pub async fn heartbeat(
-    broker: &ShareGroups,
+pub fn heartbeat<'a>(
+    shares: &'a ShareGroups,
+    caller: &'a Caller,
+    heartbeat: &'a ShareHeartbeat,
+) -> BoxFuture<'a, Result<Beaten, ApiError>> {
+    Box::pin(decide_heartbeat(shares, caller, heartbeat))
+}
+
+/// Unboxed, because every call of `Receive` has a heartbeat.
+pub(super) async fn decide_heartbeat(
+    shares: &ShareGroups,
     caller: &Caller,
     heartbeat: &ShareHeartbeat,
 ) -> Result<Beaten, ApiError> {
-    broker.permit(caller, Operation::Read, Resource::group(&heartbeat.group))?;
+    shares.permit(caller, Operation::Read, Resource::group(&heartbeat.group))?;
     for topic in heartbeat.topics.iter().flatten() {
-        broker.permit(caller, Operation::Describe, Resource::topic(topic))?;
+        shares.permit(caller, Operation::Describe, Resource::topic(topic))?;
     }
     decided(
-        broker,
+        shares,
         caller,
         &heartbeat.group,
         |groups, context, effects| {
             // Only the coordinator is sure to know the level at which the member has joined.
-            check_level(broker).map_err(|it| (it.code, it.message))?;
+            check_level(shares).map_err(|it| (it.code, it.message))?;
             groups.share_heartbeat(context, heartbeat, effects)
         },
     )
@@ -123,13 +119,13 @@ pub async fn heartbeat(
 
 /// A share group with its members.
 pub fn describe(
-    broker: &ShareGroups,
+    shares: &ShareGroups,
     caller: &Caller,
     group: &Name,
 ) -> Result<GroupDescription, ApiError> {
-    broker.permit(caller, Operation::Describe, Resource::group(group))?;
+    shares.permit(caller, Operation::Describe, Resource::group(group))?;
     let found =
-        groups::describe(&broker.groups, caller, group).map_err(|code| unavailable(group, code))?;
+        groups::describe(&shares.groups, caller, group).map_err(|code| unavailable(group, code))?;
     found
         .filter(|it| it.summary.kind == GroupKind::Share)
         .ok_or_else(|| {
@@ -151,76 +147,85 @@ pub struct Described {
 
 /// The partitions of a group, in the topics that the caller may describe. `None` if there is no
 /// such share group.
-pub async fn offsets(
-    broker: &ShareGroups,
-    caller: &Caller,
-    group: &Name,
-) -> Result<Option<BTreeMap<TopicIdPartition, Described>>, ApiError> {
-    broker.permit(caller, Operation::Describe, Resource::group(group))?;
-    let states = decided(broker, caller, group, |groups, _, _| {
-        Ok(groups.share_group(group).map(|it| it.states().clone()))
-    });
-    let Some(mut states) = states.await? else {
-        return Ok(None);
-    };
-    states.retain(|_, it| groups::may_describe_topic(broker, caller, &it.topic));
-    let asked = by_leader(&broker.image.current(), states.keys().copied(), |it| *it)
-        .into_iter()
-        .map(|(leader, ids)| async move {
-            let inspected = match peer(broker, &Caller::this_broker("share group"), leader) {
-                Ok(Some(peer)) => peer.inspect_share(group, &ids).await.unwrap_or_default(),
-                _ => inspect(broker, group, &ids),
-            };
-            ids.into_iter().zip(inspected)
+pub fn offsets<'a>(
+    shares: &'a ShareGroups,
+    caller: &'a Caller,
+    group: &'a Name,
+) -> BoxFuture<'a, Result<Option<BTreeMap<TopicIdPartition, Described>>, ApiError>> {
+    Box::pin(async move {
+        shares.permit(caller, Operation::Describe, Resource::group(group))?;
+        let states = decided(shares, caller, group, |groups, _, _| {
+            Ok(groups.share_group(group).map(|it| it.states().clone()))
         });
-    let mut inspected = BTreeMap::from_iter(join_all(asked).await.into_iter().flatten());
-    let described = states.into_iter().map(|(id, state)| {
-        let Inspected {
-            end,
-            in_flight,
-            dead_letter_error,
-        } = inspected.remove(&id).unwrap_or_default();
-        let stored = state
-            .progress
-            .iter()
-            .flat_map(|it| &it.unfinished)
-            .map(|it| InFlight {
-                offsets: it.offsets.clone(),
-                delivery_count: it.delivery_count,
-                is_archiving: it.archiving.is_some(),
-                holder: None,
-                remaining: std::time::Duration::ZERO,
+        let Some(mut states) = states.await? else {
+            return Ok(None);
+        };
+        states.retain(|_, it| groups::may_describe_topic(shares, caller, &it.topic));
+        let asked = by_leader(&shares.image.current(), states.keys().copied(), |it| *it)
+            .into_iter()
+            .map(|(leader, ids)| async move {
+                let place = shares
+                    .router
+                    .to_broker(leader, &Caller::this_broker("share group"));
+                let inspected = match place {
+                    Ok(Place::At(peer)) => {
+                        peer.inspect_share(group, &ids).await.unwrap_or_default()
+                    }
+                    _ => inspect(shares, group, &ids),
+                };
+                ids.into_iter().zip(inspected)
             });
-        let in_flight = in_flight.unwrap_or_else(|| stored.collect());
-        let lag = state
-            .progress
-            .as_ref()
-            .zip(end)
-            .map(|(it, end)| it.lag(end));
-        (
-            id,
-            Described {
-                state,
-                lag,
+        let mut inspected = BTreeMap::from_iter(join_all(asked).await.into_iter().flatten());
+        let described = states.into_iter().map(|(id, state)| {
+            let Inspected {
+                end,
                 in_flight,
                 dead_letter_error,
-            },
-        )
-    });
-    Ok(Some(described.collect()))
+            } = inspected.remove(&id).unwrap_or_default();
+            let stored = state
+                .progress
+                .iter()
+                .flat_map(|it| &it.unfinished)
+                .map(|it| InFlight {
+                    offsets: it.offsets.clone(),
+                    delivery_count: it.delivery_count,
+                    is_archiving: it.archiving.is_some(),
+                    holder: None,
+                    remaining: std::time::Duration::ZERO,
+                });
+            let in_flight = in_flight.unwrap_or_else(|| stored.collect());
+            let lag = state
+                .progress
+                .as_ref()
+                .zip(end)
+                .map(|(it, end)| it.lag(end));
+            (
+                id,
+                Described {
+                    state,
+                    lag,
+                    in_flight,
+                    dead_letter_error,
+                },
+            )
+        });
+        Ok(Some(described.collect()))
+    })
 }
 
 /// What this broker knows of partitions as their leader.
-pub fn inspect(broker: &ShareGroups, group: &str, ids: &[TopicIdPartition]) -> Vec<Inspected> {
+pub fn inspect(shares: &ShareGroups, group: &str, ids: &[TopicIdPartition]) -> Vec<Inspected> {
     let inspected = ids.iter().map(|id| {
-        let led = broker.shares.known(group, *id);
+        let leader = shares.known(group, *id);
         Inspected {
-            end: broker
+            end: shares
                 .manager
                 .get(*id)
                 .and_then(|it| it.with_core(|core| core.latest_offset()).ok()),
-            in_flight: led.as_ref().and_then(|it| it.in_flight()),
-            dead_letter_error: led.and_then(|it| it.inner.lock().dead_letter_error.clone()),
+            in_flight: leader.as_ref().and_then(|it| it.in_flight()),
+            dead_letter_error: leader.and_then(|leader| {
+                leader.inspect(|core| core.dead_letter_error().map(str::to_owned))
+            }),
         }
     });
     inspected.collect()
@@ -228,7 +233,7 @@ pub fn inspect(broker: &ShareGroups, group: &str, ids: &[TopicIdPartition]) -> V
 
 /// Runs `change` with the items whose topic the caller may read. One result for each item.
 async fn change_permitted<T: Clone>(
-    (broker, caller): (&ShareGroups, &Caller),
+    (shares, caller): (&ShareGroups, &Caller),
     (group, what): (&Name, &str),
     (items, topic): (&[T], fn(&T) -> &Name),
     change: impl FnOnce(
@@ -238,9 +243,9 @@ async fn change_permitted<T: Clone>(
         &mut Effects,
     ) -> Result<Results, (ErrorCode, String)>,
 ) -> Result<Results, ApiError> {
-    check_level(broker)?;
+    check_level(shares)?;
     let may_read = |it| {
-        broker
+        shares
             .permit(caller, Operation::Read, Resource::topic(topic(it)))
             .is_ok()
     };
@@ -252,7 +257,7 @@ async fn change_permitted<T: Clone>(
             .filter(|it| *it.1)
             .map(|it| it.0.clone()),
     );
-    let results = decided(broker, caller, group, |groups, context, effects| {
+    let results = decided(shares, caller, group, |groups, context, effects| {
         change(groups, context, &kept, effects)
     })
     .await?;
@@ -264,36 +269,44 @@ async fn change_permitted<T: Clone>(
 }
 
 /// Sets start offsets, each with its topic and partition.
-pub async fn alter_offsets(
-    broker: &ShareGroups,
-    caller: &Caller,
-    group: &Name,
-    offsets: &[(Name, i32, i64)],
-) -> Result<Results, ApiError> {
-    broker.permit(caller, Operation::Read, Resource::group(group))?;
-    change_permitted(
-        (broker, caller),
-        (group, "set"),
-        (offsets, |it| &it.0),
-        |groups, context, kept, effects| groups.alter_share_offsets(context, group, kept, effects),
-    )
-    .await
+pub fn alter_offsets<'a>(
+    shares: &'a ShareGroups,
+    caller: &'a Caller,
+    group: &'a Name,
+    offsets: &'a [(Name, i32, i64)],
+) -> BoxFuture<'a, Result<Results, ApiError>> {
+    Box::pin(async move {
+        shares.permit(caller, Operation::Read, Resource::group(group))?;
+        change_permitted(
+            (shares, caller),
+            (group, "set"),
+            (offsets, |it| &it.0),
+            |groups, context, kept, effects| {
+                groups.alter_share_offsets(context, group, kept, effects)
+            },
+        )
+        .await
+    })
 }
 
-pub async fn delete_offsets(
-    broker: &ShareGroups,
-    caller: &Caller,
-    group: &Name,
-    topics: &[Name],
-) -> Result<Results, ApiError> {
-    broker.permit(caller, Operation::Delete, Resource::group(group))?;
-    change_permitted(
-        (broker, caller),
-        (group, "deleted"),
-        (topics, |it| it),
-        |groups, context, kept, effects| groups.delete_share_offsets(context, group, kept, effects),
-    )
-    .await
+pub fn delete_offsets<'a>(
+    shares: &'a ShareGroups,
+    caller: &'a Caller,
+    group: &'a Name,
+    topics: &'a [Name],
+) -> BoxFuture<'a, Result<Results, ApiError>> {
+    Box::pin(async move {
+        shares.permit(caller, Operation::Delete, Resource::group(group))?;
+        change_permitted(
+            (shares, caller),
+            (group, "deleted"),
+            (topics, |it| it),
+            |groups, context, kept, effects| {
+                groups.delete_share_offsets(context, group, kept, effects)
+            },
+        )
+        .await
+    })
 }
 
 /// What a result of [`alter_offsets`] or [`delete_offsets`] means.

@@ -1,14 +1,18 @@
 //! Share groups (`docs/adr/0039-share-groups.md`). A partition's leader hands out its records, and
 //! stores the progress at the group's coordinator before any client learns of it.
+//!
+//! The decisions are in `ottla_broker_core::share`. This crate reads the log, calls the coordinator
+//! and holds responses back.
 
 mod acknowledge;
 mod acquire;
 pub mod coordinator;
 mod dead_letters;
-mod led;
+mod group_handle;
+mod group_task;
+mod partition_handle;
 pub mod receive;
 pub mod sessions;
-mod upkeep;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -18,7 +22,7 @@ use std::sync::atomic::AtomicI64;
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::Caller;
 use ottla_broker_core::groups::Name;
-use ottla_broker_core::share::{Counts, Sessions};
+use ottla_broker_core::share::{Counts, LeaderInput, Sessions};
 use ottla_broker_replicas::replica::Replica;
 use ottla_broker_service::DataPlane;
 use ottla_broker_service::level::require_level;
@@ -32,25 +36,39 @@ use ottla_shell::tasks::Task;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use led::{Led, LedGroup};
+use group_handle::ShareGroupHandle;
+use partition_handle::SharePartitionHandle;
 
 /// The share groups of a broker.
 pub struct ShareGroups {
     data: Arc<DataPlane>,
-    pub shares: Shares,
+    /// The groups that read a partition which this broker leads.
+    active: Mutex<BTreeMap<Name, ActiveGroup>>,
+    /// Groups whose task has yet to start.
+    new_groups: Mutex<Vec<Arc<ShareGroupHandle>>>,
+    has_new_groups: Notify,
+    sessions: Mutex<Sessions>,
+    /// Numbers the calls to coordinators.
+    serial: AtomicI64,
+    counts: Arc<Mutex<Counts>>,
 }
 
 impl ShareGroups {
     pub fn new(data: &Arc<DataPlane>) -> Arc<ShareGroups> {
         Arc::new(ShareGroups {
             data: Arc::clone(data),
-            shares: Shares::default(),
+            active: Mutex::default(),
+            new_groups: Mutex::default(),
+            has_new_groups: Notify::new(),
+            sessions: Mutex::default(),
+            serial: AtomicI64::new(0),
+            counts: Arc::default(),
         })
     }
 
     /// The task that runs the groups, for the life of the broker.
     pub fn task(self: &Arc<Self>) -> Task {
-        Task::lasting("share-groups", Shares::run(Arc::clone(self)))
+        Task::lasting("share-groups", group_task::run(Arc::clone(self)))
     }
 }
 
@@ -62,23 +80,10 @@ impl Deref for ShareGroups {
     }
 }
 
-/// What this broker has of share groups as a leader.
-#[derive(Default)]
-pub struct Shares {
-    groups: Mutex<BTreeMap<Name, OfGroup>>,
-    /// Groups whose task has yet to start.
-    new_groups: Mutex<Vec<Arc<LedGroup>>>,
-    has_new_groups: Notify,
-    sessions: Mutex<Sessions>,
-    /// Numbers the calls to coordinators.
-    serial: AtomicI64,
-    counts: Arc<Mutex<Counts>>,
-}
-
 /// A group, and those of its partitions that are read here.
-struct OfGroup {
-    group: Arc<LedGroup>,
-    partitions: BTreeMap<TopicIdPartition, Arc<Led>>,
+struct ActiveGroup {
+    group: Arc<ShareGroupHandle>,
+    partitions: BTreeMap<TopicIdPartition, Arc<SharePartitionHandle>>,
 }
 
 /// The unfinished records of a group in the partitions that are read here.
@@ -91,7 +96,7 @@ pub struct GroupLoad {
     pub blocked: i64,
 }
 
-impl Shares {
+impl ShareGroups {
     pub fn counts(&self) -> Counts {
         *self.counts.lock()
     }
@@ -101,7 +106,7 @@ impl Shares {
     }
 
     pub fn loads(&self) -> Vec<(Name, GroupLoad)> {
-        let names = Vec::from_iter(self.groups.lock().keys().cloned());
+        let names = Vec::from_iter(self.active.lock().keys().cloned());
         let loads = names.into_iter().map(|name| {
             let mut load = GroupLoad::default();
             self.partitions_of(&name)
@@ -112,8 +117,8 @@ impl Shares {
         loads.collect()
     }
 
-    fn partitions_of(&self, group: &str) -> Vec<Arc<Led>> {
-        let groups = self.groups.lock();
+    fn partitions_of(&self, group: &str) -> Vec<Arc<SharePartitionHandle>> {
+        let groups = self.active.lock();
         groups
             .get(group)
             .into_iter()
@@ -121,23 +126,23 @@ impl Shares {
             .collect()
     }
 
-    fn known(&self, group: &str, id: TopicIdPartition) -> Option<Arc<Led>> {
-        self.groups.lock().get(group)?.partitions.get(&id).cloned()
+    fn known(&self, group: &str, id: TopicIdPartition) -> Option<Arc<SharePartitionHandle>> {
+        self.active.lock().get(group)?.partitions.get(&id).cloned()
     }
 }
 
-fn check_level(broker: &ShareGroups) -> Result<(), ApiError> {
+fn check_level(shares: &ShareGroups) -> Result<(), ApiError> {
     let message =
         "share groups need feature level 3; upgrade every node, then run `ottla cluster upgrade`";
-    require_level(broker, LEVEL_0_3, || {
+    require_level(shares, LEVEL_0_3, || {
         ApiError::new(ErrorCode::UnsupportedVersion, message)
     })
 }
 
 /// Refuses a caller that may not be a member of the group.
-fn permit_member(broker: &ShareGroups, caller: &Caller, group: &str) -> Result<(), ApiError> {
-    broker.permit(caller, Operation::Read, Resource::group(group))?;
-    check_level(broker)
+fn permit_member(shares: &ShareGroups, caller: &Caller, group: &str) -> Result<(), ApiError> {
+    shares.permit(caller, Operation::Read, Resource::group(group))?;
+    check_level(shares)
 }
 
 /// The bytes of a record's key, value and headers.
@@ -161,8 +166,7 @@ impl ShareGroups {
     /// The settings of a group. They are resolved only once for one that is read here.
     fn share_config(&self, group: &str) -> Arc<GroupConfig> {
         let known = self
-            .shares
-            .groups
+            .active
             .lock()
             .get(group)
             .map(|it| Arc::clone(&it.group));
@@ -173,7 +177,7 @@ impl ShareGroups {
     }
 
     /// The replica of a partition that this broker leads and the caller may read, and its epoch.
-    fn led_replica(
+    fn leader_replica(
         &self,
         caller: &Caller,
         id: TopicIdPartition,
@@ -195,27 +199,27 @@ impl ShareGroups {
         caller: &Caller,
         group: &Name,
         id: TopicIdPartition,
-    ) -> Result<Arc<Led>, PartitionError> {
-        let (replica, epoch) = self.led_replica(caller, id)?;
-        let mut groups = self.shares.groups.lock();
-        let of_group = groups.entry(group.clone()).or_insert_with(|| {
-            let group = Arc::new(LedGroup::new(self, group));
-            self.shares.new_groups.lock().push(Arc::clone(&group));
-            self.shares.has_new_groups.notify_one();
-            OfGroup {
+    ) -> Result<Arc<SharePartitionHandle>, PartitionError> {
+        let (replica, epoch) = self.leader_replica(caller, id)?;
+        let mut groups = self.active.lock();
+        let active = groups.entry(group.clone()).or_insert_with(|| {
+            let group = Arc::new(ShareGroupHandle::new(self, group));
+            self.new_groups.lock().push(Arc::clone(&group));
+            self.has_new_groups.notify_one();
+            ActiveGroup {
                 group,
                 partitions: BTreeMap::new(),
             }
         });
-        if let Some(known) = of_group.partitions.get(&id) {
+        if let Some(known) = active.partitions.get(&id) {
             if known.is_current(&replica, epoch) {
                 return Ok(Arc::clone(known));
             }
-            known.end(ErrorCode::NotLeaderOrFollower);
+            known.step(LeaderInput::Resign);
         }
-        let led = Led::new(&of_group.group, replica, epoch);
-        of_group.partitions.insert(id, Arc::clone(&led));
-        Ok(led)
+        let leader = SharePartitionHandle::new(&active.group, replica, epoch);
+        active.partitions.insert(id, Arc::clone(&leader));
+        Ok(leader)
     }
 
     /// Explains why a share partition has ended, or why its state was not stored.

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::{join_all, select_all};
+use futures::future::{BoxFuture, join_all, select_all};
 use ottla_access::{LimitKey, Operation, Resource};
 use ottla_broker_base::Caller;
 use ottla_broker_base::blocking::read_blocking;
 use ottla_broker_base::memory::{CallBudget, Unread};
 use ottla_broker_cluster::peers::share::{Acknowledgements, Delivery, STORE_TIMEOUT, Wanted};
-use ottla_broker_cluster::router::by_leader;
+use ottla_broker_cluster::router::{Place, by_leader};
 use ottla_broker_coordinators::Machine as _;
 use ottla_broker_core::groups::{Groups, LEAVES, Name, ShareHeartbeat};
 use ottla_broker_core::share::{AckType, Acknowledgement, Acquired, SessionKey, checked_ranges};
@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::acknowledge::{apply, release_all};
 use super::acquire::{Lease, Limits, acquire};
-use super::coordinator::{self, coordinator_peer, peer};
+use super::coordinator::{self, find_coordinator};
 use super::{permit_member, record_bytes};
 use crate::ShareGroups;
 
@@ -52,7 +52,7 @@ pub struct Received {
 }
 
 fn partitions(
-    broker: &ShareGroups,
+    shares: &ShareGroups,
     caller: &Caller,
     request: &Receive,
 ) -> Result<BTreeSet<TopicIdPartition>, ApiError> {
@@ -61,9 +61,9 @@ fn partitions(
             ApiError::new(ErrorCode::InvalidRequest, "name at least one topic").in_field("topics"),
         );
     }
-    let (image, mut ids) = (broker.image.current(), BTreeSet::new());
+    let (image, mut ids) = (shares.image.current(), BTreeSet::new());
     for topic in &request.topics {
-        broker.permit(caller, Operation::Read, Resource::topic(topic))?;
+        shares.permit(caller, Operation::Read, Resource::topic(topic))?;
         let topic =
             lookup::topic(&image, TopicRef::Name(topic)).map_err(|it| it.in_field("topics"))?;
         ids.extend(topic.iter().map(|(id, _)| id));
@@ -73,20 +73,20 @@ fn partitions(
 
 /// Returns the records of the first leader that has some.
 pub async fn receive(
-    broker: &ShareGroups,
+    shares: &ShareGroups,
     caller: &Caller,
     request: &Receive,
     budget: &CallBudget,
 ) -> Result<Received, ApiError> {
     let (key, deadline) = (&request.key, Instant::now() + request.max_wait);
-    permit_member(broker, caller, &key.group)?;
-    let ids = partitions(broker, caller, request)?;
+    permit_member(shares, caller, &key.group)?;
+    let ids = partitions(shares, caller, request)?;
     let received = |deliveries, unread| Received {
         deliveries,
-        lock_duration: broker.share_config(&key.group).lock_duration,
+        lock_duration: shares.share_config(&key.group).lock_duration,
         unread,
     };
-    send_heartbeat(broker, caller, key, &request.topics).await?;
+    send_heartbeat(shares, caller, key, &request.topics).await?;
     let ask = async |(leader, partitions): (Option<NodeId>, Vec<TopicIdPartition>),
                      max_records,
                      max_wait| {
@@ -96,18 +96,15 @@ pub async fn receive(
             max_bytes: request.max_bytes,
             max_wait,
         };
-        match peer(broker, caller, leader)? {
-            Some(peer) => peer.acquire_records(key, &wanted).await,
-            None => acquire_here(broker, caller, key, wanted).await,
+        match shares.router.to_broker(leader, caller)? {
+            Place::At(peer) => peer.acquire_records(key, &wanted).await,
+            Place::Here => acquire_here(shares, caller, key, wanted).await,
         }
     };
     let (mut round, mut reloads) = (0, 0);
     loop {
-        let mut leaders = Vec::from_iter(by_leader(
-            &broker.image.current(),
-            ids.iter().copied(),
-            |it| *it,
-        ));
+        let leaders = by_leader(&shares.image.current(), ids.iter().copied(), |id| *id);
+        let mut leaders = Vec::from_iter(leaders);
         let first = env::random_range(0..leaders.len().max(1) as i32);
         leaders.rotate_left(first as usize);
         let (mut answered, mut failed) = (Vec::new(), None);
@@ -120,7 +117,7 @@ pub async fn receive(
                         .iter()
                         .map(|it| record_bytes(&it.record))
                         .sum::<usize>();
-                    broker.count_use(caller, LimitKey::ConsumerByteRate, bytes as f64);
+                    shares.count_use(caller, LimitKey::ConsumerByteRate, bytes as f64);
                     unread.answer(bytes);
                     return Ok(received(deliveries, Some(unread)));
                 }
@@ -155,22 +152,22 @@ pub async fn receive(
 
 /// Without topics, the member leaves. It waits for a coordinator that is being elected.
 async fn send_heartbeat(
-    broker: &ShareGroups,
+    shares: &ShareGroups,
     caller: &Caller,
     key: &SessionKey,
     topics: &[Name],
 ) -> Result<(), ApiError> {
-    if broker.image.current().backup.is_restoring() {
+    if shares.image.current().backup.is_restoring() {
         return Err(ApiError::new(
             ErrorCode::CoordinatorNotAvailable,
             ottla_model::backup::RESTORING,
         ));
     }
     let send = async || {
-        state_of(broker, caller, Groups::TOPIC, &key.group).await?;
-        match coordinator_peer(broker, caller, &key.group)? {
-            Some(peer) => peer.share_heartbeat(key, topics).await,
-            None => heartbeat_here(broker, caller, key, topics).await,
+        state_of(shares, caller, Groups::TOPIC, &key.group).await?;
+        match find_coordinator(shares, caller, &key.group)? {
+            Place::At(peer) => peer.share_heartbeat(key, topics).await,
+            Place::Here => heartbeat_here(shares, caller, key, topics).await,
         }
     };
     let deadline = Instant::now() + STORE_TIMEOUT;
@@ -185,7 +182,7 @@ async fn send_heartbeat(
 }
 
 pub async fn heartbeat_here(
-    broker: &ShareGroups,
+    shares: &ShareGroups,
     caller: &Caller,
     key: &SessionKey,
     topics: &[Name],
@@ -199,14 +196,14 @@ pub async fn heartbeat_here(
         topics: Some(topics.to_vec()),
         takes_all: true,
     };
-    coordinator::heartbeat(broker, caller, &heartbeat)
+    coordinator::decide_heartbeat(shares, caller, &heartbeat)
         .await
         .map(drop)
 }
 
 /// Locks and decodes records of partitions that this broker leads.
 pub async fn acquire_here(
-    broker: &ShareGroups,
+    shares: &ShareGroups,
     caller: &Caller,
     key: &SessionKey,
     wanted: Wanted,
@@ -218,12 +215,14 @@ pub async fn acquire_here(
         max_records: wanted.max_records.into(),
         is_strict: true,
     };
-    let budget = CallBudget::of_call(&broker.unread, None);
+    let budget = CallBudget::of_call(&shares.unread, None);
     let found = acquire(
-        (broker, caller),
+        shares,
+        caller,
         key,
         wanted.partitions,
-        (&limits, &budget),
+        &limits,
+        &budget,
         || true,
     )
     .await?;
@@ -231,9 +230,9 @@ pub async fn acquire_here(
         Vec::new(),
         found.errors.into_iter().next().map(|it| it.1.error),
     );
-    let (mut room, image) = (Some(limits.max_bytes), broker.image.current());
+    let (mut room, image) = (Some(limits.max_bytes), shares.image.current());
     for mut lease in found.leases {
-        let id = lease.led.id();
+        let id = lease.leader.id();
         let Some(topic) = image
             .topic(id.topic)
             .map(|it| Name::from(it.name.as_str()))
@@ -248,7 +247,7 @@ pub async fn acquire_here(
             deliveries.is_empty(),
         )
         .await?;
-        match lease.deliver(broker).await {
+        match lease.deliver(shares).await {
             Ok(delivered) => deliveries.extend(records.into_iter().filter_map(|record| {
                 let delivery_count = containing(&delivered, record.offset)?.delivery_count;
                 Some(Delivery {
@@ -299,7 +298,7 @@ async fn decode(
         let offsets = header.base_offset..header.next_offset();
         let missing = missing_offsets(&lease.acquired, offsets, &all);
         for offsets in missing {
-            lease.led.step(|core, now| {
+            lease.leader.serve(|core, now| {
                 core.acknowledge(now, &key.member, &[Acknowledgement { offsets, kind }])
             });
         }
@@ -340,13 +339,13 @@ fn missing_offsets(
 
 /// Returns the partitions whose acknowledgements have failed.
 pub async fn acknowledge(
-    broker: &ShareGroups,
+    shares: &ShareGroups,
     caller: &Caller,
     key: &SessionKey,
     all: BTreeMap<(Name, i32), Vec<(i64, AckType)>>,
 ) -> Result<Vec<(Name, i32, ApiError)>, ApiError> {
-    permit_member(broker, caller, &key.group)?;
-    let (image, mut failures, mut checked) = (broker.image.current(), Vec::new(), Vec::new());
+    permit_member(shares, caller, &key.group)?;
+    let (image, mut failures, mut checked) = (shares.image.current(), Vec::new(), Vec::new());
     for ((topic, index), mut records) in all {
         records.sort_by_key(|it| it.0);
         let kinds = Vec::from_iter(records.iter().map(|it| [it.1 as i8]));
@@ -362,7 +361,7 @@ pub async fn acknowledge(
             topic: TopicRef::Name(&topic),
             partition: PartitionIndex(index),
         };
-        match broker
+        match shares
             .permit_topic(caller, Operation::Read, named.topic)
             .and_then(|()| lookup::find(&image, named))
         {
@@ -370,13 +369,13 @@ pub async fn acknowledge(
             Err(error) => failures.push((topic, index, error)),
         }
     }
-    let sent = by_leader(&broker.image.current(), checked, |it| it.1.0)
+    let sent = by_leader(&shares.image.current(), checked, |it| it.1.0)
         .into_iter()
         .map(|(leader, parts)| async move {
             let (names, parts): (Vec<_>, Acknowledgements) = parts.into_iter().unzip();
-            let results = match peer(broker, caller, leader) {
-                Ok(Some(peer)) => peer.acknowledge_records(key, &parts).await,
-                Ok(None) => Ok(acknowledge_here(broker, caller, key, &parts).await),
+            let results = match shares.router.to_broker(leader, caller) {
+                Ok(Place::At(peer)) => peer.acknowledge_records(key, &parts).await,
+                Ok(Place::Here) => Ok(acknowledge_here(shares, caller, key, &parts).await),
                 Err(error) => Err(error),
             };
             let results = results.unwrap_or_else(|error| vec![Err(error); names.len()]);
@@ -391,17 +390,17 @@ pub async fn acknowledge(
 
 /// Without acknowledgements, it releases all that the member holds here.
 pub async fn acknowledge_here(
-    broker: &ShareGroups,
+    shares: &ShareGroups,
     caller: &Caller,
     key: &SessionKey,
     all: &Acknowledgements,
 ) -> Vec<Result<(), ApiError>> {
     if all.is_empty() {
-        release_all(broker, key);
+        release_all(shares, key);
     }
     let applied = all
         .iter()
-        .map(|(id, ranges)| apply(broker, caller, key, *id, ranges).outcome(broker));
+        .map(|(id, ranges)| apply(shares, caller, key, *id, ranges).outcome(shares));
     join_all(applied)
         .await
         .into_iter()
@@ -410,26 +409,32 @@ pub async fn acknowledge_here(
 }
 
 /// Locks at a leader that does not answer expire. Leaving twice is no error.
-pub async fn leave(
-    broker: &ShareGroups,
-    caller: &Caller,
-    key: &SessionKey,
-) -> Result<(), ApiError> {
-    permit_member(broker, caller, &key.group)?;
-    release_all(broker, key);
-    let (image, none) = (broker.image.current(), Acknowledgements::new());
-    let active = image.brokers.values().filter(|it| !it.fenced);
-    let peers = Vec::from_iter(active.filter_map(|it| peer(broker, caller, Some(it.broker)).ok()?));
-    join_all(peers.iter().map(|it| it.acknowledge_records(key, &none))).await;
-    match send_heartbeat(broker, caller, key, &[]).await {
-        Err(error)
-            if matches!(
-                error.code,
-                ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound
-            ) =>
-        {
-            Ok(())
+pub fn leave<'a>(
+    shares: &'a ShareGroups,
+    caller: &'a Caller,
+    key: &'a SessionKey,
+) -> BoxFuture<'a, Result<(), ApiError>> {
+    Box::pin(async move {
+        permit_member(shares, caller, &key.group)?;
+        release_all(shares, key);
+        let (image, none) = (shares.image.current(), Acknowledgements::new());
+        let active = image.brokers.values().filter(|it| !it.fenced);
+        let places = active.map(|it| shares.router.to_broker(Some(it.broker), caller));
+        let peers = Vec::from_iter(places.filter_map(|place| match place {
+            Ok(Place::At(peer)) => Some(peer),
+            Ok(Place::Here) | Err(_) => None,
+        }));
+        join_all(peers.iter().map(|it| it.acknowledge_records(key, &none))).await;
+        match send_heartbeat(shares, caller, key, &[]).await {
+            Err(error)
+                if matches!(
+                    error.code,
+                    ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound
+                ) =>
+            {
+                Ok(())
+            }
+            left => left,
         }
-        left => left,
-    }
+    })
 }

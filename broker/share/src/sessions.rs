@@ -69,7 +69,7 @@ fn connection(caller: &Caller) -> u64 {
 }
 
 /// Checks a request against its session. A refused one changes nothing.
-pub fn begin(broker: &ShareGroups, caller: &Caller, request: Request) -> Result<Begun, ApiError> {
+pub fn begin(shares: &ShareGroups, caller: &Caller, request: Request) -> Result<Begun, ApiError> {
     let Request {
         key,
         epoch,
@@ -77,7 +77,7 @@ pub fn begin(broker: &ShareGroups, caller: &Caller, request: Request) -> Result<
         forgotten,
         is_fetch,
     } = request;
-    broker.permit(caller, Operation::Read, Resource::group(&key.group))?;
+    shares.permit(caller, Operation::Read, Resource::group(&key.group))?;
     let has_acknowledgements = partitions
         .iter()
         .any(|(_, it)| !it.as_ref().is_ok_and(Vec::is_empty));
@@ -98,14 +98,10 @@ pub fn begin(broker: &ShareGroups, caller: &Caller, request: Request) -> Result<
         added: &added,
         forgotten: &forgotten,
     };
-    let sessions_max = broker.image.current().cluster_config().share_sessions_max;
+    let sessions_max = shares.image.current().cluster_config().share_sessions_max;
     let updated = match epoch == OPENS_SESSION && !is_fetch {
         true => Err(ErrorCode::InvalidShareSessionEpoch),
-        false => broker
-            .shares
-            .sessions
-            .lock()
-            .update(&key, &update, sessions_max),
+        false => shares.sessions.lock().update(&key, &update, sessions_max),
     };
     let in_session = updated.map_err(|code| {
         let message = match code {
@@ -119,18 +115,17 @@ pub fn begin(broker: &ShareGroups, caller: &Caller, request: Request) -> Result<
         .iter()
         .chain(added.iter().filter(|_| epoch == OPENS_SESSION))
     {
-        broker
-            .shares
+        shares
             .known(&key.group, *id)
-            .map(|it| it.step(|core, _| core.forget(&key.member)));
+            .map(|it| it.serve(|core, _| core.forget(&key.member)));
     }
     let acknowledged = partitions.into_iter().filter(|_| has_acknowledgements);
     let applied = Vec::from_iter(acknowledged.map(|(id, all)| match all {
-        Ok(all) => (id, apply(broker, caller, &key, id, &all)),
+        Ok(all) => (id, apply(shares, caller, &key, id, &all)),
         Err(error) => (id, Applied(Err(error.into()))),
     }));
     if epoch == CLOSES_SESSION {
-        release_all(broker, &key);
+        release_all(shares, &key);
     }
     Ok(Begun {
         key,
@@ -143,26 +138,22 @@ impl Begun {
     /// Fetches within the limits, if there are any, and waits until everything is stored.
     pub async fn finish(
         self,
-        broker: &ShareGroups,
+        shares: &ShareGroups,
         caller: &Caller,
         limits: Option<&Limits>,
         budget: &CallBudget,
     ) -> Result<Response, ApiError> {
         let key = &self.key;
-        let is_open = || {
-            broker
-                .shares
-                .sessions
-                .lock()
-                .is_open(key, connection(caller))
-        };
+        let is_open = || shares.sessions.lock().is_open(key, connection(caller));
         let found = match limits.filter(|_| !self.partitions.is_empty()) {
             Some(limits) => {
                 acquire(
-                    (broker, caller),
+                    shares,
+                    caller,
                     key,
                     self.partitions,
-                    (limits, budget),
+                    limits,
+                    budget,
                     is_open,
                 )
                 .await?
@@ -170,7 +161,7 @@ impl Begun {
             None => Leases::default(),
         };
         let delivered = found.leases.into_iter().map(|mut lease| async move {
-            let part = match lease.deliver(broker).await {
+            let part = match lease.deliver(shares).await {
                 Ok(acquired) => Part {
                     acquired,
                     batches: std::mem::take(&mut lease.batches),
@@ -181,12 +172,12 @@ impl Begun {
                     ..Part::default()
                 },
             };
-            (lease.led.id(), part)
+            (lease.leader.id(), part)
         });
         let acknowledged = self
             .applied
             .into_iter()
-            .map(|(id, it)| async move { (id, it.outcome(broker).await) });
+            .map(|(id, it)| async move { (id, it.outcome(shares).await) });
         let (delivered, acknowledged) = join(join_all(delivered), join_all(acknowledged)).await;
         let mut parts = BTreeMap::from_iter(delivered);
         for (id, error) in found.errors {
@@ -197,15 +188,15 @@ impl Begun {
         }
         Ok(Response {
             parts,
-            lock_duration: broker.share_config(&key.group).lock_duration,
+            lock_duration: shares.share_config(&key.group).lock_duration,
             unread: found.unread,
-            pause: broker.count_use(caller, LimitKey::ConsumerByteRate, found.bytes as f64),
+            pause: shares.count_use(caller, LimitKey::ConsumerByteRate, found.bytes as f64),
         })
     }
 }
 
 /// Ends the sessions of a connection that is closed, and releases their records.
-pub fn disconnect(broker: &ShareGroups, caller: &Caller) {
-    let ended = broker.shares.sessions.lock().disconnect(connection(caller));
-    ended.iter().for_each(|key| release_all(broker, key));
+pub fn disconnect(shares: &ShareGroups, caller: &Caller) {
+    let ended = shares.sessions.lock().disconnect(connection(caller));
+    ended.iter().for_each(|key| release_all(shares, key));
 }

@@ -1,5 +1,6 @@
 //! Batches the writes of one share group's partitions on one broker. One call to the coordinator is
-//! under way at a time. What changes meanwhile goes with the next call, and so does what has failed.
+//! under way at a time. What changes meanwhile goes with the next call, and so does a write that
+//! has failed.
 
 use std::collections::BTreeSet;
 

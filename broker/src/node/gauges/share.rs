@@ -28,7 +28,7 @@ const UNFINISHED: Family = Family::gauge(
 );
 
 pub fn gather(broker: &Broker, sheet: &mut Sheet) {
-    let (counts, mut loads) = (broker.shares.shares.counts(), broker.shares.shares.loads());
+    let (counts, mut loads) = (broker.shares.counts(), broker.shares.loads());
     let records = sheet.open(&RECORDS);
     for (event, count) in [
         ("accepted", counts.accepted),
@@ -44,7 +44,7 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
     }
     sheet
         .open(&SESSIONS)
-        .put(&[], broker.shares.shares.session_count());
+        .put(&[], broker.shares.session_count());
     loads.retain(|(group, _)| is_short(group));
     loads.truncate(GROUPS_MAX);
     let blocked = sheet.open(&BLOCKED);

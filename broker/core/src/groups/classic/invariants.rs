@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::{ClassicGroup, Phase};
 
 impl ClassicGroup {
-    /// A generation has a leader, a request waits only in the phase that answers it, and an instance
-    /// id has one member.
+    /// A generation has a leader, a request waits only in the phase that answers it, and an
+    /// instance id has one member.
     pub(in crate::groups) fn check_invariants(&self) {
         let (name, phase) = (&self.name, self.phase);
         match phase {
