@@ -2,7 +2,7 @@
 //! under way at a time. What changes meanwhile goes with the next call, and so does a write that
 //! has failed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use ottla_model::{Instant, TopicIdPartition};
 
@@ -17,6 +17,8 @@ const CALL_ITEMS_MAX: usize = 20_000;
 pub struct StateWriter {
     /// Partitions with changes that are in no call yet.
     changed: BTreeSet<TopicIdPartition>,
+    /// The first partition for which the last call had no room. The next call begins there.
+    resume_at: Option<TopicIdPartition>,
     phase: Phase,
 }
 
@@ -54,7 +56,7 @@ pub enum WriterEffect {
 /// The writes for one call.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct WriteBatch {
-    unasked: BTreeSet<TopicIdPartition>,
+    unasked: VecDeque<TopicIdPartition>,
     writes: Vec<StateCall>,
     items: usize,
 }
@@ -62,7 +64,7 @@ pub struct WriteBatch {
 impl WriteBatch {
     /// The partition to ask next, while the call has room.
     pub fn next_partition(&mut self) -> Option<TopicIdPartition> {
-        (self.items < CALL_ITEMS_MAX).then(|| self.unasked.pop_first())?
+        (self.items < CALL_ITEMS_MAX).then(|| self.unasked.pop_front())?
     }
 
     pub fn push(&mut self, call: StateCall) {
@@ -105,14 +107,17 @@ impl StateWriter {
             return None;
         }
         self.phase = Phase::Collecting;
+        let mut unasked = VecDeque::from_iter(std::mem::take(&mut self.changed));
+        unasked.rotate_left(unasked.partition_point(|id| Some(*id) < self.resume_at));
         Some(WriterEffect::Collect(WriteBatch {
-            unasked: std::mem::take(&mut self.changed),
+            unasked,
             ..WriteBatch::default()
         }))
     }
 
     fn on_collected(&mut self, now: Instant, batch: WriteBatch) -> Option<WriterEffect> {
         assert_eq!(self.phase, Phase::Collecting, "no batch was asked for");
+        self.resume_at = batch.unasked.front().copied();
         self.changed.extend(batch.unasked);
         if batch.writes.is_empty() {
             self.phase = Phase::Idle;
@@ -220,6 +225,16 @@ mod tests {
         assert_eq!(call(&mut writer, NOW, CALL_ITEMS_MAX / 2), [0, 1]);
         answer(&mut writer, 2);
         assert_eq!(call(&mut writer, NOW, CALL_ITEMS_MAX / 2), [2]);
+    }
+
+    #[test]
+    fn partitions_that_fill_every_call_do_not_starve_the_others() {
+        let mut writer = StateWriter::default();
+        for expected in [[0, 1], [2, 3], [4, 0], [1, 2]] {
+            (0..5).for_each(|index| drop(change(&mut writer, index)));
+            assert_eq!(call(&mut writer, NOW, CALL_ITEMS_MAX / 2), expected);
+            answer(&mut writer, 2);
+        }
     }
 
     #[test]
