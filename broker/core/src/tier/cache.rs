@@ -149,6 +149,7 @@ impl<V: Clone> ChunkCache<V> {
                 value: None,
             },
         );
+        self.check_invariants();
         Reserved::Yes
     }
 
@@ -157,6 +158,7 @@ impl<V: Clone> ChunkCache<V> {
             slot.value = Some((now, value));
             self.unread.insert((now, key));
         }
+        self.check_invariants();
     }
 
     /// A reader has passed the chunk.
@@ -173,6 +175,7 @@ impl<V: Clone> ChunkCache<V> {
         }
         self.read.remove(&before);
         self.read.insert((now, key));
+        self.check_invariants();
     }
 
     pub fn remove(&mut self, key: ChunkKey) {
@@ -186,6 +189,7 @@ impl<V: Clone> ChunkCache<V> {
                 self.read_bytes -= slot.bytes;
             }
         }
+        self.check_invariants();
     }
 
     pub fn remove_idle(&mut self, now: Instant) {
@@ -194,5 +198,30 @@ impl<V: Clone> ChunkCache<V> {
         for (_, key) in idle.copied().collect::<Vec<_>>() {
             self.remove(key);
         }
+    }
+
+    /// Each downloaded chunk is in exactly one queue for eviction, and the sizes add up.
+    pub fn check_invariants(&self) {
+        let (bytes, read_bytes) = (self.bytes, self.read_bytes);
+        assert!(
+            read_bytes <= bytes,
+            "{read_bytes} of {bytes} bytes are read"
+        );
+        let queued = self.read.len() + self.unread.len();
+        assert!(queued <= self.slots.len(), "{queued} chunks are queued");
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let (mut all, mut read, mut downloaded) = (0, 0, 0);
+        for (key, slot) in &self.slots {
+            all += slot.bytes;
+            if let Some((at, _)) = slot.value {
+                let is_read = self.read.contains(&(at, *key));
+                assert_ne!(is_read, self.unread.contains(&(at, *key)), "{key:?}");
+                read += if is_read { slot.bytes } else { 0 };
+                downloaded += 1;
+            }
+        }
+        assert_eq!((all, read, downloaded), (bytes, read_bytes, queued));
     }
 }

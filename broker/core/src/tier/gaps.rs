@@ -63,10 +63,16 @@ impl Gaps {
         if has_room {
             self.0.insert(key, (now, gap));
         }
+        self.check_invariants();
         has_room
     }
 
     pub fn remove_idle(&mut self, now: Instant) {
         self.0.retain(|_, (at, _)| now.since(*at) <= IDLE_TIMEOUT);
+        self.check_invariants();
+    }
+
+    pub fn check_invariants(&self) {
+        assert!(self.0.len() <= GAPS_MAX, "{} gaps are kept", self.0.len());
     }
 }

@@ -1,22 +1,49 @@
 //! The rules and formats of tiered storage (`docs/adr/0037-tiered-storage.md`): what objects hold,
 //! when they are uploaded, which of them retention keeps, and what stays in memory.
+//!
+//! Two state machines decide what a replica does with the object store. They share their inputs and
+//! effects. [`TierRound`] passes through `retention`, `upload` and `sweep`. [`TierRewrite`] runs a
+//! `pass` of compaction, which commits one `replacement` after the other.
 
 mod cache;
 mod compaction;
+mod context;
+mod cursor;
+mod effect;
 mod gaps;
+mod input;
 mod manifest;
+mod manifest_upload;
 mod object;
+mod pass;
 mod plan;
 mod points;
+mod replacement;
+mod retention;
+mod rewrite;
+mod round;
 mod segment;
+mod segment_uploads;
+mod sweep;
 #[cfg(test)]
 mod tests;
+mod upload;
+mod upload_timer;
 
 pub use cache::{ChunkCache, ChunkKey, Lookup, Need, Reserved, chunk_key};
 pub use compaction::{Dirty, LastPass, Rewriter, can_merge};
+pub use effect::{
+    Activity, CleanerSetup, CleanerState, SegmentMerge, SegmentSource, TierEffect, TierPermit,
+    partition_changed,
+};
 pub use gaps::{Gap, Gaps};
+pub use input::{LeaderLog, TierEvent, TierInput, TierView};
 pub use manifest::{Entry, Manifest};
 pub use object::{Corruption, Kind, decode, encode, is_garbage, parse_key, seal, unseal};
 pub use plan::{Backlog, Growth, Sharing, UploadPlan, upload_limit};
-pub use points::{Cut, choose_point, point_age, retained_points};
+pub use points::{Cut, PendingCut, choose_point, point_age, retained_points};
+pub use rewrite::TierRewrite;
+pub use round::TierRound;
 pub use segment::{CHUNK_BYTES, Chunk, ChunkEntry, Index, Segment, SegmentBuilder, chunk_bytes};
+pub use sweep::Garbage;
+pub use upload_timer::UploadTimer;

@@ -12,7 +12,7 @@ const GROWTH_WINDOW: Duration = Duration::from_secs(300);
 
 /// The offsets and sizes of the local segments with records that are not uploaded. The last is the
 /// active one.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Backlog(pub Vec<(Range<Offset>, u64)>);
 
 impl Backlog {
@@ -33,7 +33,7 @@ impl Backlog {
 }
 
 /// What a leader may upload now.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UploadPlan {
     pub backlog: Backlog,
     /// Records below are committed, belong to no open transaction, and need not wait.

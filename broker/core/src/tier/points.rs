@@ -1,6 +1,7 @@
 //! Where a restore point ends a log, which points stay, and which one a restore takes.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,6 +24,14 @@ pub struct Cut {
     pub aborted: Vec<Aborted>,
     /// They follow `end`, and abort the open transactions.
     pub markers: Bytes,
+}
+
+/// A cut that a restore point waits for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PendingCut {
+    pub cut: Arc<Cut>,
+    /// Whether the metadata has the point, so that its objects are safe from deletion.
+    pub is_begun: bool,
 }
 
 /// Also positive if the clock was set back, so that points go on being made.

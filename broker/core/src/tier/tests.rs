@@ -1,3 +1,7 @@
+mod rewrite_stories;
+mod round_stories;
+mod world;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
