@@ -4,6 +4,7 @@
 //!
 //! Does not depend on files, sockets, threads, topic names or other partitions.
 
+pub mod backup;
 pub mod drill;
 pub mod groups;
 pub mod leader_epochs;
