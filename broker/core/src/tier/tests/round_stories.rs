@@ -170,3 +170,12 @@ fn a_point_without_open_transactions_shares_the_committed_manifest() {
     let committed = world.tier().manifest.map(|manifest| (manifest, Offset(45)));
     assert_eq!(world.point.unwrap().upload, committed);
 }
+
+#[test]
+fn nothing_is_deleted_while_the_first_point_is_being_made() {
+    let mut world = uploaded(30);
+    world.begin_point();
+    world.log_end = Offset(40);
+    world.settle();
+    assert_eq!(world.garbage(), [world.point.unwrap().upload.unwrap().0.id]);
+}

@@ -190,8 +190,17 @@ impl World {
         }
     }
 
-    /// Cuts the log until a leader has uploaded its cut, and keeps that point.
     pub fn make_point(&mut self) {
+        self.begin_point();
+        let kept = |oldest| KeptPoints {
+            oldest,
+            newest: oldest,
+        };
+        self.backup.kept = self.backup.last_begun.map(kept);
+    }
+
+    /// Cuts the log until a leader has uploaded its cut.
+    pub fn begin_point(&mut self) {
         while self.point.is_none() {
             let id = PointId {
                 cluster: self.cluster,
@@ -208,8 +217,6 @@ impl World {
                 markers: empty_batches(self.log_end, self.log_end.next(), self.epoch).into(),
             }));
             self.settle();
-            let (oldest, newest) = (id, id);
-            self.backup.kept = self.point.map(|_| KeptPoints { oldest, newest });
         }
     }
 
