@@ -18,7 +18,7 @@ pub fn problems(broker: &Broker) -> Vec<String> {
         Ok(tiering) => tiering
             .problems()
             .into_iter()
-            .chain(backup::problem(&broker.backups, tiering))
+            .chain(backup::problem(&broker.backups))
             .collect(),
         Err(error) => Vec::from_iter(is_needed().then_some(error.message)),
     }

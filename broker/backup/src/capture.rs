@@ -1,24 +1,26 @@
 //! One broker's steps of a restore point. It takes them for what it leads, and says what that is.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ottla_broker_coordinators::{Coordinator, ImageTopics, Shard};
 use ottla_broker_core::Partition;
+use ottla_broker_core::backup::{CommitPause, PauseEffect, PauseInput};
 use ottla_broker_core::transactions::{Effects, Transactions};
 use ottla_metadata::{MetadataImage, TopicImage};
-use ottla_model::MetadataOffset;
 use ottla_model::backup::{CaptureStep, Captured};
 use ottla_model::error::ApiError;
-use tokio::time::{Instant, sleep, timeout};
+use ottla_model::{ErrorCode, MetadataOffset};
+use ottla_shell::Clock;
+use ottla_shell::tasks::Task;
+use tokio::sync::oneshot;
+use tokio::time::{sleep_until, timeout};
 
 use super::refusal;
 use crate::Backups;
 
-/// Commits go on after this time, whatever has become of the point.
-const PAUSE_MAX: Duration = Duration::from_secs(2);
-const MARKERS_TIMEOUT: Duration = Duration::from_secs(1);
-const MARKERS_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The topics whose logs are cut.
@@ -29,37 +31,41 @@ pub(super) fn backed_up(image: &MetadataImage) -> impl Iterator<Item = &TopicIma
         .filter(|it| it.config.backup_gap().is_none())
 }
 
-pub async fn take(
-    broker: &Backups,
+pub fn take(
+    backups: &Backups,
     step: CaptureStep,
     attempt: u64,
     metadata: MetadataOffset,
-) -> Result<Captured, ApiError> {
-    let tiering = broker.tiering()?;
-    if tiering.is_read_only {
-        return Err(refusal("tiered_storage.read_only is set"));
-    }
-    let known = timeout(METADATA_TIMEOUT, broker.image.wait_for(metadata)).await;
-    known.map_err(|_| refusal("its metadata is behind"))?;
-    match step {
-        CaptureStep::Check => Ok(Captured::default()),
-        CaptureStep::PauseCommits => pause_commits(broker, attempt).await,
-        CaptureStep::ReadOffsets => Ok(read_offsets(broker)),
-        CaptureStep::CutLogs => {
-            let image = broker.image.current();
-            let replicas = backed_up(&image)
-                .flat_map(TopicImage::iter)
-                .filter_map(|(id, _)| broker.manager.get(id));
-            Ok(tiering.cut_logs(
-                attempt,
-                &Vec::from_iter(replicas.filter(|it| it.is_writable())),
-            ))
+) -> BoxFuture<'_, Result<Captured, ApiError>> {
+    Box::pin(async move {
+        let tiering = backups.tiering()?;
+        if tiering.is_read_only {
+            return Err(refusal("tiered_storage.read_only is set"));
         }
-        CaptureStep::ResumeCommits => Ok(for_each(&broker.transactions.shards.serving(), &|it| {
-            it.resume_commits(attempt)
-        })),
-        CaptureStep::Upload => tiering.upload_cuts(attempt),
-    }
+        let known = timeout(METADATA_TIMEOUT, backups.image.wait_for(metadata)).await;
+        known.map_err(|_| refusal("its metadata is behind"))?;
+        match step {
+            CaptureStep::Check => Ok(Captured::default()),
+            CaptureStep::PauseCommits => pause_commits(backups, attempt).await,
+            CaptureStep::ReadOffsets => Ok(read_offsets(backups)),
+            CaptureStep::CutLogs => {
+                let image = backups.image.current();
+                let replicas = backed_up(&image)
+                    .flat_map(TopicImage::iter)
+                    .filter_map(|(id, _)| backups.manager.get(id));
+                Ok(tiering.cut_logs(
+                    attempt,
+                    &Vec::from_iter(replicas.filter(|it| it.is_writable())),
+                ))
+            }
+            CaptureStep::ResumeCommits => {
+                Ok(for_each(&backups.transactions.shards.serving(), &|it| {
+                    it.resume_commits(attempt)
+                }))
+            }
+            CaptureStep::Upload => tiering.upload_cuts(attempt),
+        }
+    })
 }
 
 /// Lists the coordinators for which `step` is true.
@@ -80,33 +86,76 @@ fn for_each(
     captured
 }
 
-async fn pause_commits(broker: &Backups, attempt: u64) -> Result<Captured, ApiError> {
-    let (shards, began) = (broker.transactions.shards.serving(), Instant::now());
-    let paused = for_each(&shards, &|it| {
-        it.pause_commits(attempt);
+async fn pause_commits(backups: &Backups, attempt: u64) -> Result<Captured, ApiError> {
+    let shards = backups.transactions.shards.serving();
+    let pause = CommitPause::new(backups.clock.now());
+    let paused = for_each(&shards, &|transactions| {
+        transactions.pause_commits(attempt);
         true
     });
-    let resumed = shards.clone();
-    tokio::spawn(async move {
-        sleep(PAUSE_MAX).await;
-        for_each(&resumed, &|it| it.resume_commits(attempt));
-    });
-    for shard in shards {
-        while shard.look(|it| it.transactions.are_commits_complete()) == Ok(false) {
-            if began.elapsed() > MARKERS_TIMEOUT {
-                return Err(refusal("a committed transaction waits for its markers"));
-            }
-            sleep(MARKERS_CHECK_INTERVAL).await;
-        }
-    }
+    // The pause outlives this call, also if the caller goes away.
+    let (reply, replied) = oneshot::channel();
+    Task::finite(
+        "commit-pause",
+        run_pause(pause, backups.clock, shards, attempt, reply),
+    )
+    .start();
+    let stopping = |_| ApiError::new(ErrorCode::NodeShuttingDown, "the broker is shutting down");
+    replied.await.map_err(stopping)??;
     Ok(paused)
 }
 
-fn read_offsets(broker: &Backups) -> Captured {
+async fn run_pause(
+    mut pause: CommitPause,
+    clock: Clock,
+    shards: Vec<Arc<Shard<Coordinator>>>,
+    attempt: u64,
+    reply: oneshot::Sender<Result<(), ApiError>>,
+) {
+    let (mut unchecked, mut reply) = (VecDeque::from(shards.clone()), Some(reply));
+    let (mut input, mut effects) = (PauseInput::Tick, Vec::new());
+    loop {
+        pause.step(clock.now(), input, &mut effects);
+        input = PauseInput::Tick;
+        for effect in effects.drain(..) {
+            match effect {
+                PauseEffect::CheckMarkers => {
+                    while unchecked
+                        .front()
+                        .is_some_and(|shard| has_all_markers(shard))
+                    {
+                        unchecked.pop_front();
+                    }
+                    let are_written = unchecked.is_empty();
+                    input = PauseInput::MarkersChecked { are_written };
+                }
+                PauseEffect::Reply(result) => drop(reply.take().map(|reply| reply.send(result))),
+                PauseEffect::ResumeCommits => {
+                    for_each(&shards, &|transactions| {
+                        transactions.resume_commits(attempt)
+                    });
+                }
+            }
+        }
+        match pause.next_deadline() {
+            Some(deadline) if input == PauseInput::Tick => sleep_until(clock.at(deadline)).await,
+            Some(_) => {}
+            None => return,
+        }
+    }
+}
+
+/// Also true for a coordinator that has moved, which fails the attempt later.
+fn has_all_markers(shard: &Shard<Coordinator>) -> bool {
+    shard.look(|coordinator| coordinator.transactions.are_commits_complete()) != Ok(false)
+}
+
+fn read_offsets(backups: &Backups) -> Captured {
     let mut captured = Captured::default();
-    for shard in broker.groups.shards.serving() {
+    for shard in backups.groups.shards.serving() {
         let epoch = shard.with_partition(Partition::leader_epoch);
-        if let Ok(groups) = shard.look(|it| it.backup(&ImageTopics::all(&broker.image.current()))) {
+        if let Ok(groups) = shard.look(|it| it.backup(&ImageTopics::all(&backups.image.current())))
+        {
             captured.led.push((shard.partition(), epoch));
             captured.groups.extend(groups);
         }

@@ -2,6 +2,7 @@
 //! restore points, and the broker that a client calls restores one.
 
 pub mod capture;
+mod maker;
 pub mod points;
 pub mod restore;
 mod schemas;
@@ -10,10 +11,11 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::Caller;
 use ottla_broker_cluster::decisions::decide;
-use ottla_broker_core::tier::point_age;
+use ottla_broker_core::backup::{PointAge, RestorePointMaker, point_age, refusal};
 use ottla_broker_replicas::manager::ReplicaManager;
 use ottla_broker_service::tiered::no_object_store;
 use ottla_broker_service::{
@@ -22,12 +24,13 @@ use ottla_broker_service::{
 use ottla_broker_tier::Tiering;
 use ottla_metadata::MetadataImage;
 use ottla_metadata::restore::{StoredTopic, stored_topics};
+use ottla_model::ClusterId;
 use ottla_model::admin::AdminRequest;
 use ottla_model::backup::{PointId, RESTORING, Restore};
 use ottla_model::error::ApiError;
 use ottla_model::units::show_duration;
-use ottla_model::{ClusterId, ErrorCode};
 use ottla_shell::tasks::Task;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,6 +44,12 @@ pub struct Backups {
     groups: Arc<GroupCoordinator>,
     transactions: Arc<TransactionCoordinator>,
     schemas: Arc<SchemaRegistry>,
+    /// Held while this broker makes a restore point, or deletes some.
+    making_point: tokio::sync::Mutex<()>,
+    /// Since when the cluster should have restore points.
+    needs_points_since: Mutex<Option<ottla_model::Instant>>,
+    /// Why this broker's last scheduled attempt failed.
+    point_error: Mutex<Option<String>>,
 }
 
 impl Backups {
@@ -52,18 +61,24 @@ impl Backups {
             groups: Arc::clone(&data.groups),
             transactions: Arc::clone(&data.transactions),
             schemas: Arc::clone(&data.schemas),
+            making_point: tokio::sync::Mutex::default(),
+            needs_points_since: Mutex::default(),
+            point_error: Mutex::default(),
         })
     }
 
     /// The task that makes restore points, if the broker has an object store that it may write to.
     pub fn task(self: &Arc<Self>) -> Option<Task> {
-        self.tiering
-            .as_ref()
+        let tiering = self
+            .tiering
+            .clone()
             .filter(|tiering| !tiering.is_read_only)?;
-        Some(Task::lasting(
-            "restore-points",
-            points::run(Arc::clone(self)),
-        ))
+        let backups = Arc::clone(self);
+        Some(Task::lasting("restore-points", async move {
+            let schedule = RestorePointMaker::for_schedule(backups.clock.now());
+            // The schedule has no reply.
+            let _ = maker::run(&backups, &tiering, schedule).await;
+        }))
     }
 
     fn tiering(&self) -> Result<&Arc<Tiering>, ApiError> {
@@ -79,32 +94,27 @@ impl Deref for Backups {
     }
 }
 
-/// An error that clients do not retry.
-fn refusal(message: impl Into<String>) -> ApiError {
-    ApiError::new(ErrorCode::PolicyViolation, message.into())
+fn tiering(backups: &Backups) -> Result<&Arc<Tiering>, ApiError> {
+    backups.tiering().map_err(|it| refusal(it.message))
 }
 
-fn tiering(broker: &Backups) -> Result<&Arc<Tiering>, ApiError> {
-    broker.tiering().map_err(|it| refusal(it.message))
-}
-
-async fn commit(
-    broker: &Backups,
-    caller: Option<&Caller>,
+fn commit<'a>(
+    backups: &'a Backups,
+    caller: Option<&'a Caller>,
     request: AdminRequest,
-) -> Result<(), ApiError> {
-    let (deadline, author) = (
-        Instant::now() + COMMIT_TIMEOUT,
-        caller.and_then(|it| it.principal.as_ref()),
-    );
-    let decided = decide(
-        &broker.controllers,
-        &broker.image,
-        deadline,
-        author,
-        request,
-    );
-    Box::pin(decided).await.map(drop).map_err(|it| it.error)
+) -> BoxFuture<'a, Result<(), ApiError>> {
+    Box::pin(async move {
+        let deadline = Instant::now() + COMMIT_TIMEOUT;
+        let author = caller.and_then(|caller| caller.principal.as_ref());
+        let decided = decide(
+            &backups.controllers,
+            &backups.image,
+            deadline,
+            author,
+            request,
+        );
+        decided.await.map(drop).map_err(|refused| refused.error)
+    })
 }
 
 pub struct Described {
@@ -116,36 +126,41 @@ pub struct Described {
     pub inherited_partitions: usize,
 }
 
-pub async fn describe(broker: &Backups, caller: &Caller) -> Result<Described, ApiError> {
-    broker.permit(caller, Operation::Describe, Resource::cluster())?;
-    let (tiering, image) = (tiering(broker)?, broker.image.current());
-    let points = tiering
-        .list_points(None)
-        .await
-        .map_err(|it| refusal(it.message))?;
-    let mut points = Vec::from_iter(points);
-    points.sort_by_key(|it| it.time);
-    let mut topics = stored_topics(&image);
-    topics.retain(|it| {
-        broker.permits(
-            caller,
-            Operation::Describe,
-            Resource::topic(it.topic.name.as_str()),
-        )
-    });
-    // Partitions inherit only at the restore, so no later state needs more than the oldest.
-    let mut needs_source = image.backup.restore.is_some();
-    if let Some(kept) = image.backup.kept.filter(|_| needs_source) {
-        let oldest = tiering.get_point(kept.oldest).await;
-        needs_source = !oldest.is_ok_and(|it| is_independent(&it.image));
-    }
-    Ok(Described {
-        cluster: tiering.bucket.cluster(),
-        points,
-        topics,
-        restore: image.backup.restore,
-        needs_source,
-        inherited_partitions: inherited_partitions(&image),
+pub fn describe<'a>(
+    backups: &'a Backups,
+    caller: &'a Caller,
+) -> BoxFuture<'a, Result<Described, ApiError>> {
+    Box::pin(async move {
+        backups.permit(caller, Operation::Describe, Resource::cluster())?;
+        let (tiering, image) = (tiering(backups)?, backups.image.current());
+        let points = tiering
+            .list_points(None)
+            .await
+            .map_err(|it| refusal(it.message))?;
+        let mut points = Vec::from_iter(points);
+        points.sort_by_key(|it| it.time);
+        let mut topics = stored_topics(&image);
+        topics.retain(|it| {
+            backups.permits(
+                caller,
+                Operation::Describe,
+                Resource::topic(it.topic.name.as_str()),
+            )
+        });
+        // Partitions inherit only at the restore, so no later state needs more than the oldest.
+        let mut needs_source = image.backup.restore.is_some();
+        if let Some(kept) = image.backup.kept.filter(|_| needs_source) {
+            let oldest = tiering.get_point(kept.oldest).await;
+            needs_source = !oldest.is_ok_and(|it| is_independent(&it.image));
+        }
+        Ok(Described {
+            cluster: tiering.bucket.cluster(),
+            points,
+            topics,
+            restore: image.backup.restore,
+            needs_source,
+            inherited_partitions: inherited_partitions(&image),
+        })
     })
 }
 
@@ -159,41 +174,41 @@ fn is_independent(image: &MetadataImage) -> bool {
     image.backup.restore.is_some_and(|it| it.is_complete) && inherited_partitions(image) == 0
 }
 
-/// The age of the newest restore point, or for how long there should have been one, and its limit.
-/// `None` if no points are due.
-pub fn age(broker: &Backups, tiering: &Tiering) -> Option<(Duration, Duration)> {
-    let (image, now) = (broker.image.current(), broker.clock.now());
-    let is_needed =
-        !image.tiers.is_empty() && !image.backup.is_restoring() && !tiering.is_read_only;
+/// `None` if the cluster needs no restore points.
+pub fn age(backups: &Backups) -> Option<PointAge> {
+    let (image, now) = (backups.image.current(), backups.clock.now());
+    let is_read_only = backups.tiering.as_ref()?.is_read_only;
+    let is_needed = !image.tiers.is_empty() && !image.backup.is_restoring() && !is_read_only;
     let limit = image.cluster_config().point_age_max.filter(|_| is_needed);
-    let since = &mut tiering.status.lock().needs_points_since;
+    let mut since = backups.needs_points_since.lock();
     *since = limit.and(since.or(Some(now)));
-    let age = image
-        .backup
-        .kept
-        .map(|it| point_age(it.newest, broker.clock.wall()));
-    Some((age.unwrap_or(now.since((*since)?)), limit?))
+    let newest = image.backup.kept.map(|kept| kept.newest);
+    let age = newest.map(|point| point_age(point, backups.clock.wall()));
+    Some(PointAge {
+        age: age.unwrap_or(now.since((*since)?)),
+        limit: limit?,
+    })
 }
 
-fn makes_points(broker: &Backups) -> bool {
-    broker
+fn makes_points(backups: &Backups) -> bool {
+    backups
         .image
         .current()
         .first_active_broker()
-        .is_some_and(|it| it.broker == broker.config.node_id)
+        .is_some_and(|it| it.broker == backups.config.node_id)
 }
 
 /// For people. One broker reports it.
-pub fn problem(broker: &Backups, tiering: &Tiering) -> Option<String> {
-    if !makes_points(broker) {
+pub fn problem(backups: &Backups) -> Option<String> {
+    if !makes_points(backups) {
         return None;
     }
-    if broker.image.current().backup.is_restoring() {
+    if backups.image.current().backup.is_restoring() {
         return Some(RESTORING.to_owned());
     }
-    let (age, limit) = age(broker, tiering).filter(|(age, limit)| age > limit)?;
+    let PointAge { age, limit } = age(backups).filter(|point| point.age > point.limit)?;
     let [age, limit] = [Duration::from_secs(age.as_secs() + 1), limit].map(show_duration);
-    let reason = tiering.status.lock().point_error.clone();
+    let reason = backups.point_error.lock().clone();
     let reason = reason
         .as_deref()
         .unwrap_or("the next one waits for its uploads");

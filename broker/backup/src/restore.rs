@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::Caller;
-use ottla_broker_core::tier::choose_point;
+use ottla_broker_core::backup::choose_point;
 use ottla_broker_service::audit::audit;
 use ottla_broker_service::offset_import;
 use ottla_metadata::restore::RestorePlan;
@@ -30,54 +31,56 @@ pub struct Request {
     pub validate_only: bool,
 }
 
-pub async fn restore(
-    broker: &Backups,
-    caller: &Caller,
+pub fn restore<'a>(
+    backups: &'a Backups,
+    caller: &'a Caller,
     deadline: Instant,
     request: Request,
-) -> Result<RestorePlan, ApiError> {
-    broker.permit(caller, Operation::Alter, Resource::cluster())?;
-    broker.permit(caller, Operation::AlterConfigs, Resource::cluster())?;
-    let mut plan = Box::pin(read(broker, &request))
-        .await
-        .map_err(|it| refusal(it.message))?;
-    let image = broker.image.current();
-    let topics = plan
-        .topic_requests(&image, request.replication_factor_max)
-        .map_err(refusal)?;
-    let dumps = schemas::load(tiering(broker)?, &plan).await?;
-    let versions: usize = dumps.iter().map(|it| it.versions.len()).sum();
-    plan.notes.extend(
-        (versions > 0)
-            .then(|| format!("the schema registry is restored, with {versions} versions")),
-    );
-    if image.backup.restore.is_none() {
-        schemas::restore(broker, &dumps, true).await?;
-    }
-    if request.validate_only || image.backup.restore.is_some_and(|it| it.is_complete) {
-        return Ok(plan);
-    }
-    let commit_all = async |requests: Vec<AdminRequest>| {
-        for request in requests {
-            commit(broker, Some(caller), request).await?;
+) -> BoxFuture<'a, Result<RestorePlan, ApiError>> {
+    Box::pin(async move {
+        backups.permit(caller, Operation::Alter, Resource::cluster())?;
+        backups.permit(caller, Operation::AlterConfigs, Resource::cluster())?;
+        let mut plan = read(backups, &request)
+            .await
+            .map_err(|it| refusal(it.message))?;
+        let image = backups.image.current();
+        let topics = plan
+            .topic_requests(&image, request.replication_factor_max)
+            .map_err(refusal)?;
+        let dumps = schemas::load(tiering(backups)?, &plan).await?;
+        let versions: usize = dumps.iter().map(|it| it.versions.len()).sum();
+        plan.notes.extend(
+            (versions > 0)
+                .then(|| format!("the schema registry is restored, with {versions} versions")),
+        );
+        if image.backup.restore.is_none() {
+            schemas::restore(backups, &dumps, true).await?;
         }
-        Ok::<_, ApiError>(())
-    };
-    commit_all(vec![plan.progress(false)]).await?;
-    // No topic exists without its ACLs, or with a shorter retention.
-    commit_all(plan.settings_and_access(&broker.image.current())).await?;
-    schemas::restore(broker, &dumps, false).await?;
-    let created = stream::iter(Vec::from_iter(topics.into_iter().map(&commit_all)));
-    created.buffered(CALLS_AT_ONCE).try_collect::<()>().await?;
-    commit_offsets(broker, &plan.groups, deadline).await?;
-    commit_all(vec![plan.progress(true)]).await?;
-    let change = format!("cluster restored from {}", plan.point);
-    audit!(caller, change, "changed");
-    Ok(plan)
+        if request.validate_only || image.backup.restore.is_some_and(|it| it.is_complete) {
+            return Ok(plan);
+        }
+        let commit_all = async |requests: Vec<AdminRequest>| {
+            for request in requests {
+                commit(backups, Some(caller), request).await?;
+            }
+            Ok::<_, ApiError>(())
+        };
+        commit_all(vec![plan.progress(false)]).await?;
+        // No topic exists without its ACLs, or with a shorter retention.
+        commit_all(plan.settings_and_access(&backups.image.current())).await?;
+        schemas::restore(backups, &dumps, false).await?;
+        let created = stream::iter(Vec::from_iter(topics.into_iter().map(&commit_all)));
+        created.buffered(CALLS_AT_ONCE).try_collect::<()>().await?;
+        commit_offsets(backups, &plan.groups, deadline).await?;
+        commit_all(vec![plan.progress(true)]).await?;
+        let change = format!("cluster restored from {}", plan.point);
+        audit!(caller, change, "changed");
+        Ok(plan)
+    })
 }
 
-async fn read(broker: &Backups, request: &Request) -> Result<RestorePlan, ApiError> {
-    let (tiering, image) = (tiering(broker)?, broker.image.current());
+async fn read(backups: &Backups, request: &Request) -> Result<RestorePlan, ApiError> {
+    let (tiering, image) = (tiering(backups)?, backups.image.current());
     let choose = |stored| {
         choose_point(
             &stored,
@@ -94,7 +97,13 @@ async fn read(broker: &Backups, request: &Request) -> Result<RestorePlan, ApiErr
     let point = tiering.get_point(id).await;
     let point =
         point.map_err(|it| refusal(format!("{}; --before takes an earlier point", it.message)))?;
-    let mut plan = RestorePlan::new(id, point.image, point.captured, &image, broker.clock.wall());
+    let mut plan = RestorePlan::new(
+        id,
+        point.image,
+        point.captured,
+        &image,
+        backups.clock.wall(),
+    );
     let partitions = Vec::from_iter(plan.topics.iter().flat_map(|it| it.partitions.clone()));
     let checks =
         stream::iter(partitions).map(|it| async move { (it.id, tiering.check_manifest(it).await) });
@@ -113,12 +122,12 @@ async fn read(broker: &Backups, request: &Request) -> Result<RestorePlan, ApiErr
 }
 
 async fn commit_offsets(
-    broker: &Backups,
+    backups: &Backups,
     groups: &[MirroredGroup],
     deadline: Instant,
 ) -> Result<(), ApiError> {
     loop {
-        let image = broker.image.current();
+        let image = backups.image.current();
         // A coordinator passes over the offsets of topics that it does not know.
         let is_known = groups
             .iter()
@@ -131,7 +140,7 @@ async fn commit_offsets(
             ));
         }
         let outcomes =
-            offset_import::commit(&broker.groups, OffsetSync::Restore, image.offset, groups)
+            offset_import::commit(&backups.groups, OffsetSync::Restore, image.offset, groups)
                 .await?;
         let mut failed = outcomes
             .into_iter()

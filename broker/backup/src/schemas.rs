@@ -20,7 +20,7 @@ fn failed(error: ottla_schema::Error) -> ApiError {
 
 /// Called after the logs are cut, so that the copy has the schemas of all their records.
 pub async fn save(
-    broker: &Backups,
+    backups: &Backups,
     tiering: &Arc<Tiering>,
     point: PointId,
     image: &MetadataImage,
@@ -29,7 +29,7 @@ pub async fn save(
         return Ok(());
     }
     let stored = tiering.find_schemas(point.cluster, point.offset).await?;
-    let (first, revision, mut next) = schemas::export(&broker.schemas, None)
+    let (first, revision, mut next) = schemas::export(&backups.schemas, None)
         .await
         .map_err(failed)?;
     if stored.is_some_and(|it| it.1 == revision) {
@@ -37,7 +37,7 @@ pub async fn save(
     }
     let mut dumps = vec![first];
     while next.is_some() {
-        let (dump, _, after) = schemas::export(&broker.schemas, next)
+        let (dump, _, after) = schemas::export(&backups.schemas, next)
             .await
             .map_err(failed)?;
         dumps.push(dump);
@@ -62,9 +62,9 @@ pub async fn load(tiering: &Arc<Tiering>, plan: &RestorePlan) -> Result<Vec<Dump
 }
 
 /// Fails if the cluster has other schemas under the same ids.
-pub async fn restore(broker: &Backups, dumps: &[Dump], dry_run: bool) -> Result<(), ApiError> {
+pub async fn restore(backups: &Backups, dumps: &[Dump], dry_run: bool) -> Result<(), ApiError> {
     if dry_run
-        && broker
+        && backups
             .image
             .current()
             .topic_by_name(SCHEMAS_TOPIC)
@@ -75,7 +75,7 @@ pub async fn restore(broker: &Backups, dumps: &[Dump], dry_run: bool) -> Result<
     let mut imported = Imported::default();
     for dump in dumps {
         imported.add(
-            schemas::import(&broker.schemas, dump.clone(), dry_run)
+            schemas::import(&backups.schemas, dump.clone(), dry_run)
                 .await
                 .map_err(failed)?,
         );

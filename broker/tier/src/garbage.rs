@@ -1,12 +1,11 @@
-//! Deletes objects that nothing refers to: expired segments, replaced manifests, and uploads that
-//! were never committed. With restore points it goes by the state at the oldest of them.
+//! Follows the oldest restore point, by whose state rounds delete garbage, and deletes the objects
+//! of topics that are dropped.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::TryStreamExt;
-use ottla_broker_core::tier::{Entry, is_garbage, parse_key};
+use ottla_broker_core::tier::{Activity, parse_key};
 use ottla_model::backup::PointId;
 use ottla_model::error::ApiError;
 use ottla_model::tier::{Tier, TierRequest};
@@ -14,22 +13,13 @@ use ottla_model::{MetadataOffset, NodeId, TopicId, TopicIdPartition};
 use tokio::time::{Instant, sleep};
 
 use super::Tiering;
-use super::status::Activity;
 
-/// Each has the ids of all objects of a partition in memory.
+/// Each sweep has the ids of all objects of a partition in memory.
 pub const SWEEPS_MAX: usize = 8;
 const PURGE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The oldest restore point, and the tiers when it began.
 pub type OldestPoint = (PointId, BTreeMap<TopicIdPartition, Arc<Tier>>);
-
-/// When a partition is swept next.
-#[derive(Default)]
-pub struct Sweeps {
-    done: Option<Tier>,
-    /// A state, and since when it is known. Readers of earlier ones have time to finish.
-    next: Option<(Tier, Instant)>,
-}
 
 impl Tiering {
     fn is_delay_over(&self, since: Instant) -> bool {
@@ -54,49 +44,10 @@ impl Tiering {
         }
     }
 
-    /// A state that is not newer than any restore point; `None` if none is known.
-    fn oldest_needed(&self, id: TopicIdPartition) -> Option<Tier> {
-        let image = self.image.current();
-        match (image.backup.kept, image.backup.last_begun) {
-            (None, None) => image.tiers.get(&id).map(|it| **it),
-            (None, Some(_)) => None,
-            (Some(_), _) => self.oldest_point.lock().as_ref()?.1.get(&id).map(|it| **it),
-        }
-    }
-
-    pub(super) async fn maybe_sweep(
-        &self,
-        id: TopicIdPartition,
-        sweeps: &mut Sweeps,
-    ) -> Result<(), ApiError> {
-        let Some(current) = self.oldest_needed(id).filter(|it| sweeps.done != Some(*it)) else {
-            return Ok(());
-        };
-        let (tier, since) = *sweeps.next.get_or_insert((current, Instant::now()));
-        let (true, Ok(_slot)) = (self.is_delay_over(since), self.sweeps.try_acquire()) else {
-            return Ok(());
-        };
-        sweeps.next = None;
-        let manifest = self.bucket.manifest(id, tier.manifest).await?;
-        let is_live = |it: &Entry| it.end > tier.start;
-        let mut live = BTreeSet::from_iter(tier.manifest.map(|it| it.id));
-        live.extend(
-            manifest
-                .pages
-                .iter()
-                .filter(|it| is_live(it))
-                .map(|it| it.id),
-        );
-        let mut segments = self.bucket.segments(id, &manifest, is_live);
-        while let Some(segment) = segments.try_next().await? {
-            live.insert(segment.id);
-        }
-        let is_garbage = |it| is_garbage(it, &tier, &live);
-        self.bucket
-            .delete_if(&self.bucket.folder(id), parse_key, is_garbage)
-            .await?;
-        sweeps.done = Some(tier);
-        Ok(())
+    pub(super) fn tier_at_oldest_point(&self, id: TopicIdPartition) -> Option<Tier> {
+        let oldest = self.oldest_point.lock();
+        let (_, tiers) = oldest.as_ref()?;
+        tiers.get(&id).map(|tier| **tier)
     }
 
     /// The first active broker deletes the objects of the topics that the metadata lists as

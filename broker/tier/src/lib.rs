@@ -8,7 +8,7 @@ mod pace;
 mod points;
 mod reads;
 mod rewrite;
-mod round;
+mod runner;
 mod schedule;
 mod schemas;
 mod search;
@@ -20,13 +20,20 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use futures::FutureExt;
+use futures::future::BoxFuture;
+use ottla_broker_base::config::BrokerConfig;
+use ottla_broker_cluster::controllers::Controllers;
+use ottla_broker_cluster::decisions::decide;
+use ottla_broker_cluster::image::ImageStore;
+use ottla_broker_core::backup::LogCuts;
+use ottla_broker_replicas::disk_reads::DiskReads;
 use ottla_model::admin::AdminRequest;
 use ottla_model::error::ApiError;
 use ottla_model::tier::{Tier, TierRequest};
 use ottla_model::{ErrorCode, TopicIdPartition};
 use ottla_shell::Clock;
 use ottla_shell::env::ObjectStore;
+use ottla_shell::tasks::Task;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -36,13 +43,10 @@ use tokio::time::Instant;
 pub use self::points::RestorePoint;
 pub use self::reads::RemoteRead;
 pub use self::search::Wanted;
-use ottla_broker_base::config::BrokerConfig;
-use ottla_broker_cluster::controllers::Controllers;
-use ottla_broker_cluster::decisions::decide;
-use ottla_broker_cluster::image::ImageStore;
-use ottla_broker_replicas::disk_reads::DiskReads;
 
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most rounds at once. Other rounds wait in order.
+const ROUNDS_MAX: usize = 32;
 
 /// The tiered storage of a broker that has an object store.
 pub struct Tiering {
@@ -56,16 +60,15 @@ pub struct Tiering {
     reads: reads::Reads,
     uploads: upload::Uploads,
     searches: Semaphore,
-    sweeps: Semaphore,
+    rounds: Arc<Semaphore>,
+    sweeps: Arc<Semaphore>,
     /// Whether most brokers are known to have the same store.
     is_shared: AtomicBool,
     /// Then nothing in the store is written or deleted.
     pub is_read_only: bool,
-    cuts: Mutex<cuts::Cuts>,
+    cuts: Mutex<LogCuts>,
     oldest_point: Mutex<Option<garbage::OldestPoint>>,
-    /// Held while this broker makes a restore point, or deletes some.
-    pub making_point: tokio::sync::Mutex<()>,
-    rewrites: Semaphore,
+    rewrites: Arc<Semaphore>,
     compaction_memory_bytes: usize,
 }
 
@@ -89,13 +92,13 @@ impl Tiering {
             reads: reads::Reads::default(),
             uploads: upload::Uploads::default(),
             searches: Semaphore::new(search::SEARCHES_MAX),
-            sweeps: Semaphore::new(garbage::SWEEPS_MAX),
+            rounds: Arc::new(Semaphore::new(ROUNDS_MAX)),
+            sweeps: Arc::new(Semaphore::new(garbage::SWEEPS_MAX)),
             is_shared: AtomicBool::new(false),
             is_read_only: config.is_store_read_only,
             cuts: Mutex::default(),
             oldest_point: Mutex::default(),
-            making_point: tokio::sync::Mutex::default(),
-            rewrites: Semaphore::new(rewrite::REWRITES_MAX),
+            rewrites: Arc::new(Semaphore::new(rewrite::REWRITES_MAX)),
             compaction_memory_bytes: config.compaction_memory_bytes,
         })
     }
@@ -110,7 +113,7 @@ impl Tiering {
         work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
     ) -> Result<T, ApiError> {
         let mut task = JoinSet::new();
-        task.spawn_on(work.boxed(), &self.runtime);
+        Task::request(work).start_in_on(&mut task, &self.runtime);
         let joined = task.join_next().await.and_then(Result::ok);
         joined.unwrap_or_else(|| Err(storage_error("the broker is shutting down")))
     }
@@ -126,22 +129,19 @@ impl Tiering {
 }
 
 /// Has the active controller commit a change, and waits until this broker has applied it.
-pub async fn commit(
-    controllers: &Controllers,
-    image: &ImageStore,
+pub fn commit<'a>(
+    controllers: &'a Controllers,
+    image: &'a ImageStore,
     timeout: Duration,
     request: TierRequest,
-) -> Result<(), ApiError> {
-    let (deadline, request) = (Instant::now() + timeout, AdminRequest::Tier(request));
-    let decided = decide(controllers, image, deadline, None, request).await;
-    decided.map(drop).map_err(|refused| refused.error)
+) -> BoxFuture<'a, Result<(), ApiError>> {
+    Box::pin(async move {
+        let (deadline, request) = (Instant::now() + timeout, AdminRequest::Tier(request));
+        let decided = decide(controllers, image, deadline, None, request).await;
+        decided.map(drop).map_err(|refused| refused.error)
+    })
 }
 
 fn storage_error(message: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::StorageError, message.into())
-}
-
-/// The partition has changed under some work, which begins again.
-fn outdated() -> ApiError {
-    ApiError::new(ErrorCode::FencedLeaderEpoch, "the partition has changed")
 }

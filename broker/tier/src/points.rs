@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ottla_broker_base::blocking::read_blocking;
 use ottla_broker_core::tier::{Corruption, seal, unseal};
 use ottla_metadata::{MetadataImage, snapshot_from_bytes, snapshot_to_bytes};
@@ -57,57 +58,76 @@ fn parse_key(key: &str) -> Option<PointId> {
 
 impl Tiering {
     /// Of one cluster, or of all.
-    pub async fn list_points(
+    pub fn list_points(
         self: &Arc<Self>,
         cluster: Option<ClusterId>,
-    ) -> Result<BTreeSet<PointId>, ApiError> {
-        let (this, folder) = (
-            Arc::clone(self),
-            cluster.map_or(FOLDER.to_owned(), |it| format!("{FOLDER}/{it}")),
-        );
-        self.run(async move { this.bucket.list(&folder, parse_key).await })
-            .await
+    ) -> BoxFuture<'_, Result<BTreeSet<PointId>, ApiError>> {
+        Box::pin(async move {
+            let (this, folder) = (
+                Arc::clone(self),
+                cluster.map_or(FOLDER.to_owned(), |it| format!("{FOLDER}/{it}")),
+            );
+            self.run(async move { this.bucket.list(&folder, parse_key).await })
+                .await
+        })
     }
 
-    pub async fn put_point(self: &Arc<Self>, point: RestorePoint) -> Result<(), ApiError> {
-        let (this, key) = (Arc::clone(self), key(point.id));
-        let bytes = read_blocking(|| point.encode()).await?;
-        if bytes.len() as u64 > POINT_BYTES_MAX {
-            return Err(storage_error("metadata and group offsets exceed 1 GiB"));
-        }
-        self.run(async move { this.bucket.put_at(&key, vec![bytes]).await })
-            .await
+    pub fn put_point(self: &Arc<Self>, point: RestorePoint) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async move {
+            let (this, key) = (Arc::clone(self), key(point.id));
+            let bytes = read_blocking(|| point.encode()).await?;
+            if bytes.len() as u64 > POINT_BYTES_MAX {
+                return Err(storage_error("metadata and group offsets exceed 1 GiB"));
+            }
+            self.run(async move { this.bucket.put_at(&key, vec![bytes]).await })
+                .await
+        })
     }
 
-    pub async fn get_point(self: &Arc<Self>, id: PointId) -> Result<RestorePoint, ApiError> {
-        let this = Arc::clone(self);
-        let verify = move |it: Bytes| Ok::<_, Corruption>(it.slice_ref(unseal(id, &it)?));
-        let get = async move { this.bucket.get(key(id), 0..POINT_BYTES_MAX, verify).await };
-        let content = self.run(get).await?;
-        let point = read_blocking(move || RestorePoint::decode(id, content)).await?;
-        point.map_err(|error| {
-            storage_error(format!("a newer version has written {}: {error}", key(id)))
+    pub fn get_point(
+        self: &Arc<Self>,
+        id: PointId,
+    ) -> BoxFuture<'_, Result<RestorePoint, ApiError>> {
+        Box::pin(async move {
+            let this = Arc::clone(self);
+            let verify = move |it: Bytes| Ok::<_, Corruption>(it.slice_ref(unseal(id, &it)?));
+            let get = async move { this.bucket.get(key(id), 0..POINT_BYTES_MAX, verify).await };
+            let content = self.run(get).await?;
+            let point = read_blocking(move || RestorePoint::decode(id, content)).await?;
+            point.map_err(|error| {
+                storage_error(format!("a newer version has written {}: {error}", key(id)))
+            })
         })
     }
 
     /// Deletes this cluster's points that began before a metadata offset.
-    pub async fn delete_points(self: &Arc<Self>, before: MetadataOffset) -> Result<(), ApiError> {
-        let (this, folder) = (
-            Arc::clone(self),
-            format!("{FOLDER}/{}", self.bucket.cluster()),
-        );
-        self.run(async move {
-            this.bucket
-                .delete_if(&folder, parse_key, |it| it.offset < before)
-                .await
+    pub fn delete_points(
+        self: &Arc<Self>,
+        before: MetadataOffset,
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async move {
+            let (this, folder) = (
+                Arc::clone(self),
+                format!("{FOLDER}/{}", self.bucket.cluster()),
+            );
+            self.run(async move {
+                this.bucket
+                    .delete_if(&folder, parse_key, |it| it.offset < before)
+                    .await
+            })
+            .await?;
+            self.delete_schemas(before).await
         })
-        .await?;
-        self.delete_schemas(before).await
     }
 
-    pub async fn check_manifest(self: &Arc<Self>, partition: TierChange) -> Result<(), ApiError> {
-        let (this, manifest) = (Arc::clone(self), partition.upload.map(|(it, _)| it));
-        self.run(async move { this.bucket.manifest(partition.id, manifest).await.map(drop) })
-            .await
+    pub fn check_manifest(
+        self: &Arc<Self>,
+        partition: TierChange,
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async move {
+            let (this, manifest) = (Arc::clone(self), partition.upload.map(|(it, _)| it));
+            self.run(async move { this.bucket.manifest(partition.id, manifest).await.map(drop) })
+                .await
+        })
     }
 }

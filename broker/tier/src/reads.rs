@@ -11,20 +11,20 @@ use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
 use ottla_broker_core::producers::Aborted;
 use ottla_broker_core::tier::{
-    CHUNK_BYTES, Chunk, ChunkCache, ChunkEntry, ChunkKey, Entry, Gap, Gaps, Lookup, Need, Reserved,
-    chunk_key,
+    Activity, CHUNK_BYTES, Chunk, ChunkCache, ChunkEntry, ChunkKey, Entry, Gap, Gaps, Lookup, Need,
+    Reserved, chunk_key,
 };
 use ottla_broker_replicas::replica::Replica;
 use ottla_model::error::ApiError;
 use ottla_model::tier::{ObjectId, Tier};
 use ottla_model::{Instant, Offset, TopicIdPartition};
+use ottla_shell::tasks::Task;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::timeout;
 
 use super::Tiering;
 use super::pace::Pace;
-use super::status::Activity;
 
 /// The most tasks that look for chunks. Further readers ask again with their next fetch.
 const LOOKUPS_MAX: usize = 64;
@@ -216,7 +216,7 @@ impl Reader {
         let failure = awaited.and_then(|it| state.failures.get(&(id, it)));
         let may_retry = failure.is_none_or(|(at, _)| tiering.clock.now() >= *at + RETRY_BACKOFF);
         if may_retry && state.lookups.len() < LOOKUPS_MAX && state.lookups.insert((id, awaited)) {
-            tiering.runtime.spawn(async move {
+            let look_up = async move {
                 let mut need = need;
                 if let Err(error) = self.look_up(&mut need).await {
                     self.fail(need, error);
@@ -227,7 +227,8 @@ impl Reader {
                     .lock()
                     .lookups
                     .remove(&(id, awaited));
-            });
+            };
+            Task::finite("tiered-read-lookup", look_up).start_on(&tiering.runtime);
         }
     }
 
@@ -297,7 +298,8 @@ impl Reader {
                 }
             }
         }
-        tokio::spawn(self.clone().download(key, segment, chunk.clone(), need));
+        let download = self.clone().download(key, segment, chunk.clone(), need);
+        Task::finite("tiered-read-download", download).start();
         true
     }
 

@@ -1,31 +1,30 @@
-//! Looks at the tiered replicas at intervals: deletes what is uploaded from the disks, measures the
-//! backlog, and starts their rounds. It never waits for the store.
+//! Checks the tiered replicas at intervals: deletes what is uploaded from the disks, measures the
+//! backlog, and starts the rounds and rewrites that are due. It never waits for the store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker_base::config::BrokerConfig;
-use ottla_broker_core::partition::Input;
-use ottla_broker_core::tier::{Backlog, Growth, UploadPlan, upload_limit};
+use ottla_broker_core::partition::{FetchBounds, Input};
+use ottla_broker_core::tier::{
+    Backlog, Growth, LeaderLog, TierEvent, TierInput, TierRewrite, TierRound, UploadPlan,
+    UploadTimer, upload_limit,
+};
 use ottla_broker_replicas::manager::ReplicaManager;
 use ottla_broker_replicas::replica::Replica;
 use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_model::config::Retention;
-use ottla_model::{DirectoryId, MetadataOffset, NodeId, Offset, TimestampMs, TopicIdPartition};
-use ottla_shell::env;
-use ottla_shell::tasks::Task;
+use ottla_model::{DirectoryId, MetadataOffset, Offset, TimestampMs, TopicIdPartition};
+use ottla_shell::tasks::{self, Task};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::Tiering;
-use super::rewrite::Checked;
-use super::round::{self, Led, Progress, Round};
+use super::runner::{LogSnapshot, TierRunner};
 
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
-/// The most rounds at once. Others wait in order.
-const ROUNDS_MAX: usize = 32;
 
 struct Schedule {
     tiering: Arc<Tiering>,
@@ -33,24 +32,30 @@ struct Schedule {
     disk_reserve_bytes: u64,
     /// At most as new as the copy of the metadata on disk.
     saved: Arc<MetadataImage>,
-    tracked: BTreeMap<TopicIdPartition, Tracked>,
+    replicas: BTreeMap<TopicIdPartition, TieredReplica>,
     growth: BTreeMap<DirectoryId, Growth>,
-    slots: Arc<Semaphore>,
-    rounds: JoinSet<()>,
+    runners: JoinSet<()>,
 }
 
-#[derive(Default)]
-struct Tracked {
-    /// Locked by a round.
-    progress: Arc<Mutex<Progress>>,
-    /// Locked by a rewrite.
-    checked: Arc<Mutex<Checked>>,
-    writing: Arc<Mutex<()>>,
+/// The state machines of one replica. A machine is locked while its runner is at work.
+struct TieredReplica {
+    round: Arc<Mutex<TierRound>>,
+    rewrite: Arc<Mutex<TierRewrite>>,
+    write_permit: Arc<Semaphore>,
+    timer: UploadTimer,
     remote_bytes: u64,
-    /// Since when the records below an offset could be uploaded.
-    waiting: Option<(Instant, Offset)>,
-    /// Since when they should be.
-    due: Option<(Instant, Offset)>,
+}
+
+impl Default for TieredReplica {
+    fn default() -> TieredReplica {
+        TieredReplica {
+            round: Arc::default(),
+            rewrite: Arc::default(),
+            write_permit: Arc::new(Semaphore::new(1)),
+            timer: UploadTimer::default(),
+            remote_bytes: 0,
+        }
+    }
 }
 
 /// One replica at one moment.
@@ -58,7 +63,7 @@ struct Seen {
     replica: Arc<Replica>,
     uploaded_to: Offset,
     backlog_bytes: u64,
-    led: Option<Led>,
+    leader: Option<(LeaderLog, FetchBounds)>,
 }
 
 impl Tiering {
@@ -73,46 +78,51 @@ impl Tiering {
             manager: Arc::clone(manager),
             disk_reserve_bytes: config.disk_reserve_bytes,
             saved: Arc::default(),
-            tracked: BTreeMap::new(),
+            replicas: BTreeMap::new(),
             growth: BTreeMap::new(),
-            slots: Arc::new(Semaphore::new(ROUNDS_MAX)),
-            rounds: JoinSet::new(),
+            runners: JoinSet::new(),
         };
         let interval = config.retention_check_interval.min(INTERVAL_MAX);
-        let task = Task::lasting("tiered-storage", schedule.run(config.node_id, interval));
-        task.start_in_on(tasks, &self.runtime);
+        Task::lasting("tiered-storage", schedule.run(interval)).start_in_on(tasks, &self.runtime);
+        if self.is_read_only {
+            return;
+        }
+        let (local, [purger, checker, follower]) = (config.node_id, [self; 3].map(Arc::clone));
+        let purge = async move { purger.purge_dropped(local).await };
+        let check = async move { checker.check_sharing(local).await };
+        let follow = async move { follower.follow_oldest_point().await };
+        for task in [
+            Task::lasting("tiering-purge", purge),
+            Task::lasting("tiering-store-check", check),
+            Task::lasting("tiering-oldest-point", follow),
+        ] {
+            task.start_in_on(tasks, &self.runtime);
+        }
     }
 }
 
 impl Schedule {
-    async fn run(mut self, local: NodeId, interval: Duration) {
-        if !self.tiering.is_read_only {
-            let tiering = Arc::clone(&self.tiering);
-            self.rounds.spawn(async move {
-                tokio::join!(
-                    tiering.purge_dropped(local),
-                    tiering.check_sharing(local),
-                    tiering.follow_oldest_point()
-                );
-            });
-        }
+    async fn run(mut self, interval: Duration) {
         loop {
             sleep(interval).await;
-            while self.rounds.try_join_next().is_some() {}
+            while self.runners.try_join_next().is_some() {}
             self.tiering.expire_reads();
             let seen = self.look_at_all().await;
             self.measure_disks(&seen);
-            let mut before = std::mem::take(&mut self.tracked);
+            let mut before = std::mem::take(&mut self.replicas);
             for seen in seen {
                 let id = seen.replica.id;
-                let mut tracked = before.remove(&id).unwrap_or_default();
-                self.maybe_start_round(&mut tracked, seen);
-                self.tracked.insert(id, tracked);
+                let mut tiered = before.remove(&id).unwrap_or_default();
+                self.check(&mut tiered, seen);
+                self.replicas.insert(id, tiered);
             }
-            let due = self.tracked.values().filter_map(|it| it.due).min();
+            let (replicas, now) = (self.replicas.values(), self.tiering.clock.now());
+            let due = replicas
+                .clone()
+                .filter_map(|tiered| tiered.timer.due_since());
             let mut status = self.tiering.status.lock();
-            status.lag = due.map_or(Duration::ZERO, |(since, _)| since.elapsed());
-            status.remote_bytes = self.tracked.values().map(|it| it.remote_bytes).sum();
+            status.lag = due.min().map_or(Duration::ZERO, |since| now.since(since));
+            status.remote_bytes = replicas.map(|tiered| tiered.remote_bytes).sum();
         }
     }
 
@@ -127,7 +137,7 @@ impl Schedule {
         if replicas.is_empty() {
             return Vec::new();
         }
-        let looked = env::spawn_blocking(move || {
+        let looked = tasks::blocking(move || {
             // After a restart, a replica must not take its local start for the partition's.
             let is_new = |id| generation(&image, id) != generation(&saved, id);
             if replicas.iter().any(|it| is_new(it.id)) && store.save().is_ok() {
@@ -163,89 +173,45 @@ impl Schedule {
         status.disk_time_left = left;
     }
 
-    fn maybe_start_rewrite(&mut self, tracked: &Tracked, replica: &Arc<Replica>, led: &Arc<Led>) {
-        let checked = Arc::clone(&tracked.checked).try_lock_owned().ok();
-        let Some(mut checked) = checked.filter(|it| it.is_due(led)) else {
-            return;
-        };
-        let (tiering, replica) = (Arc::clone(&self.tiering), Arc::clone(replica));
-        let (led, writing) = (Arc::clone(led), Arc::clone(&tracked.writing));
-        self.rounds.spawn(async move {
-            let round = Round {
-                tiering: &tiering,
-                replica: &replica,
-                led: &led,
-                writing: &writing,
-            };
-            // Never closed.
-            let _slot = tiering.rewrites.acquire().await;
-            *checked = Box::pin(round.rewrite()).await;
-        });
-    }
-
-    fn maybe_start_round(&mut self, tracked: &mut Tracked, seen: Seen) {
-        let Seen {
-            replica,
-            uploaded_to,
-            mut led,
-            ..
-        } = seen;
-        led.take_if(|_| self.tiering.is_read_only);
-        if let Some((led, pending)) = led.as_mut().zip(self.tiering.pending_cut(replica.id))
-            && pending.cut.leader_epoch == led.bounds.leader_epoch
-        {
-            led.plan.limit = led.plan.limit.min(pending.cut.stable);
-            led.cut = pending.is_begun.then_some(pending.cut);
-        }
-        let interval = self
-            .tiering
-            .image
-            .current()
-            .cluster_config()
-            .upload_interval;
-        let track = |known: Option<(Instant, Offset)>, end: Option<Offset>| {
-            let end = end.filter(|it| *it > uploaded_to)?;
-            known
-                .filter(|(_, it)| *it > uploaded_to)
-                .or(Some((Instant::now(), end)))
-        };
-        tracked.waiting = track(tracked.waiting, led.as_ref().map(|it| it.plan.limit));
-        let has_waited = tracked
-            .waiting
-            .is_some_and(|(since, _)| since.elapsed() >= interval);
-        if let Some(led) = led.as_mut().filter(|it| has_waited || it.cut.is_some()) {
-            led.plan.urgent = led.plan.limit;
-        }
-        tracked.due = track(
-            tracked.due,
-            led.as_ref().and_then(|it| it.plan.next_object(uploaded_to)),
+    /// Lets the replica's idle machines check for work, and starts a runner for each that has some.
+    fn check(&mut self, tiered: &mut TieredReplica, seen: Seen) {
+        let (tiering, replica) = (&self.tiering, &seen.replica);
+        let (now, view) = (tiering.clock.now(), tiering.view(replica));
+        let mut leader = seen.leader.filter(|_| !tiering.is_read_only);
+        let (log, cut) = (
+            leader.as_mut().map(|(log, _)| log),
+            tiering.pending_cut(replica.id),
         );
+        tiered
+            .timer
+            .plan(now, log, seen.uploaded_to, cut, view.upload_interval);
+        let snapshot = leader.map(|(log, bounds)| LogSnapshot {
+            log: Arc::new(log),
+            bounds,
+        });
+        let event = TierEvent::Check(snapshot.as_ref().map(|snapshot| Arc::clone(&snapshot.log)));
+        let input = TierInput { view, event };
+        let new_runner =
+            || TierRunner::new(tiering, replica, snapshot.clone(), &tiered.write_permit);
 
-        let led = led.map(Arc::new);
-        if let Some(led) = &led {
-            self.maybe_start_rewrite(tracked, &replica, led);
+        if let Ok(mut rewrite) = Arc::clone(&tiered.rewrite).try_lock_owned() {
+            let mut effects = Vec::new();
+            rewrite.step(now, input.clone(), &mut effects);
+            if !effects.is_empty() {
+                let runner = new_runner();
+                let run = async move { runner.run(&mut *rewrite, effects).await };
+                Task::finite("tiering-rewrite", run).start_in(&mut self.runners);
+            }
         }
-        let Ok(mut progress) = Arc::clone(&tracked.progress).try_lock_owned() else {
-            return;
-        };
-        let (epoch, wanted) = replica.with_core(|it| (it.leader_epoch(), it.wanted_producers()));
-        let is_ready = progress.is_ready(epoch);
-        tracked.remote_bytes = progress.remote_bytes();
-        if is_ready && (led.is_some() || wanted.is_some()) {
-            let (tiering, slots) = (Arc::clone(&self.tiering), Arc::clone(&self.slots));
-            let writing = Arc::clone(&tracked.writing);
-            self.rounds.spawn(async move {
-                // Never closed.
-                let _slot = slots.acquire().await;
-                Box::pin(round::run(
-                    &tiering,
-                    &replica,
-                    led.as_deref(),
-                    &writing,
-                    &mut progress,
-                ))
-                .await;
-            });
+        if let Ok(mut round) = Arc::clone(&tiered.round).try_lock_owned() {
+            let mut effects = Vec::new();
+            round.step(now, input, &mut effects);
+            tiered.remote_bytes = round.remote_bytes();
+            if !effects.is_empty() {
+                let runner = new_runner();
+                let run = async move { runner.run(&mut *round, effects).await };
+                Task::finite("tiering-round", run).start_in(&mut self.runners);
+            }
         }
     }
 }
@@ -291,7 +257,7 @@ fn look_at(
         true => 0,
         false => backlog.estimated_bytes(uploaded_to..Offset(i64::MAX)),
     };
-    let led = bounds.and_then(|bounds| {
+    let leader = bounds.and_then(|bounds| {
         let limit = upload_limit(config, bounds.stable?, is_full, expired);
         let plan = UploadPlan {
             backlog,
@@ -299,20 +265,24 @@ fn look_at(
             urgent: expired(local, limit).max(bounds.local_start),
             object_bytes: image.cluster_config().object_bytes,
         };
-        Some(Led {
+        let log = LeaderLog {
+            id: replica.id,
             topic: topic.name.clone(),
-            bounds,
+            leader_epoch: bounds.leader_epoch,
+            local_start: bounds.local_start,
+            high_watermark: bounds.limit,
             tier,
             plan,
             config: Arc::clone(config),
             cut: None,
             expired_locally: start_by(config.retention(), None, bounds.limit),
-        })
+        };
+        Some((log, bounds))
     });
     Some(Seen {
         replica,
         uploaded_to,
         backlog_bytes,
-        led,
+        leader,
     })
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ottla_broker_base::blocking::read_blocking;
 use ottla_broker_core::tier::{Corruption, seal, unseal};
 use ottla_model::backup::PointId;
@@ -36,47 +37,58 @@ fn parse_key(key: &str) -> Option<SchemaCopy> {
 
 impl Tiering {
     /// The copy that a point at this metadata offset has.
-    pub async fn find_schemas(
+    pub fn find_schemas(
         self: &Arc<Self>,
         cluster: ClusterId,
         at: MetadataOffset,
-    ) -> Result<Option<SchemaCopy>, ApiError> {
-        let (this, folder) = (Arc::clone(self), format!("{FOLDER}/{cluster}"));
-        let all: BTreeSet<SchemaCopy> = self
-            .run(async move { this.bucket.list(&folder, parse_key).await })
-            .await?;
-        Ok(all
-            .into_iter()
-            .filter(|it| it.0.offset <= at)
-            .max_by_key(|it| it.0.offset))
+    ) -> BoxFuture<'_, Result<Option<SchemaCopy>, ApiError>> {
+        Box::pin(async move {
+            let (this, folder) = (Arc::clone(self), format!("{FOLDER}/{cluster}"));
+            let all: BTreeSet<SchemaCopy> = self
+                .run(async move { this.bucket.list(&folder, parse_key).await })
+                .await?;
+            Ok(all
+                .into_iter()
+                .filter(|it| it.0.offset <= at)
+                .max_by_key(|it| it.0.offset))
+        })
     }
 
-    pub async fn put_schemas(
+    pub fn put_schemas(
         self: &Arc<Self>,
         copy: SchemaCopy,
         dumps: Vec<Dump>,
-    ) -> Result<(), ApiError> {
-        let this = Arc::clone(self);
-        let bytes =
-            read_blocking(move || serde_json::to_vec(&dumps).map(|it| seal(key(copy), it))).await?;
-        let bytes = bytes.ok().filter(|it| it.len() as u64 <= BYTES_MAX);
-        let bytes = bytes.ok_or_else(|| storage_error("the schemas exceed 2 GiB"))?;
-        self.run(async move { this.bucket.put_at(&key(copy), vec![bytes]).await })
-            .await
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async move {
+            let this = Arc::clone(self);
+            let bytes =
+                read_blocking(move || serde_json::to_vec(&dumps).map(|it| seal(key(copy), it)))
+                    .await?;
+            let bytes = bytes.ok().filter(|it| it.len() as u64 <= BYTES_MAX);
+            let bytes = bytes.ok_or_else(|| storage_error("the schemas exceed 2 GiB"))?;
+            self.run(async move { this.bucket.put_at(&key(copy), vec![bytes]).await })
+                .await
+        })
     }
 
-    pub async fn get_schemas(self: &Arc<Self>, copy: SchemaCopy) -> Result<Vec<Dump>, ApiError> {
-        let this = Arc::clone(self);
-        let verify = move |it: Bytes| Ok::<_, Corruption>(it.slice_ref(unseal(key(copy), &it)?));
-        let content = self
-            .run(async move { this.bucket.get(key(copy), 0..BYTES_MAX, verify).await })
-            .await?;
-        let dumps = read_blocking(move || serde_json::from_slice(&content)).await?;
-        dumps.map_err(|error| {
-            storage_error(format!(
-                "a newer version has written {}: {error}",
-                key(copy)
-            ))
+    pub fn get_schemas(
+        self: &Arc<Self>,
+        copy: SchemaCopy,
+    ) -> BoxFuture<'_, Result<Vec<Dump>, ApiError>> {
+        Box::pin(async move {
+            let this = Arc::clone(self);
+            let verify =
+                move |it: Bytes| Ok::<_, Corruption>(it.slice_ref(unseal(key(copy), &it)?));
+            let content = self
+                .run(async move { this.bucket.get(key(copy), 0..BYTES_MAX, verify).await })
+                .await?;
+            let dumps = read_blocking(move || serde_json::from_slice(&content)).await?;
+            dumps.map_err(|error| {
+                storage_error(format!(
+                    "a newer version has written {}: {error}",
+                    key(copy)
+                ))
+            })
         })
     }
 

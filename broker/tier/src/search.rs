@@ -5,15 +5,15 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures::TryStreamExt;
+use futures::future::BoxFuture;
 use ottla_broker_base::blocking::read_blocking;
-use ottla_broker_core::tier::{Entry, Lookup, chunk_key};
+use ottla_broker_core::tier::{Activity, Entry, Lookup, chunk_key};
 use ottla_model::error::ApiError;
 use ottla_model::tier::Tier;
 use ottla_model::{ErrorCode, Offset, TimestampMs, TopicIdPartition};
 use tokio::time::{Instant, timeout_at};
 
 use super::Tiering;
-use super::status::Activity;
 
 /// Each has a chunk in memory.
 pub const SEARCHES_MAX: usize = 8;
@@ -30,23 +30,25 @@ pub struct Wanted {
 }
 
 impl Tiering {
-    pub async fn find(
+    pub fn find(
         self: &Arc<Self>,
         id: TopicIdPartition,
         tier: Tier,
         wanted: Wanted,
         deadline: Instant,
-    ) -> Found {
-        let this = Arc::clone(self);
-        let search = self.run(async move { this.search(id, tier, wanted).await });
-        let Ok(found) = timeout_at(deadline, search).await else {
-            let message = "timed out waiting for the object store";
-            return Err(ApiError::new(ErrorCode::RequestTimedOut, message));
-        };
-        if let Some(error) = found.as_ref().err().filter(|_| self.is_current(id, &tier)) {
-            self.report(Activity::Read, Some(id), error);
-        }
-        found
+    ) -> BoxFuture<'_, Found> {
+        Box::pin(async move {
+            let this = Arc::clone(self);
+            let search = self.run(async move { this.search(id, tier, wanted).await });
+            let Ok(found) = timeout_at(deadline, search).await else {
+                let message = "timed out waiting for the object store";
+                return Err(ApiError::new(ErrorCode::RequestTimedOut, message));
+            };
+            if let Some(error) = found.as_ref().err().filter(|_| self.is_current(id, &tier)) {
+                self.report(Activity::Read, Some(id), error);
+            }
+            found
+        })
     }
 
     async fn search(&self, id: TopicIdPartition, tier: Tier, wanted: Wanted) -> Found {

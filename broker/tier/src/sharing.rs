@@ -5,12 +5,11 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use ottla_broker_core::tier::Sharing;
+use ottla_broker_core::tier::{Activity, Sharing};
 use ottla_model::NodeId;
 use ottla_model::error::ApiError;
 use tokio::time::{Instant, sleep};
 
-use super::status::Activity;
 use super::{Tiering, storage_error};
 
 const INTERVAL: Duration = Duration::from_secs(10);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_broker_core::tier::Activity;
 use ottla_model::error::ApiError;
 use ottla_model::units::{show_bytes_about, show_duration};
 use ottla_model::{Instant, TopicIdPartition};
@@ -18,17 +19,6 @@ const ERRORS_MAX: usize = 8;
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Activity {
-    Upload,
-    Read,
-    LoadProducers,
-    Retention,
-    Cleanup,
-    Check,
-    Rewrite,
-}
-
 #[derive(Debug, Default)]
 pub struct Status {
     /// Of all replicas here.
@@ -39,10 +29,6 @@ pub struct Status {
     pub lag: Duration,
     /// Until the first log directory is full, if the backlog keeps growing.
     pub(super) disk_time_left: Option<Duration>,
-    /// Since when the cluster should have restore points.
-    pub needs_points_since: Option<Instant>,
-    /// Why this broker's last attempt of a restore point failed.
-    pub point_error: Option<String>,
     /// When each was logged, with its text until it is resolved.
     errors: BTreeMap<(Option<TopicIdPartition>, Activity), (Instant, Option<String>)>,
 }

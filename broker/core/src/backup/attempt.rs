@@ -12,8 +12,8 @@ use ottla_model::error::ApiError;
 use ottla_model::{Instant, LeaderEpoch, NodeId, TimestampMs, TopicIdPartition};
 
 use super::broker_calls::BrokerCalls;
+use super::points::retained_points;
 use super::{PointEffect, PointInput, PointMetadata, PointPartition, refusal};
-use crate::tier::retained_points;
 
 #[derive(Debug)]
 pub(super) struct PointAttempt {

@@ -12,9 +12,9 @@ pub enum PointEffect {
     AcquireLock,
     /// Also cancels all effects that are under way: their answers must not arrive. No answer.
     ReleaseLock,
-    /// `Metadata`. The attempt calls the brokers at the addresses in this image.
+    /// Reads the current metadata: `Metadata`.
     ReadCluster,
-    /// `Metadata`. This image becomes the point's snapshot.
+    /// Reads the current metadata, and keeps the image as the point's snapshot: `Metadata`.
     SnapshotMetadata,
     /// Lists the points of this cluster: `PointsListed`.
     ListPoints,

@@ -12,8 +12,8 @@ use ottla_model::error::ApiError;
 use ottla_model::{Backoff, Instant};
 
 use super::attempt::PointAttempt;
+use super::points::point_age;
 use super::{BackupStatus, PointAge, PointEffect, PointInput, refusal};
-use crate::tier::point_age;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);

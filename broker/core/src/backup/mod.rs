@@ -11,6 +11,7 @@ mod cuts;
 mod effect;
 mod input;
 mod maker;
+mod points;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +23,7 @@ pub use cuts::LogCuts;
 pub use effect::PointEffect;
 pub use input::{BackupStatus, PointAge, PointInput, PointMetadata, PointPartition};
 pub use maker::RestorePointMaker;
+pub use points::{choose_point, point_age};
 
 /// An error that clients do not retry.
 pub fn refusal(message: impl Into<String>) -> ApiError {

@@ -9,6 +9,7 @@ mod cache;
 mod compaction;
 mod context;
 mod cursor;
+mod cut;
 mod effect;
 mod gaps;
 mod input;
@@ -17,7 +18,6 @@ mod manifest_upload;
 mod object;
 mod pass;
 mod plan;
-mod points;
 mod replacement;
 mod retention;
 mod rewrite;
@@ -32,6 +32,7 @@ mod upload_timer;
 
 pub use cache::{ChunkCache, ChunkKey, Lookup, Need, Reserved, chunk_key};
 pub use compaction::{Dirty, LastPass, Rewriter, can_merge};
+pub use cut::{Cut, PendingCut};
 pub use effect::{
     Activity, CleanerSetup, CleanerState, SegmentMerge, SegmentSource, TierEffect, TierPermit,
     partition_changed,
@@ -39,9 +40,8 @@ pub use effect::{
 pub use gaps::{Gap, Gaps};
 pub use input::{LeaderLog, TierEvent, TierInput, TierView};
 pub use manifest::{Entry, Manifest};
-pub use object::{Corruption, Kind, decode, encode, is_garbage, parse_key, seal, unseal};
+pub use object::{Corruption, Kind, decode, encode, parse_key, seal, unseal};
 pub use plan::{Backlog, Growth, Sharing, UploadPlan, upload_limit};
-pub use points::{Cut, PendingCut, choose_point, point_age, retained_points};
 pub use rewrite::TierRewrite;
 pub use round::TierRound;
 pub use segment::{CHUNK_BYTES, Chunk, ChunkEntry, Index, Segment, SegmentBuilder, chunk_bytes};

@@ -4,12 +4,11 @@
 //! and the magic `OTT1`. Numbers have four bytes, big endian. So an object can be read from its end
 //! without a manifest, and one under a wrong name is corrupt.
 
-use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use bytes::Bytes;
 use ottla_model::checksum::crc32c_of;
-use ottla_model::tier::{ObjectId, Tier};
+use ottla_model::tier::ObjectId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -45,12 +44,6 @@ pub fn parse_key(key: &str) -> Option<ObjectId> {
     )?;
     let kinds = [Kind::Segment, Kind::Manifest, Kind::Page];
     kinds.iter().any(|it| it.name(id) == name).then_some(id)
-}
-
-/// An object can be committed only on top of the version in its name. So an older one that a tier
-/// does not list is in no later state either, whoever leads and whatever the clocks say.
-pub fn is_garbage(id: ObjectId, tier: &Tier, listed: &BTreeSet<ObjectId>) -> bool {
-    id.version < tier.version && !listed.contains(&id)
 }
 
 /// The bytes are not those that were uploaded.

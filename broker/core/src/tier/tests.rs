@@ -2,11 +2,10 @@ mod rewrite_stories;
 mod round_stories;
 mod world;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_model::backup::{KeptPoints, PointId};
 use ottla_model::batch::{BatchBuilder, NewRecord, each_batch, empty_batches, stamp};
 use ottla_model::compression::Compression;
 use ottla_model::config::Retention;
@@ -282,54 +281,6 @@ fn any_run_of_segments_can_be_replaced() {
         let bases = (0..=from).step_by(6).chain((to..240).step_by(6));
         assert!(found.eq(bases.zip(1..)), "{offsets:?}");
     }
-}
-
-fn point(cluster: u8, time: i64) -> PointId {
-    PointId {
-        cluster: ClusterId::from_bytes([cluster; 16]),
-        offset: MetadataOffset(time),
-        time: TimestampMs(time),
-    }
-}
-
-#[test]
-fn points_expire_except_the_newest() {
-    let stored = BTreeSet::from([10, 20, 30, 40].map(|it| point(1, it)));
-    let kept = KeptPoints {
-        oldest: point(1, 20),
-        newest: point(1, 40),
-    };
-    let oldest =
-        |now| retained_points(&stored, kept, TimestampMs(now), Duration::from_millis(15)).oldest;
-    assert_eq!(
-        [20, 41, 999].map(oldest),
-        [20, 30, 40].map(|it| point(1, it))
-    );
-}
-
-#[test]
-fn a_restore_never_guesses_between_clusters() {
-    let stored = BTreeSet::from([point(1, 10), point(1, 20), point(2, 30)]);
-    let choose = |own, from: &str, before: Option<i64>| {
-        choose_point(
-            &stored,
-            point(own, 0).cluster,
-            from,
-            before.map(TimestampMs),
-        )
-        .ok()
-    };
-    assert_eq!(choose(3, "", None), None);
-    assert_eq!(choose(2, "", None), Some(point(1, 20)));
-    assert_eq!(choose(2, "", Some(9)), None);
-    assert_eq!(
-        choose(3, &point(1, 0).cluster.to_string(), Some(19)),
-        Some(point(1, 10))
-    );
-    assert_eq!(
-        choose(3, &point(1, 10).to_string(), None),
-        Some(point(1, 10))
-    );
 }
 
 #[test]

@@ -67,7 +67,7 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
         return;
     };
     let (bucket, cached) = (&tiering.bucket, tiering.cached_bytes());
-    let (age, age_max) = backup::age(&broker.backups, tiering).unwrap_or_default();
+    let point = backup::age(&broker.backups).unwrap_or_default();
     let status = tiering.status.lock();
     for (family, value) in [
         (&CACHED, cached as u64),
@@ -76,8 +76,8 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
         (&DOWNLOADED, bucket.downloaded_bytes.load(Relaxed)),
         (&ERRORS, bucket.errors.load(Relaxed)),
         (&REMOTE, status.remote_bytes),
-        (&POINT_AGE, age.as_secs()),
-        (&POINT_AGE_MAX, age_max.as_secs()),
+        (&POINT_AGE, point.age.as_secs()),
+        (&POINT_AGE_MAX, point.limit.as_secs()),
         (&BACKLOG, status.backlog_bytes),
         (&LAG, status.lag.as_secs()),
         (&UPLOADED, bucket.uploaded_bytes.load(Relaxed)),

@@ -370,36 +370,4 @@ impl World {
         }
         Some(TierEvent::Done)
     }
-
-    /// One step of the story: a request to the disk, the store or the controller.
-    fn request<T>(
-        &mut self,
-        effect: &TierEffect,
-        answer: impl FnOnce(&mut World) -> Result<T, ApiError>,
-    ) -> Result<T, ApiError> {
-        let fault = self.fault.take_if(|(step, _)| *step == self.steps);
-        let fault = fault.map(|(_, fault)| fault);
-        self.steps += 1;
-        self.now = self.now + Duration::from_millis(250);
-        if fault == Some(Fault::UnnoticedLeaderChange) {
-            self.brokers[self.epoch.0 as usize % 2].stale = Some((self.epoch, self.tier));
-        }
-        if matches!(
-            fault,
-            Some(Fault::LeaderChange | Fault::UnnoticedLeaderChange)
-        ) {
-            self.epoch = self.epoch.next();
-            self.check(self.epoch.0 as usize % 2);
-        }
-        let error = || ApiError::new(ErrorCode::StorageError, "away");
-        if fault == Some(Fault::Refusal) || (self.fails)(effect) {
-            return Err(error());
-        }
-        let answer = answer(self);
-        self.check_safety();
-        match fault {
-            Some(Fault::LostAnswer) => Err(error()),
-            _ => answer,
-        }
-    }
 }

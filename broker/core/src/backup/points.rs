@@ -1,38 +1,13 @@
-//! Where a restore point ends a log, which points stay, and which one a restore takes.
+//! Which restore points stay, and which point a restore takes.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use ottla_model::backup::{KeptPoints, PointId};
-use ottla_model::{ClusterId, LeaderEpoch, Offset, TimestampMs};
-
-use crate::producers::Aborted;
+use ottla_model::{ClusterId, TimestampMs};
 
 /// The most restore points that a cluster keeps.
 const POINTS_MAX: usize = 2_000;
-
-/// The end of a log at a moment when no transaction was committed in part.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Cut {
-    pub leader_epoch: LeaderEpoch,
-    /// Below it the point shares the partition's objects. The rest is its own *tail*.
-    pub stable: Offset,
-    pub end: Offset,
-    /// Those of the tail, including all that were open.
-    pub aborted: Vec<Aborted>,
-    /// They follow `end`, and abort the open transactions.
-    pub markers: Bytes,
-}
-
-/// A cut that a restore point waits for.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PendingCut {
-    pub cut: Arc<Cut>,
-    /// Whether the metadata has the point, so that its objects are safe from deletion.
-    pub is_begun: bool,
-}
 
 /// Also positive if the clock was set back, so that points go on being made.
 pub fn point_age(point: PointId, now: TimestampMs) -> Duration {
@@ -83,4 +58,60 @@ pub fn choose_point(
         }
     };
     Err(format!("the object store has no restore point {missing}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_model::MetadataOffset;
+
+    use super::*;
+
+    fn point(cluster: u8, time: i64) -> PointId {
+        PointId {
+            cluster: ClusterId::from_bytes([cluster; 16]),
+            offset: MetadataOffset(time),
+            time: TimestampMs(time),
+        }
+    }
+
+    #[test]
+    fn points_expire_except_the_newest() {
+        let stored = BTreeSet::from([10, 20, 30, 40].map(|it| point(1, it)));
+        let kept = KeptPoints {
+            oldest: point(1, 20),
+            newest: point(1, 40),
+        };
+        let oldest = |now| {
+            retained_points(&stored, kept, TimestampMs(now), Duration::from_millis(15)).oldest
+        };
+        assert_eq!(
+            [20, 41, 999].map(oldest),
+            [20, 30, 40].map(|it| point(1, it))
+        );
+    }
+
+    #[test]
+    fn a_restore_never_guesses_between_clusters() {
+        let stored = BTreeSet::from([point(1, 10), point(1, 20), point(2, 30)]);
+        let choose = |own, from: &str, before: Option<i64>| {
+            choose_point(
+                &stored,
+                point(own, 0).cluster,
+                from,
+                before.map(TimestampMs),
+            )
+            .ok()
+        };
+        assert_eq!(choose(3, "", None), None);
+        assert_eq!(choose(2, "", None), Some(point(1, 20)));
+        assert_eq!(choose(2, "", Some(9)), None);
+        assert_eq!(
+            choose(3, &point(1, 0).cluster.to_string(), Some(19)),
+            Some(point(1, 10))
+        );
+        assert_eq!(
+            choose(3, &point(1, 10).to_string(), None),
+            Some(point(1, 10))
+        );
+    }
 }
