@@ -2,5 +2,6 @@
 
 mod ci;
 mod edges;
+mod profiles;
 mod terms;
 mod tidy;
