@@ -1,18 +1,20 @@
 //! One partition of a mirror, on its leader. The position is the log's end, so nothing else has to
 //! be durable. Before it goes on from there, a copier fetches the last records again and compares
 //! them: offsets alone do not show that the source has lost and rewritten some.
+//!
+//! Invariants: an append continues the log without a gap and ends at the fetch position; a fetch
+//! response never moves the position back; the time of being in sync never goes back.
 
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use ottla_model::batch::{
-    BatchError, BatchHeader, adopt_batch, empty_batches, next_batch, skipped_batches, stamp,
-};
+use bytes::Bytes;
+use ottla_model::batch::{BatchError, BatchHeader, adopt_batch, next_batch, skipped_batches};
 use ottla_model::config::{MirrorConfig, TopicConfig};
 use ottla_model::limits::BATCH_BYTES_MAX;
 use ottla_model::units::show_measured;
 use ottla_model::{Instant, LeaderEpoch, Offset};
 
+use super::appended::{Appended, GAP_MAX, check_append, check_gap};
 use super::compare::{batches_in, continues};
 use crate::partition::Mirrored;
 
@@ -20,8 +22,6 @@ use crate::partition::Mirrored;
 const OVERLAP: i64 = 16;
 /// How long a reason to stop must persist. One stale broker of the source must not stop a topic.
 const CONFIRMATION: Duration = Duration::from_secs(3);
-/// The longest gap. It takes a batch for every 2³¹ offsets.
-const GAP_MAX: i64 = 1 << 46;
 /// Where the format's version stands, in every version.
 const MAGIC_AT: usize = 16;
 
@@ -143,6 +143,7 @@ impl Copier {
     /// Has the copier begin again, with a comparison.
     pub fn forget_position(&mut self) {
         (self.position, self.source_epoch) = (None, None);
+        self.check_invariants();
     }
 
     /// The same after a pause or a stop, whose reason may be gone.
@@ -150,6 +151,7 @@ impl Copier {
         self.forget_position();
         (self.suspected_since, self.target) = (None, None);
         self.is_restarted = true;
+        self.check_invariants();
     }
 
     pub fn source_end(&self) -> Option<Offset> {
@@ -177,8 +179,52 @@ impl Copier {
         now.since(*self.suspected_since.get_or_insert(now)) >= CONFIRMATION
     }
 
+    /// Asserts the invariants that hold between any two calls.
+    pub fn check_invariants(&self) {
+        let (position, start) = (self.position, self.start);
+        assert!(start >= Offset::ZERO, "negative log start {start}");
+        assert!(
+            position.is_none_or(|position| position >= Offset::ZERO),
+            "negative fetch position {position:?}"
+        );
+        if let Some(epoch) = self.source_epoch {
+            assert!(epoch.0 >= 0, "negative leader epoch {epoch} of the source");
+            assert!(
+                position.is_some(),
+                "source epoch {epoch} without a fetch position"
+            );
+        }
+        let has_source_state =
+            position.is_some() || self.target.is_some() || self.synced_at.is_some();
+        assert!(
+            !has_source_state || self.source_end.is_some(),
+            "progress without a response of the source: {self:?}"
+        );
+        if let Some(((_, asked_at), synced_at)) = self.target.zip(self.synced_at) {
+            assert!(
+                synced_at <= asked_at,
+                "in sync at {synced_at:?}, after the pending fetch of {asked_at:?}"
+            );
+        }
+    }
+
     /// Finds the position.
     pub fn begin(
+        &mut self,
+        now: Instant,
+        local: LocalCopy,
+        source: SourceOffsets,
+        rules: Rules,
+    ) -> Result<Start, StopReason> {
+        let start = self.find_position(now, local, source, rules);
+        if let (Ok(Start::Skip(fillers)), Some(position)) = (&start, self.position) {
+            check_append(fillers, local, position);
+        }
+        self.check_invariants();
+        start
+    }
+
+    fn find_position(
         &mut self,
         now: Instant,
         local: LocalCopy,
@@ -261,8 +307,16 @@ impl Copier {
         if out.has_gap && local.start < local.end {
             self.check_tombstones(now, rules)?;
         }
+        assert!(
+            self.position <= Some(position),
+            "the fetch position fell from {:?} to {position}",
+            self.position
+        );
         (self.position, self.source_epoch) = (Some(position), source_epoch);
-        Ok(out.finish())
+        self.check_invariants();
+        Ok(out
+            .finish()
+            .inspect(|append| check_append(append, local, position)))
     }
 
     /// Compaction removes a tombstone no earlier than `delete.retention.ms` after the value that it
@@ -283,7 +337,7 @@ impl Copier {
         self.source_end = Some(end);
         // Until the comparison is over, this may be the start and the end of another log.
         if self.position.is_none_or(|it| it < local.end) {
-            return;
+            return self.check_invariants();
         }
         self.start = self.start.max(start);
         self.note_committed(local.high_watermark);
@@ -299,6 +353,7 @@ impl Copier {
         if let Some((_, at)) = self.target.take_if(|(end, _)| *end <= high_watermark) {
             (self.synced_at, self.is_restarted) = (Some(at), false);
         }
+        self.check_invariants();
     }
 }
 
@@ -320,74 +375,5 @@ fn take_batch(bytes: &[u8], at: Offset) -> Result<Taken<'_>, StopReason> {
         Ok(taken) => Ok(Some(taken)),
         Err(error) if error.is_cut_off() => Ok(None),
         Err(error) => Err(StopReason::Corrupt { at, error }),
-    }
-}
-
-fn check_gap(at: Offset, to: Offset) -> Result<(), StopReason> {
-    match to - at > GAP_MAX {
-        true => Err(StopReason::GapTooLong { at }),
-        false => Ok(()),
-    }
-}
-
-/// Batches with the leader's epoch, and fillers between them.
-struct Appended {
-    from: Offset,
-    end: Offset,
-    epoch: LeaderEpoch,
-    headers: Vec<BatchHeader>,
-    bytes: BytesMut,
-    /// Whether compaction has removed something.
-    has_gap: bool,
-    /// Whether the first gap is of records that are deleted or not wanted.
-    skips: bool,
-}
-
-impl Appended {
-    fn new(local: LocalCopy, capacity: usize) -> Appended {
-        Appended {
-            from: local.end,
-            end: local.end,
-            epoch: local.epoch,
-            headers: Vec::new(),
-            bytes: BytesMut::with_capacity(capacity),
-            has_gap: false,
-            skips: false,
-        }
-    }
-
-    fn fill_to(&mut self, to: Offset) -> Result<(), StopReason> {
-        if to > self.end {
-            check_gap(self.from, to)?;
-            let fillers = Bytes::from(match self.skips && self.headers.is_empty() {
-                true => skipped_batches(self.end, to, self.epoch),
-                false => empty_batches(self.end, to, self.epoch),
-            });
-            self.headers.extend(batches_in(&fillers).map(|it| it.0));
-            self.bytes.extend_from_slice(&fillers);
-            (self.end, self.has_gap) = (to, true);
-        }
-        Ok(())
-    }
-
-    fn push(&mut self, mut header: BatchHeader, batch: &[u8]) -> Result<(), StopReason> {
-        let at = header.base_offset;
-        if at < self.end {
-            return Err(StopReason::Diverged { at });
-        }
-        self.fill_to(at)?;
-        let from = self.bytes.len();
-        self.bytes.extend_from_slice(batch);
-        stamp(&mut self.bytes[from..], at, self.epoch, None);
-        header.leader_epoch = self.epoch;
-        self.has_gap |= header.record_count <= header.last_offset_delta;
-        self.end = header.next_offset();
-        self.headers.push(header);
-        Ok(())
-    }
-
-    fn finish(self) -> Option<Mirrored> {
-        let (headers, batches) = (self.headers, self.bytes.freeze());
-        (!headers.is_empty()).then_some(Mirrored { headers, batches })
     }
 }

@@ -1,14 +1,43 @@
-//! How fast a mirror catches up, and its lag over many partitions.
+//! How far a mirror is: what its leaders report, how fast it catches up, and its lag over many
+//! partitions.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_model::Instant;
-use ottla_model::mirror::PartitionProgress;
+use ottla_model::mirror::{Findings, PartitionProgress};
+use ottla_model::{Instant, TopicIdPartition};
+
+use super::MirrorTopicView;
 
 /// Rates are measured over one to two such periods.
 const PERIOD: Duration = Duration::from_secs(5);
 /// A shorter time gives no rate.
 const SPAN_MIN: Duration = Duration::from_secs(1);
+
+/// What all brokers that answer report of a mirror.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct MirrorProgress {
+    pub asked_at: Instant,
+    /// Lacks the partitions whose leader has not answered.
+    pub partitions: BTreeMap<TopicIdPartition, PartitionProgress>,
+    pub findings: Findings,
+}
+
+impl MirrorProgress {
+    /// The report of a partition's leader, or else an error that says that there is none.
+    pub fn of(&self, id: TopicIdPartition) -> PartitionProgress {
+        let reported = self.partitions.get(&id).cloned();
+        reported.unwrap_or_else(|| PartitionProgress {
+            error: Some("it has no leader that reports".to_owned()),
+            ..PartitionProgress::new(id)
+        })
+    }
+
+    pub(super) fn has_caught_up(&self, topic: &MirrorTopicView) -> bool {
+        let mut copies = topic.partitions().map(|id| self.partitions.get(&id));
+        copies.all(|copy| copy.is_some_and(|copy| copy.has_caught_up))
+    }
+}
 
 #[derive(Debug, Clone, Copy)]
 struct Sample {

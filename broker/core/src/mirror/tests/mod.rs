@@ -1,3 +1,8 @@
+mod cluster;
+mod promotion;
+mod promotion_story;
+mod sync;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -293,23 +298,4 @@ fn the_effective_settings_follow_and_those_of_replicas_do_not() {
     assert_eq!(followed.set, [("retention.ms".to_owned(), "-1".to_owned())]);
     assert_eq!(followed.unset, ["cleanup.policy"]);
     assert_eq!(followed.notes.len(), 2, "{:?}", followed.notes);
-}
-
-#[test]
-fn a_source_with_new_records_or_an_open_transaction_is_not_still() {
-    let end = |last_stable, high_watermark| SourceEnd {
-        high_watermark: Offset(high_watermark),
-        last_stable: Offset(last_stable),
-    };
-    assert_eq!(check_still(end(5, 5), end(5, 5)), Ok(()));
-    assert!(
-        check_still(end(5, 5), end(6, 6))
-            .unwrap_err()
-            .contains("stop its producers")
-    );
-    assert!(
-        check_still(end(3, 5), end(3, 5))
-            .unwrap_err()
-            .contains("open transaction")
-    );
 }

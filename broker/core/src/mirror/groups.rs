@@ -1,0 +1,47 @@
+//! The result of copying the offsets of the source's groups.
+
+use std::collections::BTreeSet;
+
+use super::some_of;
+
+/// What became of the groups that have offsets in the copied topics.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CopiedGroups {
+    pub groups: BTreeSet<String>,
+    pub differing: BTreeSet<String>,
+    /// These groups have members in this cluster, and were left alone.
+    pub active_here: BTreeSet<String>,
+    /// These groups have consumed further in this cluster.
+    pub ahead_here: BTreeSet<String>,
+    pub active_at_source: BTreeSet<String>,
+    pub errors: Vec<String>,
+}
+
+impl CopiedGroups {
+    /// Names the groups that were left alone, if there are any.
+    pub(super) fn active_here_note(&self) -> Option<String> {
+        let groups = some_of(self.active_here.iter().cloned());
+        let note = format!("offsets are not copied for groups with members here: {groups}");
+        (!self.active_here.is_empty()).then_some(note)
+    }
+
+    /// What an operator must know after the last copy before a promotion.
+    pub(super) fn promotion_warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if !self.ahead_here.is_empty() {
+            warnings.push(format!(
+                "these groups have consumed here, and keep offsets beyond the source's; reset \
+                 those that did so only as a trial: {}",
+                some_of(self.ahead_here.iter().cloned())
+            ));
+        }
+        if !self.active_at_source.is_empty() {
+            warnings.push(format!(
+                "these groups still have members at the source, whose later commits are not \
+                 copied: {}",
+                some_of(self.active_at_source.iter().cloned())
+            ));
+        }
+        warnings
+    }
+}
