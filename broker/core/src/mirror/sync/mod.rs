@@ -17,7 +17,7 @@ use std::time::Duration;
 use ottla_model::checksum::crc32c;
 use ottla_model::config::MirrorConfig;
 use ottla_model::error::ApiError;
-use ottla_model::mirror::{Findings, Transition};
+use ottla_model::mirror::{Findings, MirrorState, Transition};
 use ottla_model::{Instant, NodeId, Offset, TimestampMs, TopicId, TopicIdPartition};
 
 use super::{CopiedGroups, MirrorProgress, MirrorView};
@@ -220,6 +220,18 @@ impl MirrorSync {
         if let Some(round) = &self.offsets_round {
             round.check_invariants();
         }
+        if cfg!(debug_assertions)
+            && let Some(turn) = &self.turn
+        {
+            for id in self.promoting_since.keys() {
+                let state = turn.mirror.topics.get(id).map(|topic| topic.state());
+                assert_eq!(
+                    state,
+                    Some(MirrorState::Promoting),
+                    "topic {id} has a promotion timeout"
+                );
+            }
+        }
     }
 
     fn timers(&self) -> [RoundTimer; 3] {
@@ -235,6 +247,14 @@ impl MirrorSync {
     }
 
     fn on_metadata(&mut self, metadata: MirrorSyncMetadata) {
+        // Also without the turn: the topic's next promotion must get the whole timeout.
+        self.promoting_since.retain(|id, _| {
+            let topic = metadata
+                .mirror
+                .as_ref()
+                .and_then(|mirror| mirror.topics.get(id));
+            topic.is_some_and(|topic| topic.state() == MirrorState::Promoting)
+        });
         let mirror = metadata.mirror.filter(|mirror| {
             let chosen = syncing_broker(&mirror.name, &metadata.eligible_brokers);
             chosen == Some(self.broker) && metadata.is_registered && !mirror.is_paused

@@ -89,7 +89,7 @@ impl MirrorSync {
                 Some((topic.id, Transition::Synced(synced_at)))
             });
         let mut unsent: Vec<_> = checkpoints.collect();
-        unsent.extend(self.cancel_abandoned_promotions(now, &mirror));
+        unsent.extend(self.cancel_abandoned_promotions(now));
         let stage = OffsetsStage::Recording { progress, unsent };
         self.offsets_round = Some(OffsetsRound { mirror, stage });
         self.on_transitions_recorded(now, effects);
@@ -167,14 +167,11 @@ impl MirrorSync {
     }
 
     /// The transitions for the promotions that no broker is left to finish.
-    fn cancel_abandoned_promotions(
-        &mut self,
-        now: Instant,
-        mirror: &MirrorView,
-    ) -> Vec<(TopicId, Transition)> {
-        let since = |id| self.promoting_since.get(&id).copied().unwrap_or(now);
-        let promoting = mirror.topics_in(MirrorState::Promoting);
-        self.promoting_since = promoting.map(|topic| (topic.id, since(topic.id))).collect();
+    fn cancel_abandoned_promotions(&mut self, now: Instant) -> Vec<(TopicId, Transition)> {
+        let mirror = self.turn.iter().map(|turn| &turn.mirror);
+        for topic in mirror.flat_map(|mirror| mirror.topics_in(MirrorState::Promoting)) {
+            self.promoting_since.entry(topic.id).or_insert(now);
+        }
         let promoting = self.promoting_since.iter();
         let abandoned = promoting.filter(|(_, since)| now.since(**since) > PROMOTION_TIMEOUT);
         abandoned

@@ -377,3 +377,23 @@ fn a_report_from_before_a_resume_does_not_end_its_accepted_loss() {
     story.run_for(seconds(1));
     assert!(story.cluster.mirrored_mut("a").accepts_loss);
 }
+
+#[test]
+fn a_new_promotion_does_not_inherit_the_age_of_an_earlier_one() {
+    let mut story = SyncStory::new(&["a"]);
+    let eligible = story.eligible.clone();
+    let record = |story: &mut SyncStory, transition| {
+        story.cluster.apply(&[(id("a"), transition)]).unwrap();
+        story.publish();
+    };
+    record(&mut story, Transition::BeginPromotion);
+    story.run_for(seconds(10));
+    story.move_turn();
+    record(&mut story, Transition::CancelPromotion);
+    story.run_for(seconds(200));
+    record(&mut story, Transition::BeginPromotion);
+    story.eligible = eligible;
+    story.publish();
+    story.run_for(seconds(120));
+    assert_eq!(story.cluster.state("a"), MirrorState::Promoting);
+}
