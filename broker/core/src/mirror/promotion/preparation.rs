@@ -268,11 +268,6 @@ impl Preparation {
         match self.stage {
             Stage::ListingEnds => self.enter(now, Stage::WaitingForCopies),
             Stage::RelistingEnds => self.wait_for_copies(now, mirror)?,
-            _ if now < self.first_listed_at + self.quiet => {
-                return Err(refusal(
-                    "the timeout is shorter than promotion.quiet.ms".to_owned(),
-                ));
-            }
             _ => self.enter(now, Stage::ListingDenyAcls),
         }
         Ok(())
@@ -304,10 +299,11 @@ impl Preparation {
     ) -> Result<(), ApiError> {
         let Some((id, end)) = self.incomplete_copy() else {
             let quiet_until = self.first_listed_at + self.quiet;
-            self.enter(
-                quiet_until.min(self.deadline).max(now),
-                Stage::FindingCoordinators,
-            );
+            if quiet_until > now && quiet_until >= self.deadline {
+                let message = "the timeout is shorter than promotion.quiet.ms";
+                return Err(refusal(message.to_owned()));
+            }
+            self.enter(quiet_until.max(now), Stage::FindingCoordinators);
             return Ok(());
         };
         let topic = mirror.and_then(|mirror| mirror.topics.get(&id.topic));

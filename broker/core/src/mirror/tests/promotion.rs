@@ -267,3 +267,14 @@ fn a_failover_reports_what_the_leaders_last_knew_of_the_source() {
         .unwrap();
     assert_eq!(progress.of(first).lag(), Some(100));
 }
+
+#[test]
+fn a_timeout_within_the_quiet_period_is_not_blamed_on_the_source() {
+    let mut story = PromotionStory::lossless();
+    story.cluster.mirror.config.promotion_quiet = seconds(60);
+    assert_eq!(
+        story.run().unwrap_err(),
+        "nothing was promoted: the timeout is shorter than promotion.quiet.ms"
+    );
+    assert_eq!(story.cluster.state("a"), MirrorState::Mirroring);
+}
