@@ -7,13 +7,12 @@ use ottla_broker_core::mirror::{Copier, LocalCopy, Meter, StopReason};
 use ottla_broker_core::partition::{Input, Mirrored};
 use ottla_broker_replicas::replica::Replica;
 use ottla_model::mirror::PartitionProgress;
-use ottla_model::{Instant, LeaderEpoch, Offset, TopicId};
+use ottla_model::{Backoff, Instant, LeaderEpoch, Offset, TopicId};
 use parking_lot::Mutex;
 
 use crate::source::{SourceError, SourcePartition};
 
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
 pub(super) struct Copy {
     pub replica: Arc<Replica>,
@@ -23,7 +22,6 @@ pub(super) struct Copy {
     pub state: Mutex<State>,
 }
 
-#[derive(Default)]
 pub(super) struct State {
     pub copier: Copier,
     pub meter: Meter,
@@ -40,8 +38,26 @@ pub(super) struct State {
     /// Where the last append began, and when.
     pub last_append: Option<(Offset, Instant)>,
     error: Option<String>,
-    failures: u32,
+    backoff: Backoff,
     since: Option<Instant>,
+}
+
+impl Default for State {
+    fn default() -> State {
+        State {
+            copier: Copier::default(),
+            meter: Meter::default(),
+            is_active: false,
+            source: None,
+            ticket: 0,
+            retry_at: None,
+            stop: None,
+            last_append: None,
+            error: None,
+            backoff: RETRY_BACKOFF,
+            since: None,
+        }
+    }
 }
 
 impl State {
@@ -51,7 +67,7 @@ impl State {
         if std::mem::replace(&mut self.is_active, is_active) != is_active {
             self.copier.restart();
             (self.source, self.stop, self.error) = (None, None, None);
-            (self.retry_at, self.failures) = (None, 0);
+            (self.retry_at, self.backoff) = (None, RETRY_BACKOFF);
             self.ticket += 1;
         }
     }
@@ -64,14 +80,13 @@ impl State {
     }
 
     pub fn succeeded(&mut self) {
-        (self.error, self.failures) = (None, 0);
+        self.error = None;
+        self.backoff.on_success();
     }
 
     /// Takes the copy from its fetcher until the source's metadata is read again.
     pub fn failed(&mut self, now: Instant, error: String) {
-        let backoff = BACKOFF_MIN * 2_u32.pow(self.failures.min(10));
-        self.failures += 1;
-        self.retry_at = Some(now + backoff.min(BACKOFF_MAX));
+        self.retry_at = Some(now + self.backoff.on_failure());
         (self.source, self.error) = (None, Some(error));
         self.ticket += 1;
     }
