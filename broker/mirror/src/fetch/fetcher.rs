@@ -49,7 +49,11 @@ pub(super) async fn run(link: Arc<Link>, leader: i32) {
     for round in 0_usize.. {
         let assigned = link.assigned.notified();
         moment = Moment::now(&link, moment);
-        let Some(moment) = &moment else { return };
+        // The mirror is deleted. The link is about to end, unless the mirror is created again.
+        let Some(moment) = &moment else {
+            let _ = timeout(IDLE_WAIT, assigned).await;
+            continue;
+        };
         let mut parts = parts_of(&link, moment, leader);
         if parts.is_empty() {
             let _ = timeout(IDLE_WAIT, assigned).await;
