@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use ottla_access::Access;
 use ottla_broker_base::Isolation;
 use ottla_broker_cluster::decisions::decide;
@@ -12,7 +13,7 @@ use ottla_model::config::{MirrorConfig, TopicConfig};
 use ottla_model::error::ApiError;
 
 use super::survey::{self, Survey};
-use super::sync::CHANGES_AT_ONCE;
+use super::topics::CHANGES_AT_ONCE;
 use super::{Filters, Mirror, borrowed, checked};
 use crate::source::{OffsetQuery, Source, position};
 
@@ -40,15 +41,20 @@ pub struct CheckedTopic {
 }
 
 impl Mirror<'_> {
-    pub async fn check(&self, configs: &BTreeMap<String, String>) -> Result<Checked, ApiError> {
-        let config = checked(&borrowed(configs))?;
-        let source = self.source(&config, None);
-        self.timely(self.check_source(&source, &config)).await
+    pub fn check<'a>(
+        &'a self,
+        configs: &'a BTreeMap<String, String>,
+    ) -> BoxFuture<'a, Result<Checked, ApiError>> {
+        Box::pin(async move {
+            let config = checked(&borrowed(configs))?;
+            let source = self.source(&config, None);
+            self.timely(self.check_source(&source, &config)).await
+        })
     }
 
     /// Leaves out the topics that the controller would not create.
     async fn validate(&self, survey: &mut Survey, config: &MirrorConfig) {
-        let (controllers, image) = (&self.broker.controllers, &self.broker.image);
+        let (controllers, image) = (&self.mirrors.controllers, &self.mirrors.image);
         let mut calls = Vec::new();
         for (topic, is_due) in std::mem::take(&mut survey.followed) {
             let request = AdminRequest::CreateTopic(CreateTopic {
@@ -72,7 +78,7 @@ impl Mirror<'_> {
         source: &Source,
         config: &MirrorConfig,
     ) -> Result<Checked, ApiError> {
-        let (image, now) = (self.broker.image.current(), self.broker.clock.wall());
+        let (image, now) = (self.mirrors.image.current(), self.mirrors.clock.wall());
         let filters = Filters::of(config)?;
         let mut survey = survey::topics(source, (&image, now), None, &filters).await?;
         self.validate(&mut survey, config).await;

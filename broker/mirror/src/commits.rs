@@ -1,6 +1,6 @@
 //! Copies the last commits of the source's transactional ids to their coordinators here.
 
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 use futures::{StreamExt as _, TryStreamExt as _};
 use ottla_broker_base::Caller;
 use ottla_broker_cluster::router::{Place, by_leader};
@@ -18,7 +18,7 @@ const COMMITS_PER_REQUEST: usize = 1_000;
 const COMMITS_AT_ONCE: usize = 64;
 
 /// Copies at most so many.
-pub(super) async fn sync(broker: &Mirrors, source: &Source, most: usize) -> Result<(), ApiError> {
+pub(super) async fn sync(mirrors: &Mirrors, source: &Source, most: usize) -> Result<(), ApiError> {
     let commits = match source.commits(most).await {
         // Kafka lists transactions since version 3.0.
         Err(SourceError::Unsupported(_)) => return Ok(()),
@@ -28,24 +28,24 @@ pub(super) async fn sync(broker: &Mirrors, source: &Source, most: usize) -> Resu
     let mut located = Vec::new();
     for commit in commits {
         let id = &commit.transactional_id;
-        let state = coordinator::state_of(broker, &caller, Coordinator::TOPIC, id).await?;
+        let state = coordinator::state_of(mirrors, &caller, Coordinator::TOPIC, id).await?;
         located.push((state, commit));
     }
-    let by_coordinator = by_leader(&broker.image.current(), located, |(state, _)| *state);
+    let by_coordinator = by_leader(&mirrors.image.current(), located, |(state, _)| *state);
     let sends = by_coordinator
         .into_iter()
-        .map(|(to, located)| send(broker, to, located.into_iter().map(|it| it.1).collect()));
+        .map(|(to, located)| send(mirrors, to, located.into_iter().map(|it| it.1).collect()));
     try_join_all(Vec::from_iter(sends)).await.map(drop)
 }
 
 async fn send(
-    broker: &Mirrors,
+    mirrors: &Mirrors,
     to: Option<NodeId>,
     all: Vec<MirroredCommit>,
 ) -> Result<(), ApiError> {
     let caller = Caller::this_broker("mirror");
-    let Place::At(peer) = broker.router.to_coordinator(to, &caller)? else {
-        return take(broker, &all).await;
+    let Place::At(peer) = mirrors.router.to_coordinator(to, &caller)? else {
+        return take(mirrors, &all).await;
     };
     for some in all.chunks(COMMITS_PER_REQUEST) {
         peer.sync_mirror_commits(some).await?;
@@ -54,12 +54,17 @@ async fn send(
 }
 
 /// Takes commits as the coordinator of their ids.
-pub async fn take(broker: &Mirrors, commits: &[MirroredCommit]) -> Result<(), ApiError> {
-    let each = Vec::from_iter(
-        commits
-            .iter()
-            .map(|it| transactions::take_mirrored(&broker.transactions, it)),
-    );
-    let taken = futures::stream::iter(each).buffered(COMMITS_AT_ONCE);
-    taken.try_collect().await
+pub fn take<'a>(
+    mirrors: &'a Mirrors,
+    commits: &'a [MirroredCommit],
+) -> BoxFuture<'a, Result<(), ApiError>> {
+    Box::pin(async move {
+        let each = Vec::from_iter(
+            commits
+                .iter()
+                .map(|it| transactions::take_mirrored(&mirrors.transactions, it)),
+        );
+        let taken = futures::stream::iter(each).buffered(COMMITS_AT_ONCE);
+        taken.try_collect().await
+    })
 }

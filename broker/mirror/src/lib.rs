@@ -4,35 +4,27 @@
 pub mod check;
 pub mod commits;
 mod fetch;
-pub mod groups;
+mod groups;
 mod links;
+pub mod promotion;
 mod schemas;
 mod source;
 pub mod status;
 mod survey;
-pub mod switch;
 mod sync;
+mod topics;
 pub mod verify;
+mod view;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use ottla_access::{Operation, Resource};
-use ottla_metadata::{MetadataImage, MirrorImage, TopicImage};
-use ottla_model::admin::AdminRequest;
-use ottla_model::config::{MirrorConfig, Overrides, Scope};
-use ottla_model::error::ApiError;
-use ottla_model::mirror::{MirrorChange, MirrorRequest, MirrorState, Transition};
-use ottla_model::{ErrorCode, TopicId};
-use ottla_shell::tasks::Task;
-use tokio::runtime::Handle;
-use tokio::time::{Instant, timeout_at};
-
-use crate::source::Source;
-pub use links::Links;
 use ottla_broker_base::Caller;
 use ottla_broker_base::pattern::Filter;
+use ottla_broker_core::mirror::{MirrorTopicView, no_such_mirror, refusal, source_timeout};
 use ottla_broker_replicas::disk_reads::DiskReads;
 use ottla_broker_replicas::manager::ReplicaManager;
 use ottla_broker_service::admin::change_permitted;
@@ -40,6 +32,25 @@ use ottla_broker_service::audit::audit;
 use ottla_broker_service::{
     BrokerContext, DataPlane, GroupCoordinator, SchemaRegistry, TransactionCoordinator,
 };
+use ottla_metadata::{MetadataImage, MirrorImage};
+use ottla_model::admin::AdminRequest;
+use ottla_model::config::{MirrorConfig, Overrides, Scope};
+use ottla_model::error::ApiError;
+use ottla_model::mirror::{MirrorChange, MirrorRequest, MirrorState, Transition};
+use ottla_model::{ErrorCode, TopicId};
+use ottla_shell::Clock;
+use ottla_shell::tasks::Task;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::fetch::Link;
+use crate::links::RunningMirror;
+use crate::source::Source;
+
+/// How many partitions a broker verifies at once.
+const VERIFICATIONS_MAX: usize = 2;
 
 /// The mirrors of a broker, and what they use of it.
 pub struct Mirrors {
@@ -49,7 +60,8 @@ pub struct Mirrors {
     groups: Arc<GroupCoordinator>,
     transactions: Arc<TransactionCoordinator>,
     schemas: Arc<SchemaRegistry>,
-    pub mirrors: Links,
+    running: Mutex<BTreeMap<String, Arc<RunningMirror>>>,
+    verifications: Semaphore,
 }
 
 impl Mirrors {
@@ -61,13 +73,23 @@ impl Mirrors {
             groups: Arc::clone(&data.groups),
             transactions: Arc::clone(&data.transactions),
             schemas: Arc::clone(&data.schemas),
-            mirrors: Links::default(),
+            running: Mutex::default(),
+            verifications: Semaphore::new(VERIFICATIONS_MAX),
         })
     }
 
     /// The task that runs the mirrors, for the life of the broker. They fetch on `runtimes`.
     pub fn task(self: &Arc<Self>, runtimes: Vec<Handle>) -> Task {
-        Task::lasting("mirrors", Links::run(Arc::clone(self), runtimes))
+        Task::lasting("mirrors", links::run(Arc::clone(self), runtimes))
+    }
+
+    /// What copies the partitions of a mirror that this broker leads.
+    pub fn link(&self, name: &str) -> Option<Arc<Link>> {
+        self.running(name).map(|running| Arc::clone(&running.link))
+    }
+
+    fn running(&self, name: &str) -> Option<Arc<RunningMirror>> {
+        self.running.lock().get(name).cloned()
     }
 }
 
@@ -79,15 +101,16 @@ impl Deref for Mirrors {
     }
 }
 
-fn refusal(message: String) -> ApiError {
-    ApiError::new(ErrorCode::PolicyViolation, message)
+fn find<'a>(image: &'a MetadataImage, name: &str) -> Result<&'a Arc<MirrorImage>, ApiError> {
+    image.mirrors.get(name).ok_or_else(|| no_such_mirror(name))
 }
 
-fn find<'a>(image: &'a MetadataImage, name: &str) -> Result<&'a Arc<MirrorImage>, ApiError> {
-    image.mirrors.get(name).ok_or_else(|| {
-        let message = format!("there is no mirror '{name}'");
-        ApiError::new(ErrorCode::ResourceNotFound, message).in_field("name")
-    })
+/// Waits for a core's next deadline; forever if it has none.
+async fn wait_for_deadline(clock: Clock, deadline: Option<ottla_model::Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(clock.at(deadline)).await,
+        None => std::future::pending().await,
+    }
 }
 
 /// The topics, the groups and the subjects that a mirror selects.
@@ -145,7 +168,7 @@ fn borrowed(configs: &BTreeMap<String, String>) -> Overrides<'_> {
 
 /// The calls of one caller for one mirror.
 pub struct Mirror<'a> {
-    broker: &'a Arc<Mirrors>,
+    mirrors: &'a Arc<Mirrors>,
     caller: &'a Caller,
     deadline: Instant,
     name: &'a str,
@@ -154,14 +177,14 @@ pub struct Mirror<'a> {
 impl<'a> Mirror<'a> {
     /// Refuses a caller without Alter on the cluster.
     pub fn permit(
-        broker: &'a Arc<Mirrors>,
+        mirrors: &'a Arc<Mirrors>,
         caller: &'a Caller,
         deadline: Instant,
         name: &'a str,
     ) -> Result<Mirror<'a>, ApiError> {
-        broker.permit(caller, Operation::Alter, Resource::cluster())?;
+        mirrors.permit(caller, Operation::Alter, Resource::cluster())?;
         Ok(Mirror {
-            broker,
+            mirrors,
             caller,
             deadline,
             name,
@@ -171,7 +194,7 @@ impl<'a> Mirror<'a> {
     async fn change(&self, change: MirrorChange) -> Result<(), ApiError> {
         let name = self.name.to_owned();
         let request = AdminRequest::Mirror(MirrorRequest { name, change });
-        let changed = change_permitted(self.broker, self.caller, self.deadline, request).await;
+        let changed = change_permitted(self.mirrors, self.caller, self.deadline, request).await;
         changed.map(drop).map_err(|refused| refused.error)
     }
 
@@ -180,10 +203,15 @@ impl<'a> Mirror<'a> {
         audit!(self.caller, change, "changed");
     }
 
-    /// Has all of these topics take one step, or none.
-    async fn step(&self, topics: &[&TopicImage], step: Transition) -> Result<(), ApiError> {
-        let steps: Vec<(TopicId, _)> = topics.iter().map(|it| (it.id, step.clone())).collect();
-        self.change(MirrorChange::Transition(steps)).await
+    /// Applies a transition to all of these topics, or to none.
+    async fn record_transition(
+        &self,
+        topics: Vec<TopicId>,
+        transition: Transition,
+    ) -> Result<(), ApiError> {
+        let transitions = topics.into_iter().map(|id| (id, transition.clone()));
+        let change = MirrorChange::Transition(transitions.collect());
+        self.change(change).await
     }
 
     /// Ends a call to the source at the deadline.
@@ -191,124 +219,125 @@ impl<'a> Mirror<'a> {
         &self,
         call: impl Future<Output = Result<T, E>>,
     ) -> Result<T, ApiError> {
-        let late = |_| refusal("timed out waiting for the source".to_owned());
+        let late = |_| source_timeout();
         (timeout_at(self.deadline, call).await.map_err(late)?).map_err(Into::into)
     }
 
     fn source(&self, config: &MirrorConfig, cluster_id: Option<String>) -> Source {
-        Source::new(config, &self.broker.config.mirror_config_dir, cluster_id)
+        Source::new(config, &self.mirrors.config.mirror_config_dir, cluster_id)
     }
 
     /// The named topics of the mirror, or with no names its read-only ones.
-    fn topics<'i>(
+    fn topics(
         &self,
-        image: &'i MetadataImage,
+        image: &MetadataImage,
         names: &[String],
-    ) -> Result<Vec<&'i TopicImage>, ApiError> {
-        let mirror = find(image, self.name)?;
-        let named = names.iter().map(|name| {
-            let topic = image.topic_by_name(name);
-            let topic = topic.filter(|it| mirror.topics.contains(&it.id));
-            topic.ok_or_else(|| {
-                let message = format!("the mirror '{}' has no topic '{name}'", self.name);
-                ApiError::new(ErrorCode::ResourceNotFound, message).in_field("topics")
-            })
-        });
-        let mut topics: Vec<&TopicImage> = named.collect::<Result<_, _>>()?;
-        if names.is_empty() {
-            let all = image.topics_of(mirror).map(|(topic, _)| topic);
-            topics.extend(all.filter(|it| it.read_only().is_some()));
-        }
-        topics.sort_by_key(|it| &it.name);
-        topics.dedup_by_key(|it| it.id);
-        Ok(topics)
+    ) -> Result<Vec<MirrorTopicView>, ApiError> {
+        let mirror = view::view_of(image, self.name).ok_or_else(|| no_such_mirror(self.name))?;
+        mirror.select(names)
     }
 
     /// Creates the mirror if its source can be reached, and pins the source's cluster id.
-    pub async fn create(&self, configs: BTreeMap<String, String>) -> Result<(), ApiError> {
-        (self.broker).permit(self.caller, Operation::AlterConfigs, Resource::cluster())?;
-        let source = self.source(&checked(&borrowed(&configs))?, None);
-        let source_cluster = self.timely(source.cluster_id()).await?;
-        if source_cluster == self.broker.image.cluster_text() {
-            return Err(refusal("the source is this cluster itself".to_owned()));
-        }
-        let what = format!("created for the cluster {source_cluster}, {configs:?}");
-        let configs = configs.into_iter().collect();
-        self.change(MirrorChange::Create {
-            source_cluster,
-            configs,
+    pub fn create(&self, configs: BTreeMap<String, String>) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async move {
+            (self.mirrors).permit(self.caller, Operation::AlterConfigs, Resource::cluster())?;
+            let source = self.source(&checked(&borrowed(&configs))?, None);
+            let source_cluster = self.timely(source.cluster_id()).await?;
+            if source_cluster == self.mirrors.image.cluster_text() {
+                return Err(refusal("the source is this cluster itself".to_owned()));
+            }
+            let what = format!("created for the cluster {source_cluster}, {configs:?}");
+            let configs = configs.into_iter().collect();
+            self.change(MirrorChange::Create {
+                source_cluster,
+                configs,
+            })
+            .await?;
+            self.audit(format_args!("{what}"));
+            Ok(())
         })
-        .await?;
-        self.audit(format_args!("{what}"));
-        Ok(())
     }
 
     /// A new address or file must lead to the same cluster.
-    pub async fn alter(
+    pub fn alter(
         &self,
         set: BTreeMap<String, String>,
         unset: Vec<String>,
-    ) -> Result<(), ApiError> {
-        (self.broker).permit(self.caller, Operation::AlterConfigs, Resource::cluster())?;
-        let image = self.broker.image.current();
-        let mirror = find(&image, self.name)?;
-        let mut after = mirror.definition.overrides();
-        after.retain(|name, _| !unset.iter().any(|it| it == name));
-        after.extend(borrowed(&set));
-        let cluster_id = mirror.definition.source_cluster.clone();
-        let source = self.source(&checked(&after)?, Some(cluster_id));
-        if !source.is_for(&mirror.config) {
-            self.timely(source.cluster_id()).await?;
-        }
-        let what = format!("set {set:?}, unset {unset:?}");
-        let set = set.into_iter().collect();
-        self.change(MirrorChange::Alter { set, unset }).await?;
-        self.audit(format_args!("{what}"));
-        Ok(())
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async move {
+            (self.mirrors).permit(self.caller, Operation::AlterConfigs, Resource::cluster())?;
+            let image = self.mirrors.image.current();
+            let mirror = find(&image, self.name)?;
+            let mut after = mirror.definition.overrides();
+            after.retain(|name, _| !unset.iter().any(|it| it == name));
+            after.extend(borrowed(&set));
+            let cluster_id = mirror.definition.source_cluster.clone();
+            let source = self.source(&checked(&after)?, Some(cluster_id));
+            if !source.is_for(&mirror.config) {
+                self.timely(source.cluster_id()).await?;
+            }
+            let what = format!("set {set:?}, unset {unset:?}");
+            let set = set.into_iter().collect();
+            self.change(MirrorChange::Alter { set, unset }).await?;
+            self.audit(format_args!("{what}"));
+            Ok(())
+        })
     }
 
-    pub async fn delete(&self) -> Result<(), ApiError> {
-        find(&self.broker.image.current(), self.name)?;
-        self.change(MirrorChange::Delete).await?;
-        self.audit(format_args!("deleted"));
-        Ok(())
+    pub fn delete(&self) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async move {
+            find(&self.mirrors.image.current(), self.name)?;
+            self.change(MirrorChange::Delete).await?;
+            self.audit(format_args!("deleted"));
+            Ok(())
+        })
     }
 
     /// Pauses these topics, or with no names the whole mirror.
-    pub async fn pause(&self, names: &[String]) -> Result<(), ApiError> {
-        let image = self.broker.image.current();
-        let topics = self.topics(&image, names)?;
-        match names.is_empty() {
-            true => self.change(MirrorChange::SetPaused(true)).await?,
-            false => self.step(&topics, Transition::Pause).await?,
-        }
-        self.audit(format_args!("paused {}", listed(names)));
-        Ok(())
+    pub fn pause<'b>(&'b self, names: &'b [String]) -> BoxFuture<'b, Result<(), ApiError>> {
+        Box::pin(async move {
+            let image = self.mirrors.image.current();
+            let topics = self.topics(&image, names)?;
+            match names.is_empty() {
+                true => self.change(MirrorChange::SetPaused(true)).await?,
+                false => {
+                    self.record_transition(ids_of(&topics), Transition::Pause)
+                        .await?
+                }
+            }
+            self.audit(format_args!("paused {}", listed(names)));
+            Ok(())
+        })
     }
 
     /// Resumes these topics, or with no names the whole mirror and its paused and stopped topics.
-    pub async fn resume(&self, names: &[String], accepts_loss: bool) -> Result<(), ApiError> {
-        let image = self.broker.image.current();
-        let mut topics = self.topics(&image, names)?;
-        if names.is_empty() {
-            let is_promoting = |it: &TopicImage| state_of(it) == Some(MirrorState::Promoting);
-            topics.retain(|it| !is_promoting(it));
-        } else if find(&image, self.name)?.definition.is_paused {
-            return Err(refusal(
-                "the whole mirror is paused; resume it first".to_owned(),
-            ));
-        }
-        self.step(&topics, Transition::Resume { accepts_loss })
-            .await?;
-        self.change(MirrorChange::SetPaused(false)).await?;
-        let loss = if accepts_loss { ", accepting loss" } else { "" };
-        self.audit(format_args!("resumed {}{loss}", listed(names)));
-        Ok(())
+    pub fn resume<'b>(
+        &'b self,
+        names: &'b [String],
+        accepts_loss: bool,
+    ) -> BoxFuture<'b, Result<(), ApiError>> {
+        Box::pin(async move {
+            let image = self.mirrors.image.current();
+            let mut topics = self.topics(&image, names)?;
+            if names.is_empty() {
+                topics.retain(|topic| topic.state() != MirrorState::Promoting);
+            } else if find(&image, self.name)?.definition.is_paused {
+                return Err(refusal(
+                    "the whole mirror is paused; resume it first".to_owned(),
+                ));
+            }
+            self.record_transition(ids_of(&topics), Transition::Resume { accepts_loss })
+                .await?;
+            self.change(MirrorChange::SetPaused(false)).await?;
+            let loss = if accepts_loss { ", accepting loss" } else { "" };
+            self.audit(format_args!("resumed {}{loss}", listed(names)));
+            Ok(())
+        })
     }
 }
 
-fn state_of(topic: &TopicImage) -> Option<MirrorState> {
-    topic.mirrored.as_ref().map(|it| it.state)
+fn ids_of(topics: &[MirrorTopicView]) -> Vec<TopicId> {
+    topics.iter().map(|topic| topic.id).collect()
 }
 
 fn listed(names: &[String]) -> String {
@@ -316,13 +345,4 @@ fn listed(names: &[String]) -> String {
         true => "all topics".to_owned(),
         false => names.join(", "),
     }
-}
-
-/// The first few of many things, for a message.
-fn some_of(mut all: Vec<String>) -> String {
-    const SHOWN: usize = 5;
-    let more = all.len().saturating_sub(SHOWN);
-    all.truncate(SHOWN);
-    all.extend((more > 0).then(|| format!("and {more} more")));
-    all.join(", ")
 }

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::Caller;
 use ottla_broker_cluster::router::Place;
+use ottla_broker_core::mirror::MirrorProgress;
 use ottla_metadata::{MetadataImage, MirrorImage, TopicImage};
 use ottla_model::error::ApiError;
 use ottla_model::mirror::{Findings, MirrorReport, MirrorState, PartitionProgress};
 use ottla_model::{MetadataOffset, TopicIdPartition};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::find;
 use crate::Mirrors;
@@ -20,103 +21,94 @@ use crate::Mirrors;
 /// How long a broker waits for the metadata that a report is to reflect.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What all brokers that answer know of a mirror.
-#[derive(Debug)]
-pub(super) struct Progress {
-    pub asked_at: Instant,
-    pub partitions: BTreeMap<TopicIdPartition, PartitionProgress>,
-    pub findings: Findings,
-}
-
-impl Progress {
-    pub fn has_caught_up(&self, topic: &TopicImage) -> bool {
-        let is_done = |id| self.partitions.get(&id).is_some_and(|it| it.has_caught_up);
-        topic.iter().all(|(id, _)| is_done(id))
-    }
-
-    /// Of every partition, in order.
-    pub fn of(&self, topic: &TopicImage) -> Vec<PartitionProgress> {
-        let each = topic.iter().map(|(id, _)| {
-            let known = self.partitions.get(&id).cloned();
-            known.unwrap_or_else(|| PartitionProgress {
-                error: Some("it has no leader that reports".to_owned()),
-                ..PartitionProgress::new(id)
-            })
-        });
-        each.collect()
-    }
-}
-
 /// What this broker knows of a mirror, once it has the metadata below an offset.
-pub async fn report(broker: &Mirrors, name: &str, metadata: MetadataOffset) -> MirrorReport {
-    let known = timeout(METADATA_TIMEOUT, broker.image.wait_for(metadata)).await;
-    let (image, running) = (broker.image.current(), broker.mirrors.get(name));
-    let (Ok(()), Some(mirror), Some(running)) = (known, image.mirror(name), running) else {
-        return MirrorReport::default();
-    };
-    let is_read_only = |id: TopicIdPartition| image.topic(id.topic).and_then(TopicImage::read_only);
-    let copies = running.link.progress().into_iter().map(|(it, _)| it);
-    let mut partitions: Vec<_> = copies.filter(|it| is_read_only(it.id).is_some()).collect();
-    let writable = image
-        .topics_of(mirror)
-        .filter(|(_, it)| it.state.is_writable());
-    for (id, _) in writable.flat_map(|(topic, _)| topic.iter()) {
-        let replica = broker.manager.get(id);
-        if let Some(end) = replica.and_then(|it| it.with_core(|core| core.barrier_offset())) {
-            partitions.push(PartitionProgress {
-                end: Some(end),
-                ..PartitionProgress::new(id)
+pub fn report<'a>(
+    mirrors: &'a Mirrors,
+    name: &'a str,
+    metadata: MetadataOffset,
+) -> BoxFuture<'a, MirrorReport> {
+    Box::pin(async move {
+        let known = timeout(METADATA_TIMEOUT, mirrors.image.wait_for(metadata)).await;
+        let (image, running) = (mirrors.image.current(), mirrors.running(name));
+        let (Ok(()), Some(mirror), Some(running)) = (known, image.mirror(name), running) else {
+            return MirrorReport::default();
+        };
+        let is_read_only =
+            |id: TopicIdPartition| image.topic(id.topic).and_then(TopicImage::read_only);
+        let copies = running.link.progress().into_iter().map(|(it, _)| it);
+        let mut partitions: Vec<_> = copies.filter(|it| is_read_only(it.id).is_some()).collect();
+        let writable = image
+            .topics_of(mirror)
+            .filter(|(_, it)| it.state.is_writable());
+        for (id, _) in writable.flat_map(|(topic, _)| topic.iter()) {
+            let replica = mirrors.manager.get(id);
+            if let Some(end) = replica.and_then(|it| it.with_core(|core| core.barrier_offset())) {
+                partitions.push(PartitionProgress {
+                    end: Some(end),
+                    ..PartitionProgress::new(id)
+                });
+            }
+        }
+        let mirroring = image
+            .topics_of(mirror)
+            .filter(|(_, mirrored)| mirrored.state == MirrorState::Mirroring);
+        let sync = running.sync.lock();
+        MirrorReport {
+            partitions,
+            findings: sync.findings(mirroring.map(|(topic, _)| topic.id)),
+            source_ends: sync.source_ends().to_vec(),
+        }
+    })
+}
+
+/// Asks all brokers how far their partitions are.
+pub(super) fn gather<'a>(
+    mirrors: &'a Mirrors,
+    image: &'a MetadataImage,
+    name: &'a str,
+) -> BoxFuture<'a, MirrorProgress> {
+    Box::pin(async move {
+        let (asked_at, caller) = (mirrors.clock.now(), Caller::this_broker("mirror"));
+        let mut calls = Vec::new();
+        for other in image.brokers.values().filter(|it| !it.fenced) {
+            let place = mirrors.router.to_broker(Some(other.broker), &caller);
+            calls.push(async move {
+                let report = match place {
+                    Ok(Place::At(peer)) => peer.mirror_report(name, image.offset).await,
+                    Ok(Place::Here) => Ok(report(mirrors, name, image.offset).await),
+                    Err(error) => Err(error),
+                };
+                (other.broker, report.unwrap_or_default())
             });
         }
-    }
-    let rounds = running.rounds.lock();
-    MirrorReport {
-        partitions,
-        findings: rounds.findings(&image, mirror),
-        source_ends: rounds.source_ends.clone(),
-    }
-}
-
-pub(super) async fn gather(broker: &Mirrors, image: &MetadataImage, name: &str) -> Progress {
-    let (asked_at, caller) = (Instant::now(), Caller::this_broker("mirror"));
-    let mut calls = Vec::new();
-    for other in image.brokers.values().filter(|it| !it.fenced) {
-        let place = broker.router.to_broker(Some(other.broker), &caller);
-        calls.push(async move {
-            let report = match place {
-                Ok(Place::At(peer)) => peer.mirror_report(name, image.offset).await,
-                Ok(Place::Here) => Ok(report(broker, name, image.offset).await),
-                Err(error) => Err(error),
+        let (mut partitions, mut ends) = (BTreeMap::new(), Vec::new());
+        let mut findings = Findings::default();
+        for (from, report) in join_all(calls).await {
+            let leads = |it: &PartitionProgress| {
+                image
+                    .partition(it.id)
+                    .is_some_and(|it| it.leader == Some(from))
             };
-            (other.broker, report.unwrap_or_default())
-        });
-    }
-    let (mut partitions, mut ends) = (BTreeMap::new(), Vec::new());
-    let mut findings = Findings::default();
-    for (from, report) in join_all(calls).await {
-        let leads = |it: &PartitionProgress| {
-            image
-                .partition(it.id)
-                .is_some_and(|it| it.leader == Some(from))
-        };
-        partitions.extend(
-            report
-                .partitions
-                .into_iter()
-                .filter(leads)
-                .map(|it| (it.id, it)),
-        );
-        findings.add(report.findings);
-        ends.extend(report.source_ends);
-    }
-    for (id, end) in ends {
-        (partitions.entry(id)).and_modify(|it: &mut PartitionProgress| it.source_end = Some(end));
-    }
-    Progress {
-        asked_at,
-        partitions,
-        findings,
-    }
+            partitions.extend(
+                report
+                    .partitions
+                    .into_iter()
+                    .filter(leads)
+                    .map(|it| (it.id, it)),
+            );
+            findings.add(report.findings);
+            ends.extend(report.source_ends);
+        }
+        for (id, end) in ends {
+            (partitions.entry(id))
+                .and_modify(|it: &mut PartitionProgress| it.source_end = Some(end));
+        }
+        MirrorProgress {
+            asked_at,
+            partitions,
+            findings,
+        }
+    })
 }
 
 #[derive(Debug)]
@@ -141,9 +133,10 @@ impl TopicStatus {
     pub(super) fn of(
         mirror: &MirrorImage,
         topic: &TopicImage,
-        progress: &Progress,
+        progress: &MirrorProgress,
     ) -> Option<TopicStatus> {
-        let (mirrored, mut partitions) = (topic.mirrored.as_ref()?, progress.of(topic));
+        let mirrored = topic.mirrored.as_ref()?;
+        let mut partitions: Vec<_> = topic.iter().map(|(id, _)| progress.of(id)).collect();
         if mirrored.state.is_writable() {
             // Those that were added later have no source.
             let mut epochs = topic.iter().map(|(_, it)| it.leader_epoch);
@@ -168,39 +161,45 @@ impl TopicStatus {
 }
 
 /// One mirror, or with an empty name all.
-pub async fn describe(
-    broker: &Mirrors,
-    caller: &Caller,
-    name: &str,
-) -> Result<Vec<MirrorStatus>, ApiError> {
-    broker.permit(caller, Operation::Describe, Resource::cluster())?;
-    let image = broker.image.current();
-    if !name.is_empty() {
-        find(&image, name)?;
-    }
-    let mirrors = image.mirrors.iter();
-    let mirrors: Vec<_> = mirrors
-        .filter(|(it, _)| name.is_empty() || *it == name)
-        .collect();
-    let gathered = Vec::from_iter(mirrors.iter().map(|(name, _)| gather(broker, &image, name)));
-    let each = mirrors.into_iter().zip(join_all(gathered).await);
-    let each = each.map(|((name, mirror), progress)| {
-        let topics = image.topics_of(mirror);
-        let topics = topics.filter_map(|(it, _)| TopicStatus::of(mirror, it, &progress));
-        let (mut topics, hidden): (Vec<_>, Vec<_>) = topics
-            .partition(|it| broker.permits(caller, Operation::Describe, Resource::topic(&it.name)));
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
-        MirrorStatus {
-            name: name.clone(),
-            mirror: Arc::clone(mirror),
-            topics,
-            findings: match broker.sees_all_topics(caller) {
-                true => progress.findings,
-                false => without_names(&progress.findings, &hidden),
-            },
+pub fn describe<'a>(
+    mirrors: &'a Mirrors,
+    caller: &'a Caller,
+    name: &'a str,
+) -> BoxFuture<'a, Result<Vec<MirrorStatus>, ApiError>> {
+    Box::pin(async move {
+        mirrors.permit(caller, Operation::Describe, Resource::cluster())?;
+        let image = mirrors.image.current();
+        if !name.is_empty() {
+            find(&image, name)?;
         }
-    });
-    Ok(each.collect())
+        let described: Vec<_> = (image.mirrors.iter())
+            .filter(|(it, _)| name.is_empty() || *it == name)
+            .collect();
+        let gathered = Vec::from_iter(
+            described
+                .iter()
+                .map(|(name, _)| gather(mirrors, &image, name)),
+        );
+        let each = described.into_iter().zip(join_all(gathered).await);
+        let each = each.map(|((name, mirror), progress)| {
+            let topics = image.topics_of(mirror);
+            let topics = topics.filter_map(|(it, _)| TopicStatus::of(mirror, it, &progress));
+            let (mut topics, hidden): (Vec<_>, Vec<_>) = topics.partition(|it| {
+                mirrors.permits(caller, Operation::Describe, Resource::topic(&it.name))
+            });
+            topics.sort_by(|a, b| a.name.cmp(&b.name));
+            MirrorStatus {
+                name: name.clone(),
+                mirror: Arc::clone(mirror),
+                topics,
+                findings: match mirrors.sees_all_topics(caller) {
+                    true => progress.findings,
+                    false => without_names(&progress.findings, &hidden),
+                },
+            }
+        });
+        Ok(each.collect())
+    })
 }
 
 /// For a caller who may not know of every topic. A broken mirror must not look healthy to it.

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use ottla_access::{Access, AccessChange, Pattern, PatternKind, Resource, ResourceKind};
-use ottla_broker_core::mirror::follow_settings;
+use ottla_broker_core::mirror::{follow_settings, some_of};
 use ottla_metadata::{MetadataImage, MirrorImage, TopicImage, overrides};
 use ottla_model::config::MirrorConfig;
 use ottla_model::mirror::FollowedTopic;
 use ottla_model::{TimestampMs, TopicName};
 
-use super::{Filters, some_of};
+use super::Filters;
 use crate::source::{Source, SourceError, SourceTopic, code_name};
 
 pub const NONE_SELECTED: &str = "no topic of the source is selected; a pattern is a regular \

@@ -4,9 +4,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::Isolation;
-use ottla_broker_core::mirror::{Comparison, SideBatch, Verdict, mark_aborted};
+use ottla_broker_core::mirror::{
+    Comparison, CopiedGroups, SideBatch, Verdict, mark_aborted, refusal,
+};
 use ottla_broker_replicas::replica::Replica;
 use ottla_broker_service::committed::aborted_in;
 use ottla_broker_service::lookup::{self, PartitionRef, TopicRef};
@@ -16,9 +19,8 @@ use ottla_model::error::ApiError;
 use ottla_model::mirror::OffsetSync;
 use ottla_model::{ErrorCode, Offset, PartitionIndex, ProducerId};
 
-use super::groups::{self, Synced};
 use super::status::gather;
-use super::{Mirror, find, refusal};
+use super::{Mirror, find, groups, ids_of};
 use crate::Mirrors;
 use crate::source::{At, Source, code_name, position};
 
@@ -72,10 +74,10 @@ impl Log<'_> {
     async fn read(&self, from: Offset) -> Result<Read, ApiError> {
         match self {
             Log::Source(source, at) => fetch(source, *at, from).await,
-            Log::Local(broker, replica) => loop {
+            Log::Local(mirrors, replica) => loop {
                 let bounds = replica.fetch_bounds(None).map_err(unavailable)?;
                 let limit = bounds.stable.unwrap_or(from);
-                let read = broker
+                let read = mirrors
                     .disk_reads
                     .read(replica, from, limit, READ_BYTES)
                     .await?;
@@ -177,63 +179,77 @@ async fn fetch(source: &Source, at: At<'_>, from: Offset) -> Result<Read, ApiErr
 
 impl Mirror<'_> {
     /// Compares a partition that this broker leads, without a deadline.
-    pub async fn verify_partition(&self, name: &str, index: i32) -> Result<Verified, ApiError> {
-        let (broker, image) = (self.broker, self.broker.image.current());
-        broker.permit(self.caller, Operation::Read, Resource::topic(name))?;
-        let mirror = find(&image, self.name)?;
-        let topic = self.topics(&image, &[name.to_owned()])?[0];
-        let at = PartitionRef {
-            topic: TopicRef::Id(topic.id),
-            partition: PartitionIndex(index),
-        };
-        let replica =
-            lookup::replica(broker, &broker.manager, &image, at).map_err(|it| it.error)?;
-        let _turn = broker.mirrors.verifications.try_acquire().map_err(|_| {
-            let message = "this broker is verifying other partitions";
-            ApiError::new(ErrorCode::ThrottlingQuotaExceeded, message)
-        })?;
-        let source = self.source(
-            &mirror.config,
-            Some(mirror.definition.source_cluster.clone()),
-        );
-        let found = source.metadata(Some(vec![name.to_owned()])).await?;
-        let pinned = topic.mirrored.as_ref().and_then(|it| it.source_id);
-        let found = found
-            .get(name)
-            .filter(|it| pinned.is_none() || it.id == pinned);
-        let at = found.and_then(|it| it.each(name).find(|at| at.partition == index));
-        let at = at.ok_or_else(|| {
-            refusal("the source has deleted the topic, or created it again".to_owned())
-        })?;
-        let logs = [Log::Source(&source, at), Log::Local(broker, &replica)];
-        let barrier = replica.with_core(|core| core.barrier_offset());
-        compare(&logs, barrier, topic.config.cleanup.compact).await
+    pub fn verify_partition<'a>(
+        &'a self,
+        name: &'a str,
+        index: i32,
+    ) -> BoxFuture<'a, Result<Verified, ApiError>> {
+        Box::pin(async move {
+            let (mirrors, image) = (self.mirrors, self.mirrors.image.current());
+            mirrors.permit(self.caller, Operation::Read, Resource::topic(name))?;
+            let mirror = find(&image, self.name)?;
+            let topic = self.topics(&image, &[name.to_owned()])?.remove(0);
+            let at = PartitionRef {
+                topic: TopicRef::Id(topic.id),
+                partition: PartitionIndex(index),
+            };
+            let replica =
+                lookup::replica(mirrors, &mirrors.manager, &image, at).map_err(|it| it.error)?;
+            let _turn = mirrors.verifications.try_acquire().map_err(|_| {
+                let message = "this broker is verifying other partitions";
+                ApiError::new(ErrorCode::ThrottlingQuotaExceeded, message)
+            })?;
+            let source = self.source(
+                &mirror.config,
+                Some(mirror.definition.source_cluster.clone()),
+            );
+            let found = source.metadata(Some(vec![name.to_owned()])).await?;
+            let pinned = topic.mirrored.source_id;
+            let found = found
+                .get(name)
+                .filter(|it| pinned.is_none() || it.id == pinned);
+            let at = found.and_then(|it| it.each(name).find(|at| at.partition == index));
+            let at = at.ok_or_else(|| {
+                refusal("the source has deleted the topic, or created it again".to_owned())
+            })?;
+            let logs = [Log::Source(&source, at), Log::Local(mirrors, &replica)];
+            let barrier = replica.with_core(|core| core.barrier_offset());
+            let is_compacted = image
+                .topic(topic.id)
+                .is_some_and(|topic| topic.config.cleanup.compact);
+            compare(&logs, barrier, is_compacted).await
+        })
     }
 
     /// Compares the offsets of groups in these topics, or with no names in all read-only ones.
-    pub async fn verify_groups(&self, names: &[String]) -> Result<Synced, ApiError> {
-        let image = self.broker.image.current();
-        let (mirror, mut topics) = (find(&image, self.name)?, self.topics(&image, names)?);
-        // The groups of writable topics go their own way.
-        topics.retain(|it| it.read_only().is_some());
-        let source = self.source(
-            &mirror.config,
-            Some(mirror.definition.source_cluster.clone()),
-        );
-        let request = groups::Request {
-            config: &mirror.config,
-            topics: &topics,
-            progress: &gather(self.broker, &image, self.name).await,
-            mode: OffsetSync::Compare,
-        };
-        self.timely(async {
-            let synced = groups::sync(self.broker, &source, &image, request).await;
-            match synced.errors.first() {
-                Some(error) => Err(refusal(format!("cannot compare offsets: {error}"))),
-                None => Ok(synced),
-            }
+    pub fn verify_groups<'a>(
+        &'a self,
+        names: &'a [String],
+    ) -> BoxFuture<'a, Result<CopiedGroups, ApiError>> {
+        Box::pin(async move {
+            let image = self.mirrors.image.current();
+            let (mirror, mut topics) = (find(&image, self.name)?, self.topics(&image, names)?);
+            // The groups of writable topics go their own way.
+            topics.retain(|topic| !topic.state().is_writable());
+            let source = self.source(
+                &mirror.config,
+                Some(mirror.definition.source_cluster.clone()),
+            );
+            let request = groups::Request {
+                config: &mirror.config,
+                topics: &ids_of(&topics),
+                progress: &gather(self.mirrors, &image, self.name).await,
+                mode: OffsetSync::Compare,
+            };
+            self.timely(async {
+                let synced = groups::sync(self.mirrors, &source, &image, request).await;
+                match synced.errors.first() {
+                    Some(error) => Err(refusal(format!("cannot compare offsets: {error}"))),
+                    None => Ok(synced),
+                }
+            })
+            .await
         })
-        .await
     }
 }
 

@@ -11,6 +11,7 @@ use ottla_metadata::{MetadataImage, MirrorImage};
 use ottla_model::admin::AdminRequest;
 use ottla_model::mirror::{MirrorChange, MirrorRequest, Transition};
 use ottla_model::{ErrorCode, Instant};
+use ottla_shell::tasks::Task;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -106,7 +107,9 @@ impl Link {
                     if started.insert(leader) {
                         let runtimes = &self.context.runtimes;
                         let runtime = &runtimes[started.len() % runtimes.len()];
-                        fetchers.spawn_on(fetcher::run(Arc::clone(self), leader), runtime);
+                        let fetching = fetcher::run(Arc::clone(self), leader);
+                        Task::lasting("mirror-fetcher", fetching)
+                            .start_in_on(&mut fetchers, runtime);
                     }
                 }
                 self.assigned.notify_waiters();

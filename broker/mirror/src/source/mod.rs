@@ -24,6 +24,7 @@ use ottla_model::error::ApiError;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
+pub use coordinators::SourceCoordinators;
 use dial::{Address, Dialer, Open};
 pub use groups::{OffsetQuery, SourceGroups};
 pub use topics::{At, SourcePartition, SourceTopic, position};

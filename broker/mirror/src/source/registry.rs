@@ -8,7 +8,8 @@ use ottla_auth::Login;
 use ottla_java::Stores;
 use ottla_model::name::SCHEMAS_TOPIC;
 use ottla_schema_rest::{Client, Http, Socket, Url};
-use ottla_shell::env;
+use ottla_shell::env::{self, BlockingError};
+use ottla_shell::tasks;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
@@ -69,9 +70,9 @@ impl Source {
                 let public = || tls(Stores::take(&mut BTreeMap::new()));
                 let tls = match url.is_tls {
                     true => Some(
-                        env::spawn_blocking(public)
+                        tasks::blocking(public)
                             .await
-                            .map_err(failed)?
+                            .ok_or_else(|| failed(BlockingError::Cancelled))?
                             .map_err(failed)?,
                     ),
                     false => None,

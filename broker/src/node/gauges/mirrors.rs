@@ -44,9 +44,8 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
     for link in image
         .mirrors
         .keys()
-        .filter_map(|it| broker.mirrors.mirrors.get(it))
+        .filter_map(|it| broker.mirrors.link(it))
     {
-        let link = &link.link;
         copied.put(&[&link.name], link.copied_bytes.load(Ordering::Relaxed));
     }
     let lags = lags(broker, &image);
@@ -68,11 +67,7 @@ fn lags<'a>(
     let mut lags = BTreeMap::new();
     let mirrors = image.mirrors.iter();
     for (name, _) in mirrors.filter(|(_, it)| !it.definition.is_paused) {
-        let copies = broker
-            .mirrors
-            .mirrors
-            .get(name)
-            .map(|it| it.link.progress());
+        let copies = broker.mirrors.link(name).map(|link| link.progress());
         for (progress, behind) in copies.unwrap_or_default() {
             let topic = image.topic(progress.id.topic);
             let topic = topic.filter(|it| it.read_only().is_some_and(|it| it.state.is_fetching()));
