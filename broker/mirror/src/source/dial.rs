@@ -15,8 +15,7 @@ use ottla_kafka::messages::metadata::{MetadataRequest, MetadataResponse};
 use ottla_kafka_client::{CallError, Connection};
 use ottla_model::config::MirrorConfig;
 use ottla_model::limits::BATCH_BYTES_MAX;
-use ottla_shell::env::{self, BlockingError};
-use ottla_shell::tasks;
+use ottla_shell::env;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
@@ -173,13 +172,12 @@ impl Dialer {
             return Ok(Properties::default());
         }
         let path = within(&self.dir, &self.file)?;
-        let read = tasks::blocking(move || Properties::read(&path)).await;
-        read.ok_or_else(|| failed(BlockingError::Cancelled))?
-            .map_err(|error| {
-                failed(format_args!(
-                    "{error:#} (every broker reads source.config.file from its mirrors.config_dir)"
-                ))
-            })
+        let read = env::spawn_blocking(move || Properties::read(&path)).await;
+        read.map_err(failed)?.map_err(|error| {
+            failed(format_args!(
+                "{error:#} (every broker reads source.config.file from its mirrors.config_dir)"
+            ))
+        })
     }
 
     /// The file's brokers come first, so that it can bind its credentials to them.

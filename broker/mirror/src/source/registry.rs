@@ -8,8 +8,7 @@ use ottla_auth::Login;
 use ottla_java::Stores;
 use ottla_model::name::SCHEMAS_TOPIC;
 use ottla_schema_rest::{Client, Http, Socket, Url};
-use ottla_shell::env::{self, BlockingError};
-use ottla_shell::tasks;
+use ottla_shell::env;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
@@ -70,9 +69,9 @@ impl Source {
                 let public = || tls(Stores::take(&mut BTreeMap::new()));
                 let tls = match url.is_tls {
                     true => Some(
-                        tasks::blocking(public)
+                        env::spawn_blocking(public)
                             .await
-                            .ok_or_else(|| failed(BlockingError::Cancelled))?
+                            .map_err(failed)?
                             .map_err(failed)?,
                     ),
                     false => None,
