@@ -312,6 +312,7 @@ fn described_partition(
 #[cfg(test)]
 mod tests {
     use ottla_broker_service::lookup::topic;
+    use ottla_model::TopicId;
 
     use super::*;
 

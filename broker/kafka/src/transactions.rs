@@ -195,13 +195,8 @@ pub async fn commit_offsets(call: Call, mut request: TxnOffsetCommitRequest) -> 
         },
     };
     let producer = producer(request.producer_id, request.producer_epoch);
-    let committed = groups::commit_in_transaction(
-        &call.broker.groups,
-        &call.caller,
-        transaction,
-        producer,
-        commit,
-    );
+    let (groups, caller) = (&call.broker.groups, &call.caller);
+    let committed = groups::commit_in_transaction(groups, caller, transaction, producer, commit);
     let results = committed
         .await
         .unwrap_or_else(|code| vec![Err(code); count]);

@@ -153,15 +153,9 @@ pub async fn submit(
     let mut names_left = REFUSED_RECORDS_MAX;
     let mut last_topic = None;
     let deadline = broker.clock.now() + request.timeout.min(TIMEOUT_MAX);
-    let accepted = request.parts.into_iter().zip(accepted);
-    let mut accepted: Vec<_> = accepted.map(with_room).collect();
-    let writers = join(
-        &broker.transactions,
-        caller,
-        request.transaction,
-        &mut accepted,
-    )
-    .await;
+    let mut accepted = Vec::from_iter(request.parts.into_iter().zip(accepted).map(with_room));
+    let transactions = &broker.transactions;
+    let writers = join(transactions, caller, request.transaction, &mut accepted).await;
     for (index, ((part, accepted), writer)) in accepted.into_iter().zip(writers).enumerate() {
         match accepted {
             Ok((replica, header)) => {

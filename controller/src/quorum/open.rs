@@ -115,11 +115,8 @@ impl Quorum {
         Task::lasting("raft-leader-watch", LeaderWatch { member: watching }.run())
             .start_in(&mut tasks);
         Task::finite("quorum-bootstrap", Founding { member: founding }.run()).start_in(&mut tasks);
-        Task::lasting(
-            "quorum-membership",
-            Admission::new(&member, patience, config.lost_after).run(),
-        )
-        .start_in(&mut tasks);
+        let admission = Admission::new(&member, patience, config.lost_after);
+        Task::lasting("quorum-membership", admission.run()).start_in(&mut tasks);
         Ok(Quorum {
             handler: RaftHandler::new(member.clone()),
             member,

@@ -6,7 +6,7 @@ use ottla_tests::workspace::root;
 
 /// The settings for single packages in a profile, such as `sled.opt-level`, with their values.
 fn package_settings(profile: &str) -> BTreeMap<String, String> {
-    let manifest = std::fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let manifest = std::fs::read_to_string(root().join("Cargo.toml")).expect("a manifest");
     let header = format!("[profile.{profile}.package]");
     let lines = manifest.lines().skip_while(|line| *line != header).skip(1);
     let table = lines.take_while(|line| !line.starts_with('['));
