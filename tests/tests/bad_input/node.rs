@@ -24,14 +24,18 @@ pub fn binary() -> &'static Path {
             return PathBuf::from(given);
         }
         let this = std::env::current_exe().expect("the test's own path");
-        let target = this.ancestors().nth(3).expect("target/PROFILE/deps/TEST");
-        build(target)
+        build(this.ancestors().nth(2).expect("target/PROFILE/deps/TEST"))
     })
 }
 
 /// Asks for the program as the command's own tests do: with the features that the whole workspace
-/// has while it is tested, so that nothing is built a second time.
-fn build(target: &Path) -> PathBuf {
+/// has while it is tested, and in this test's profile, so that nothing is built a second time.
+fn build(output: &Path) -> PathBuf {
+    let target = output.parent().expect("target/PROFILE");
+    let profile = match output.file_name().and_then(|name| name.to_str()) {
+        Some("debug") | None => "test",
+        Some(profile) => profile,
+    };
     let mut cargo = Command::new(env!("CARGO"));
     // Build scripts watch the variables that cargo sets for a test, and would run again.
     for (name, _) in std::env::vars_os() {
@@ -42,13 +46,13 @@ fn build(target: &Path) -> PathBuf {
     }
     let status = cargo
         .args(["test", "--workspace", "--no-run", "--test", "commands"])
-        .arg("--target-dir")
+        .args(["--profile", profile, "--target-dir"])
         .arg(target)
         .current_dir(ottla_tests::workspace::root())
         .status()
         .expect("cargo runs");
     assert!(status.success(), "cargo could not build ottla: {status}");
-    target.join("debug/ottla")
+    output.join("ottla")
 }
 
 /// A port that nobody had a moment ago. Each call looks elsewhere, below the ports that the system
