@@ -240,10 +240,7 @@ const MUST_NOT_KNOW: &[(&str, &[&str])] = &[
         "ottla-broker",
         &["openraft", "sled", "ottla-controller", "ottla-client"],
     ),
-    (
-        "ottla-broker-service",
-        &["ottla-kafka", "ottla-kafka-client"],
-    ),
+    ("ottla-broker-service", &["ottla-kafka-client"]),
     ("ottla-controller", &["ottla-broker", "ottla-client"]),
     ("ottla-http", &["ottla-broker", "ottla-controller"]),
     ("ottla-java", &["tokio", "tonic"]),
@@ -340,6 +337,16 @@ fn crates_do_not_depend_on_what_they_must_not_know() {
         for other in *forbidden {
             assert!(!known.contains(*other), "{name} must not know {other}");
         }
+    }
+}
+
+/// Crates below them do use it: coordinators store their records in Kafka's formats.
+#[test]
+fn use_cases_name_no_message_of_kafka() {
+    let edges = direct_edges();
+    for name in ["service", "share", "backup", "admin"] {
+        let name = format!("ottla-broker-{name}");
+        assert!(!edges[&name].contains("ottla-kafka"), "{name} uses it");
     }
 }
 

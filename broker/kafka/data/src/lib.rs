@@ -1,5 +1,5 @@
 //! The connections of Kafka's clients, and the APIs that carry records. Responses leave in the
-//! order of the requests, as in Kafka. `ottla-broker-kafka` has the other APIs and the table of all.
+//! order of the requests, as in Kafka. `ottla-broker-kafka` has the other APIs.
 
 pub mod api;
 pub mod call;
