@@ -20,8 +20,14 @@ pub struct SnapshotKeeper {
 }
 
 impl SnapshotKeeper {
-    /// Runs until the consensus is gone.
+    /// Runs until it is aborted. If Raft fails, `StatusFollower` stops the node with the cause,
+    /// which the end of this task would hide.
     pub async fn run(self) {
+        self.run_while_raft_runs().await;
+        std::future::pending().await
+    }
+
+    async fn run_while_raft_runs(&self) {
         let mut metrics = self.raft.data_metrics();
         let mut purged_for = None;
         loop {
