@@ -224,11 +224,21 @@ fn request(config: &MirrorConfig, room: usize, parts: &mut Vec<Part>) -> Option<
     let max_bytes = i32::try_from(room).map_or(config.fetch_bytes, |it| it.min(config.fetch_bytes));
     (!topics.is_empty()).then(|| FetchRequest {
         max_wait_ms: i32::try_from(config.fetch_wait.as_millis()).unwrap_or(i32::MAX),
-        min_bytes: config.fetch_min_bytes.min(max_bytes),
+        min_bytes: min_bytes(
+            config.fetch_min_bytes,
+            config.partition_fetch_bytes,
+            max_bytes,
+        ),
         max_bytes,
         topics,
         ..FetchRequest::default()
     })
+}
+
+/// How many bytes the source gathers. One partition that is behind must be able to end the wait,
+/// though its whole batches rarely fill its limit.
+fn min_bytes(configured: i32, partition_max: i32, response_max: i32) -> i32 {
+    configured.min(response_max).min((partition_max / 2).max(1))
 }
 
 async fn fetch(
@@ -365,4 +375,17 @@ async fn overlap(link: &Link, copy: &Copy) -> Result<Vec<Bytes>, String> {
         batches.extend(read);
     }
     Ok(batches)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::min_bytes;
+
+    #[test]
+    fn the_source_waits_for_no_more_than_one_partition_can_return() {
+        assert_eq!(min_bytes(262_144, 2 << 20, 8 << 20), 262_144);
+        assert_eq!(min_bytes(262_144, 2 << 20, 1_000), 1_000);
+        assert_eq!(min_bytes(262_144, 2_000, 8 << 20), 1_000);
+        assert_eq!(min_bytes(262_144, 1, 8 << 20), 1);
+    }
 }
