@@ -101,7 +101,7 @@ impl BrokerCalls {
             broker,
             step: self.step,
             attempt: self.attempt,
-            // Commits stay paused no longer for a broker whose metadata is behind.
+            // A broker whose metadata is behind must not prolong the pause of commits.
             awaits_metadata: matches!(self.step, CaptureStep::Check | CaptureStep::Upload),
         });
     }

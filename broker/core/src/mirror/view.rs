@@ -67,8 +67,8 @@ impl MirrorView {
         topics.filter(move |topic| topic.state() == state)
     }
 
-    /// Whether the last topic has become writable. ACLs, quotas and schemas follow no longer, so
-    /// that the source can be taken apart.
+    /// Whether the last topic has become writable. From then on, ACLs, quotas and schemas are not
+    /// copied, so that the source can be taken apart.
     pub(super) fn is_fully_released(&self) -> bool {
         let mut topics = self.topics.values();
         self.has_released_topics && topics.all(|topic| topic.state().is_writable())
