@@ -65,7 +65,7 @@ pub async fn describe(call: Call, request: DescribeClusterRequest) -> Answer {
     });
     call.answer(&DescribeClusterResponse {
         cluster_id: cluster_id(&image),
-        controller_id: controller(&call),
+        controller_id: controller(&call, &image),
         brokers: brokers.collect(),
         cluster_authorized_operations: operations(
             &call,

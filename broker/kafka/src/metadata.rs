@@ -18,7 +18,7 @@ use ottla_kafka::messages::metadata::{
     MetadataBroker, MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopic,
 };
 use ottla_kafka::{Nullable, Text};
-use ottla_metadata::{MetadataImage, PartitionImage, TopicImage};
+use ottla_metadata::{BrokerRegistration, MetadataImage, PartitionImage, TopicImage};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId, TopicName};
 
@@ -31,9 +31,15 @@ pub fn text(text: &str) -> Text {
     Text::from(text)
 }
 
-/// The broker that clients take for the controller. Any broker forwards their changes.
-pub fn controller(call: &Call) -> i32 {
-    call.broker.config.node_id.0
+/// The broker that clients take for the controller: this broker if possible, because any broker
+/// forwards their changes. As in Kafka, it is an unfenced broker that the response lists, or -1.
+pub fn controller(call: &Call, image: &MetadataImage) -> i32 {
+    let is_listed = |broker: &&BrokerRegistration| {
+        !broker.fenced && broker.endpoint(call.caller.listener_name()).is_some()
+    };
+    let own = image.broker(call.broker.config.node_id);
+    let mut candidates = own.into_iter().chain(image.brokers.values());
+    candidates.find(is_listed).map_or(-1, |it| it.broker.0)
 }
 
 /// An admin client asks for no topics, and then sends requests to any broker of the response.
@@ -104,7 +110,7 @@ pub async fn answer(call: Call, request: MetadataRequest) -> Answer {
     call.answer(&MetadataResponse {
         brokers: brokers(&call, &image, !topics.is_empty()),
         cluster_id: Some(cluster_id(&image)),
-        controller_id: controller(&call),
+        controller_id: controller(&call, &image),
         topics,
         cluster_authorized_operations: operations(
             &call,

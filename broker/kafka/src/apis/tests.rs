@@ -128,27 +128,63 @@ async fn a_response_tells_how_long_its_client_must_pause() {
     use ottla_kafka::messages::api_versions::ApiVersionsResponse;
 
     let lone = LoneBroker::start(Broker::start);
-    let call = Call {
-        broker: Arc::clone(&lone.broker),
-        caller: caller(),
-        api: "ApiVersions",
-        version: 3,
-        correlation_id: 7,
-        budget: CallBudget::of_stream(&lone.broker.unread, None),
-        session: Arc::default(),
-        login: Arc::default(),
-        toll: Arc::default(),
-    };
-    let told = || match call.answer(&versions(errors::NONE, 3)) {
-        Answer::Send { pieces, .. } => {
-            let frame = Bytes::from(pieces.concat());
-            let message = ApiVersionsResponse::decode(Reader::new(frame.slice(8..)), 3);
-            message.unwrap().throttle_time_ms
-        }
-        _ => panic!("no response"),
+    let call = call(&lone, "ApiVersions", 3);
+    let told = || {
+        let answer = call.answer(&versions(errors::NONE, 3));
+        let message = ApiVersionsResponse::decode(body(answer, 8), 3);
+        message.unwrap().throttle_time_ms
     };
     assert_eq!(told(), 0);
     call.toll.pause(Duration::from_micros(1_200));
     call.toll.pause(Duration::from_micros(100));
     assert_eq!(told(), 2);
+}
+
+/// librdkafka forgets a broker that a response omits, and then waits for it as the controller.
+#[tokio::test]
+async fn a_fenced_broker_does_not_name_itself_as_the_controller() {
+    use ottla_kafka::messages::cluster::{DescribeClusterRequest, DescribeClusterResponse};
+    use ottla_kafka::messages::metadata::{MetadataRequest, MetadataResponse};
+
+    let lone = LoneBroker::start(Broker::start);
+    let request = MetadataRequest {
+        topics: Some(Vec::new()),
+        ..MetadataRequest::default()
+    };
+    let answer = crate::metadata::answer(call(&lone, "Metadata", 8), request).await;
+    let response = MetadataResponse::decode(body(answer, 8), 8).unwrap();
+    assert_eq!((response.brokers.len(), response.controller_id), (0, -1));
+
+    let request = DescribeClusterRequest {
+        endpoint_type: 1,
+        include_fenced_brokers: true,
+        ..DescribeClusterRequest::default()
+    };
+    let answer = crate::cluster::describe(call(&lone, "DescribeCluster", 2), request).await;
+    let response = DescribeClusterResponse::decode(body(answer, 9), 2).unwrap();
+    assert_eq!((response.brokers.len(), response.controller_id), (1, -1));
+}
+
+fn call(lone: &LoneBroker<Arc<Broker>>, api: &'static str, version: i16) -> Call {
+    Call {
+        broker: Arc::clone(&lone.broker),
+        caller: caller(),
+        api,
+        version,
+        correlation_id: 7,
+        budget: CallBudget::of_stream(&lone.broker.unread, None),
+        session: Arc::default(),
+        login: Arc::default(),
+        toll: Arc::default(),
+    }
+}
+
+/// The message of a response whose size and header have so many bytes.
+fn body(answer: Answer, header_bytes: usize) -> Reader {
+    match answer {
+        Answer::Send { pieces, .. } => {
+            Reader::new(Bytes::from(pieces.concat()).slice(header_bytes..))
+        }
+        _ => panic!("no response"),
+    }
 }

@@ -6,10 +6,11 @@ use ottla_kafka::messages::cluster::{
     DescribeTopicPartitionsResponse, DescribedTopic, QuorumPartition, QuorumPartitionResponse,
     QuorumTopic,
 };
+use ottla_kafka::messages::metadata::{MetadataRequest, MetadataResponse};
 
 use super::admin::REPLICAS;
 use super::{Client, Failure};
-use crate::world::sleep_ms;
+use crate::world::{sleep_ms, trace};
 
 /// All topics, the internal ones included.
 pub async fn topics(client: &mut Client, node: i32) -> Result<Vec<DescribedTopic>, Failure> {
@@ -61,11 +62,28 @@ async fn is_replicated(client: &mut Client, broker: i32) -> bool {
         && partitions.all(|it| it.replica_nodes.len() == REPLICAS && it.isr_nodes.len() == REPLICAS)
 }
 
+/// An admin client asks for no topics. It cannot reach a controller that the response does not list.
+async fn check_controller_id(client: &mut Client, broker: i32) {
+    let request = MetadataRequest {
+        topics: Some(Vec::new()),
+        ..MetadataRequest::default()
+    };
+    let Ok(response) = client.call::<MetadataResponse>(broker, 12, request).await else {
+        return;
+    };
+    let id = response.controller_id;
+    if id != -1 && response.brokers.iter().all(|it| it.node_id != id) {
+        let text = format!("broker {broker} names {id} as the controller, and does not list it");
+        trace::violation("I6", text);
+    }
+}
+
 pub async fn observe(mut client: Client) {
     while !client.run.is_over() {
         let broker = client.any_broker();
         let _ = topics(&mut client, broker).await;
         let _ = quorum(&mut client).await;
+        check_controller_id(&mut client, broker).await;
         if !client.run.is_replicated.get() {
             let is_replicated = is_replicated(&mut client, broker).await;
             client.run.is_replicated.set(is_replicated);
