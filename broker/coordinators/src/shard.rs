@@ -6,6 +6,7 @@
 //! ahead of the log: it begins again from the log's start.
 
 use std::collections::HashMap;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ use ottla_model::{
     TopicIdPartition,
 };
 use ottla_shell::Clock;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout_at};
@@ -81,6 +82,35 @@ pub struct Shard<M: Machine> {
     news: watch::Sender<u64>,
     /// Notified of the news of all coordinators of this broker.
     any_news: Arc<Notify>,
+}
+
+/// The state while a request takes a step. A panic ends only the request, and may leave the step
+/// half done, so the state is then read from the log again.
+struct RequestLock<'a, M: Machine> {
+    shard: &'a Shard<M>,
+    inner: MutexGuard<'a, Inner<M>>,
+}
+
+impl<M: Machine> Deref for RequestLock<'_, M> {
+    type Target = Inner<M>;
+
+    fn deref(&self) -> &Inner<M> {
+        &self.inner
+    }
+}
+
+impl<M: Machine> DerefMut for RequestLock<'_, M> {
+    fn deref_mut(&mut self) -> &mut Inner<M> {
+        &mut self.inner
+    }
+}
+
+impl<M: Machine> Drop for RequestLock<'_, M> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.shard.give_up(&mut self.inner);
+        }
+    }
 }
 
 impl<M: Machine> Shard<M> {
@@ -201,7 +231,7 @@ impl<M: Machine> Shard<M> {
         &self,
         step: impl FnOnce(&mut M, &Moment<'_>) -> M::Effects,
     ) -> Result<(), ErrorCode> {
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock_for_request();
         let image = self.begin_step(&mut inner)?;
         let moment = self.moment(&image);
         let effects = step(&mut inner.machine, &moment);
@@ -217,7 +247,7 @@ impl<M: Machine> Shard<M> {
         &self,
         request: impl FnOnce(&mut M, &Moment<'_>, ReplyId) -> M::Effects,
     ) -> Result<oneshot::Receiver<M::Reply>, ErrorCode> {
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock_for_request();
         let image = self.begin_step(&mut inner)?;
         let can_write = self.replica.with_core(Partition::has_enough_replicas);
         if !can_write || inner.pending >= WRITES_MAX || self.writes.available_permits() == 0 {
@@ -233,6 +263,13 @@ impl<M: Machine> Shard<M> {
         drop(inner);
         self.changed.notify_one();
         Ok(receiver)
+    }
+
+    fn lock_for_request(&self) -> RequestLock<'_, M> {
+        RequestLock {
+            shard: self,
+            inner: self.inner.lock(),
+        }
     }
 
     fn moment<'i>(&self, image: &'i MetadataImage) -> Moment<'i> {
@@ -540,3 +577,6 @@ fn whole_batches(read: Vec<Bytes>) -> impl Iterator<Item = Bytes> {
 fn stopped() -> ApiError {
     ApiError::new(ErrorCode::NodeShuttingDown, "the broker is shutting down")
 }
+
+#[cfg(test)]
+mod tests;
