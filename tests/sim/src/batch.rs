@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::process::{Command, Stdio};
-use std::sync::mpsc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use crate::watchdog::{self, Watchdog};
 use crate::world::trace::Outcome;
 
-/// A seed that takes longer is in a loop that lets no time pass, or in a deadlock.
-const SEED_TIMEOUT: Duration = Duration::from_secs(600);
 const PROGRESS_SEEDS: u64 = 250;
 
 #[derive(Debug)]
@@ -115,16 +114,24 @@ fn in_process(seed: u64) -> Outcome {
         let mut text = String::new();
         let _ = sender.send(output.read_to_string(&mut text).map(|_| text));
     });
-    let text = read
-        .recv_timeout(SEED_TIMEOUT)
-        .inspect_err(|_| drop(child.kill()));
+    let (began, mut watchdog) = (Instant::now(), Watchdog::default());
+    let text = loop {
+        match read.recv_timeout(watchdog::INTERVAL) {
+            Err(RecvTimeoutError::Timeout) => {}
+            received => break Ok(received.ok().and_then(Result::ok).unwrap_or_default()),
+        }
+        if let Err(stuck) = watchdog.check(began.elapsed(), watchdog::cpu_time(child.id())) {
+            let _ = child.kill();
+            break Err(stuck);
+        }
+    };
     let status = child.wait().expect("the status of a process");
     let violation = match text {
-        Ok(text) => match serde_json::from_str(&text.unwrap_or_default()) {
+        Ok(text) => match serde_json::from_str(&text) {
             Ok(outcome) => return outcome,
             Err(_) => format!("the simulation ended with {status}"),
         },
-        Err(_) => format!("the simulation did not end within {SEED_TIMEOUT:?}"),
+        Err(stuck) => stuck,
     };
     Outcome {
         violation: Some(violation),

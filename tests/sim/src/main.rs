@@ -10,6 +10,7 @@ mod faults;
 mod heal;
 mod plan;
 mod run;
+mod watchdog;
 mod world;
 
 use std::num::NonZeroUsize;
