@@ -145,3 +145,6 @@ pub use share::{
     ShareRecord,
 };
 pub use transactions::{Transaction, TransactionalConfig, TransactionalProducer, Transactions};
+
+#[cfg(test)]
+mod tests;

@@ -25,3 +25,6 @@ pub use active::{Decided, Decisions};
 pub use config::{ControllerNodeConfig, LOG_FILE_BYTES, QuorumConfig, Voter};
 pub use error::{FatalError, StartError};
 pub use node::{ControllerNode, ControllerStatus};
+
+#[cfg(test)]
+mod tests;

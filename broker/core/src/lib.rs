@@ -23,3 +23,6 @@ pub use partition::{
     Produce, ProduceAck, ProduceError, ProduceFault, ReplyId, Role, Stamp, Trim, Writer,
 };
 pub use producers::Producers;
+
+#[cfg(test)]
+mod tests;

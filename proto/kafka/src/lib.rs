@@ -25,3 +25,6 @@ pub use header::{RequestHeader, response_header};
 pub use message::Message;
 pub use reader::{DecodeError, Reader};
 pub use writer::Writer;
+
+#[cfg(test)]
+mod tests;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use crate::{LogState, Producers, Stamp};
 use bytes::Bytes;
-use ottla_broker_core::{LogState, Producers, Stamp};
 use ottla_model::batch::{BatchHeader, next_batch, stamp, validate_batch};
 use ottla_model::{LeaderEpoch, Offset};
 

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_broker_core::Assignment;
-use ottla_broker_core::partition::Writes;
+use crate::Assignment;
+use crate::partition::Writes;
 use ottla_model::config::TimestampType;
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, PartitionEpoch};
 

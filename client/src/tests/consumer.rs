@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use ottla_client::{
+use crate::{
     AutoReset, Client, ConsumeError, ConsumedRecord, Consumer, ConsumerConfig, OffsetSpec,
     ProducerConfig, ProducerRecord, StartPosition,
 };
 use ottla_model::{Offset, PartitionIndex, TimestampMs};
 use tokio::time::{Instant, timeout};
 
-use crate::fake::FakeCluster;
+use crate::tests::fake::FakeCluster;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 const ZERO: PartitionIndex = PartitionIndex(0);
@@ -261,7 +261,7 @@ async fn partitions_are_read_whatever_became_of_the_leaders_of_others() {
     cluster.kill(1);
     cluster.move_leader("t", 2, -1);
     let leaderless =
-        |c: &ottla_client::ClusterSnapshot| c.topic("t").unwrap().partitions[2].leader_epoch.0 == 1;
+        |c: &crate::ClusterSnapshot| c.topic("t").unwrap().partitions[2].leader_epoch.0 == 1;
     client.wait_for(leaderless, PATIENCE).await.unwrap();
     let asked = (0..3).map(|p| (PartitionIndex(p), OffsetSpec::Latest));
     let admin = client.admin();

@@ -3,8 +3,8 @@ use ottla_proto::v1;
 use ottla_proto::v1::watch_metadata_response::Message;
 use std::sync::Arc;
 
-use crate::harness::Cluster;
-use crate::sessions::{FakeBroker, create_topic};
+use crate::tests::harness::Cluster;
+use crate::tests::sessions::{FakeBroker, create_topic};
 
 /// Follows the metadata from an offset on until its image reaches `end`. Says whether a snapshot
 /// came first.
@@ -22,7 +22,7 @@ fn watch(cluster: &Cluster, id: i32, from: i64, end: i64) -> (MetadataImage, boo
         let mut with_snapshot = false;
         while image.offset.0 < end {
             let next = stream.message();
-            let next = tokio::time::timeout(crate::harness::PATIENCE, next).await;
+            let next = tokio::time::timeout(crate::tests::harness::PATIENCE, next).await;
             let response = next.expect("the stream went silent").unwrap().unwrap();
             match response.message.unwrap() {
                 Message::Snapshot(part) => {
@@ -102,12 +102,12 @@ fn a_node_that_was_away_for_long_gets_a_snapshot_and_the_log_stays_short() {
         broker.beat(&cluster, 0);
     }
     let snapshots = cluster.data_dir(active).join("controller/snapshots");
-    crate::harness::wait_for("two snapshots", || {
+    crate::tests::harness::wait_for("two snapshots", || {
         (std::fs::read_dir(&snapshots).unwrap().count() >= 2).then_some(())
     });
     let end = cluster.status(active).applied;
     cluster.start(away);
-    crate::harness::wait_for("the node to catch up", || {
+    crate::tests::harness::wait_for("the node to catch up", || {
         broker.beat(&cluster, 0);
         (cluster.status(away).applied >= end).then_some(())
     });
@@ -122,7 +122,7 @@ fn a_node_that_was_away_for_long_gets_a_snapshot_and_the_log_stays_short() {
     }
     cluster.start_all();
     let active = cluster.wait_active();
-    crate::harness::wait_for("everything to be applied again", || {
+    crate::tests::harness::wait_for("everything to be applied again", || {
         (cluster.status(active).applied >= end).then_some(())
     });
 }

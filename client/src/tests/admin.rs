@@ -3,13 +3,13 @@
 use std::net::TcpListener;
 use std::time::Duration;
 
-use ottla_client::{
+use crate::{
     BrokerTarget, Client, ClientConfig, ClientError, ConsumerConfig, NewTopic, OffsetSpec,
     ProducerConfig, ProducerRecord, StartPosition,
 };
 use ottla_model::{ErrorCode, NodeId, Offset, PartitionIndex};
 
-use crate::fake::FakeCluster;
+use crate::tests::fake::FakeCluster;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -48,7 +48,7 @@ async fn the_view_follows_the_cluster_through_the_death_of_any_node() {
     for (epoch, dead) in [(1, 0), (2, 1)] {
         cluster.kill(dead);
         cluster.move_leader("t", 0, 2);
-        let leads = |c: &ottla_client::ClusterSnapshot| {
+        let leads = |c: &crate::ClusterSnapshot| {
             let partition = &c.topic("t").unwrap().partitions[0];
             partition.leader == Some(NodeId(2)) && partition.leader_epoch.0 == epoch
         };

@@ -24,7 +24,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ottla_broker_core::Acks;
+use crate::Acks;
 use ottla_model::{NodeId, Offset};
 
 use super::cluster::Cluster;

@@ -10,7 +10,7 @@ use ottla_proto::v1::decide_response::Response as Answer;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
-use crate::harness::{Cluster, free_port, wait_for};
+use crate::tests::harness::{Cluster, free_port, wait_for};
 
 /// A broker as far as its control stream goes.
 pub struct FakeBroker {

@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use ottla_client::{
-    Client, ClientConfig, ConsumerConfig, ProducerConfig, ProducerRecord, StartPosition,
-};
+use crate::{Client, ClientConfig, ConsumerConfig, ProducerConfig, ProducerRecord, StartPosition};
 use ottla_model::{ErrorCode, PartitionIndex};
 use tokio::time::timeout;
 
-use crate::fake::FakeCluster;
+use crate::tests::fake::FakeCluster;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -97,11 +95,11 @@ async fn a_client_works_again_once_its_own_cluster_is_back() {
     let producer = client.producer(ProducerConfig::default());
     producer.send(record()).await.unwrap().await.unwrap();
     let other = old.replace("other");
-    let is_replaced = |cluster: &ottla_client::ClusterSnapshot| cluster.replaced().is_some();
+    let is_replaced = |cluster: &crate::ClusterSnapshot| cluster.replaced().is_some();
     client.wait_for(is_replaced, PATIENCE).await.unwrap();
     let back = other.replace("fake");
     back.create_topic("u", 1);
-    let is_back = |cluster: &ottla_client::ClusterSnapshot| cluster.topic("u").is_some();
+    let is_back = |cluster: &crate::ClusterSnapshot| cluster.topic("u").is_some();
     client.wait_for(is_back, PATIENCE).await.unwrap();
     let record = ProducerRecord::new("u", "x");
     producer.send(record).await.unwrap().await.unwrap();

@@ -1,19 +1,19 @@
 //! Frames from clients that are not to be trusted, and messages in all their versions.
 
+use crate::messages::acls::*;
+use crate::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use crate::messages::cluster::*;
+use crate::messages::configs::*;
+use crate::messages::fetch::*;
+use crate::messages::metadata::*;
+use crate::messages::offsets::*;
+use crate::messages::produce::*;
+use crate::messages::quotas::*;
+use crate::messages::reassignments::*;
+use crate::messages::scram::*;
+use crate::messages::topics::*;
+use crate::{DecodeError, Message, Reader, Records, RequestHeader, Text, Writer};
 use bytes::Bytes;
-use ottla_kafka::messages::acls::*;
-use ottla_kafka::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
-use ottla_kafka::messages::cluster::*;
-use ottla_kafka::messages::configs::*;
-use ottla_kafka::messages::fetch::*;
-use ottla_kafka::messages::metadata::*;
-use ottla_kafka::messages::offsets::*;
-use ottla_kafka::messages::produce::*;
-use ottla_kafka::messages::quotas::*;
-use ottla_kafka::messages::reassignments::*;
-use ottla_kafka::messages::scram::*;
-use ottla_kafka::messages::topics::*;
-use ottla_kafka::{DecodeError, Message, Reader, Records, RequestHeader, Text, Writer};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 

@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use ottla_proto::v1;
 
-use crate::harness::{Cluster, free_port, wait_for};
-use crate::sessions::FakeBroker;
+use crate::tests::harness::{Cluster, free_port, wait_for};
+use crate::tests::sessions::FakeBroker;
 
 const BROKERS: [i32; 3] = [1, 2, 3];
 

@@ -4,8 +4,8 @@ use ottla_model::ErrorCode;
 use ottla_proto::status::from_status;
 use ottla_proto::v1::decide_response::Response as Answer;
 
-use crate::harness::{Cluster, holds_for, wait_for};
-use crate::sessions::{FakeBroker, create_topic};
+use crate::tests::harness::{Cluster, holds_for, wait_for};
+use crate::tests::sessions::{FakeBroker, create_topic};
 
 #[test]
 fn a_killed_active_controller_is_replaced_at_once_and_catches_up_when_it_is_back() {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_client::{
+use crate::{
     Client, ClientConfig, ClientError, Credentials, ProducerConfig, ProducerRecord, Security,
     TlsFiles,
 };
@@ -12,7 +12,7 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
-use crate::fake::FakeCluster;
+use crate::tests::fake::FakeCluster;
 
 /// An authority in a folder, which issues certificates there.
 struct Authority<'a> {

@@ -1,8 +1,8 @@
 use std::time::Duration;
 
-use ottla_controller::FatalError;
+use crate::FatalError;
 
-use crate::harness::{Cluster, holds_for, wait_for};
+use crate::tests::harness::{Cluster, holds_for, wait_for};
 
 #[test]
 fn a_cluster_is_founded_once_every_controller_is_present() {

@@ -7,8 +7,8 @@ mod rpc;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use crate::{Client, ClientConfig};
 use bytes::{Bytes, BytesMut};
-use ottla_client::{Client, ClientConfig};
 use ottla_model::batch::{BatchHeader, stamp, validate_batch};
 use ottla_model::{ErrorCode, LeaderEpoch, Offset, TopicId};
 use ottla_proto::v1;

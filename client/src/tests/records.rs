@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::StreamExt;
-use ottla_client::{
+use crate::{
     Client, ConsumedRecord, Consumer, ConsumerConfig, Json, ProducerConfig, ProducerRecord,
     StartPosition,
 };
+use futures::StreamExt;
 use ottla_model::{Offset, PartitionIndex, TimestampMs};
 use tokio::time::timeout;
 
-use crate::fake::FakeCluster;
+use crate::tests::fake::FakeCluster;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 const ZERO: PartitionIndex = PartitionIndex(0);

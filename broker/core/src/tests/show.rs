@@ -1,6 +1,6 @@
 //! What scripts print of a cluster.
 
-use ottla_broker_core::{ProduceAck, ProduceError, ReplyId, Role};
+use crate::{ProduceAck, ProduceError, ReplyId, Role};
 use ottla_model::{LeaderEpoch, NodeId, Offset};
 
 use super::cluster::{Cluster, Node};

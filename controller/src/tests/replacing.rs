@@ -4,10 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ottla_controller::FatalError;
+use crate::FatalError;
 use ottla_model::{DirectoryId, NodeId};
 
-use crate::harness::{Cluster, holds_for, wait_for};
+use crate::tests::harness::{Cluster, holds_for, wait_for};
 
 /// A decision that needs a majority.
 fn decides(cluster: &Cluster) {

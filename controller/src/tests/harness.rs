@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
-use ottla_controller::{ControllerNode, ControllerNodeConfig, FatalError, StartError, Voter};
+use crate::{ControllerNode, ControllerNodeConfig, FatalError, StartError, Voter};
 use ottla_metadata::Endpoint;
 use ottla_model::NodeId;
 use ottla_proto::v1;
@@ -54,9 +54,8 @@ impl Running {
         let fatal = Arc::new(Mutex::new(None));
         let note = Arc::clone(&fatal);
         let metrics = Metrics::new();
-        let node = server.block_on(ControllerNode::start(config, &metrics, move |error| {
-            *note.lock() = Some(error);
-        }))?;
+        let note_failure = Arc::new(move |error| *note.lock() = Some(error));
+        let node = server.block_on(ControllerNode::start(config, &metrics, note_failure))?;
         let mut routes = tonic::service::Routes::builder();
         node.add_services(&mut routes);
         let address = format!("127.0.0.1:{}", endpoint.port).parse().unwrap();
@@ -226,7 +225,7 @@ impl Cluster {
         });
     }
 
-    pub fn status(&self, id: i32) -> ottla_controller::ControllerStatus {
+    pub fn status(&self, id: i32) -> crate::ControllerStatus {
         *self.running[&id].node().status().borrow()
     }
 

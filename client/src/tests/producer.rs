@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
-use ottla_client::{
+use crate::{
     Client, ClientConfig, DeliveryFuture, Outcome, Producer, ProducerConfig, ProducerRecord,
 };
+use futures::future::join_all;
 use ottla_model::{ErrorCode, PartitionIndex};
 use tokio::time::timeout;
 
-use crate::fake::{FakeCluster, Fault};
+use crate::tests::fake::{FakeCluster, Fault};
 
 /// Longer than any test takes, and short enough to end a hanging one.
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use crate::{Acks, ReplyId, Role};
 use bytes::Bytes;
-use ottla_broker_core::{Acks, ReplyId, Role};
 use ottla_model::batch::{BatchBuilder, BatchHeader, NewRecord};
 use ottla_model::compression::Compression;
 use ottla_model::{NodeId, Offset, ProducerEpoch, ProducerId, TimestampMs};

@@ -4,7 +4,7 @@ use ottla_proto::status::from_status;
 use ottla_proto::v1;
 use ottla_proto::v1::alter_quorum_request::Change;
 
-use crate::harness::Cluster;
+use crate::tests::harness::Cluster;
 
 /// Asks the active controller whether the other one of 1 and 2 may be removed, and gives the
 /// refusal. `meanwhile` runs while the request is open.
@@ -30,7 +30,7 @@ fn refusal(cluster: &mut Cluster, meanwhile: impl FnOnce(&mut Cluster)) -> Strin
 }
 
 /// Controllers 1 and 2 run, and elect one of them in a new term.
-fn without_the_third(tune: fn(&mut ottla_controller::ControllerNodeConfig)) -> Cluster {
+fn without_the_third(tune: fn(&mut crate::ControllerNodeConfig)) -> Cluster {
     let mut cluster = Cluster::founded();
     for id in cluster.ids() {
         cluster.kill_and_wait(id);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::{
+use crate::{
     Client, ConsumeError, GroupConsumer, GroupConsumerConfig, ProducerConfig, ProducerRecord,
     RebalanceListener,
 };
@@ -12,7 +12,7 @@ use ottla_model::{ErrorCode, Offset, PartitionIndex};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use crate::fake::{FakeCluster, Group};
+use crate::tests::fake::{FakeCluster, Group};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 const ZERO: PartitionIndex = PartitionIndex(0);

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use bytes::Bytes;
-use ottla_broker_core::{
+use crate::{
     Acks, Effect, FollowerAck, FollowerState, Input, LeaderData, Partition, PartitionSetup,
     Produce, ProduceAck, ProduceError, Producers, ReplyId, Role, Trim, Writer,
 };
+use bytes::Bytes;
 use ottla_model::batch::validate_batch;
 use ottla_model::{
     BrokerEpoch, ErrorCode, Instant, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionIndex,

@@ -2,8 +2,8 @@ use std::collections::BTreeSet;
 
 use ottla_proto::v1;
 
-use crate::harness::{Cluster, wait_for};
-use crate::sessions::{FakeBroker, create_topic};
+use crate::tests::harness::{Cluster, wait_for};
+use crate::tests::sessions::{FakeBroker, create_topic};
 
 /// The history before an offset as one controller tells it, oldest first. Later events may come at
 /// any time, as when a broker is fenced.
