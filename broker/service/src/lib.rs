@@ -9,6 +9,8 @@ mod context;
 pub mod coordinator;
 mod data_plane;
 pub mod fetch;
+#[cfg(feature = "fixture")]
+pub mod fixture;
 pub mod groups;
 pub mod joining;
 pub mod level;

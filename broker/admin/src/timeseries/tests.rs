@@ -1,9 +1,8 @@
 use ottla_access::{
     AccessChange, Host, Pattern, PatternKind, Permission, Principal, ResourceKind, Rule, Who,
 };
-use ottla_broker_core::partition::Acks;
 use ottla_broker_replicas::fixture::{LoneBroker, SUPER_USER, caller};
-use ottla_broker_service::publish::{PlainRecord, Publish, publish};
+use ottla_broker_service::fixture::produce;
 use ottla_metadata::AccessChanged;
 
 use super::sampler::Sampler;
@@ -33,23 +32,6 @@ fn may_describe(name: &str, resource: ResourceKind, named: &str) -> AccessChange
     }))
 }
 
-/// Writes one record as a client does, so that the request is measured.
-async fn produce(broker: &Broker) {
-    let record = PlainRecord {
-        value: Some(&[b'v'; 1_000]),
-        ..PlainRecord::default()
-    };
-    let request = Publish {
-        topic: "t",
-        partition: None,
-        records: vec![record],
-        acks: Acks::All,
-        timeout: Duration::from_secs(20),
-        trace: None,
-    };
-    publish(&broker.data, &caller(), &request).await.unwrap();
-}
-
 #[test]
 fn the_core_has_the_buckets_of_the_histograms() {
     assert_eq!(Histogram::default().buckets().count(), LATENCY_BUCKETS);
@@ -59,7 +41,7 @@ fn the_core_has_the_buckets_of_the_histograms() {
 async fn sums_include_only_topics_that_the_caller_may_describe() {
     let lone = LoneBroker::start(Broker::start);
     let broker = &lone.broker;
-    produce(broker).await;
+    produce(&broker.data, 1_000).await;
     // The broker's own sampler may have seen the write already.
     Sampler::default().record(broker, broker.recorder.now() + Duration::from_secs(10));
     lone.set_access([

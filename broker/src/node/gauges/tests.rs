@@ -4,31 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker_admin::Broker;
-use ottla_broker_core::partition::Acks;
-use ottla_broker_replicas::fixture::{LoneBroker, caller};
-use ottla_broker_service::publish::{PlainRecord, Publish, publish};
+use ottla_broker_replicas::fixture::LoneBroker;
+use ottla_broker_service::fixture::produce;
 
 fn lone_broker() -> LoneBroker<Arc<Broker>> {
     let lone = LoneBroker::start(Broker::start);
     super::register(&lone.metrics, &lone.broker);
     lone
-}
-
-/// Writes one record as a client does, so that the request is measured.
-async fn produce(broker: &Broker) {
-    let record = PlainRecord {
-        value: Some(&[b'v'; 100]),
-        ..PlainRecord::default()
-    };
-    let request = Publish {
-        topic: "t",
-        partition: None,
-        records: vec![record],
-        acks: Acks::All,
-        timeout: Duration::from_secs(20),
-        trace: None,
-    };
-    publish(&broker.data, &caller(), &request).await.unwrap();
 }
 
 /// The value of a series, by its name and labels.
@@ -44,8 +26,8 @@ fn value(text: &str, series: &str) -> Option<f64> {
 async fn a_broker_says_what_it_holds_and_what_it_did() {
     let lone = lone_broker();
     let metrics = lone.metrics.clone();
-    produce(&lone.broker).await;
-    produce(&lone.broker).await;
+    produce(&lone.broker.data, 100).await;
+    produce(&lone.broker.data, 100).await;
     let text = metrics.text();
     for (series, expected) in [
         (
