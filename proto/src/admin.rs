@@ -321,7 +321,7 @@ fn create_topic_wire(create: &CreateTopic) -> v1::CreateTopicRequest {
 /// If the request is empty, a name, id or number is not valid, or `find` fails.
 pub fn decode_request(
     wire: Option<Ask>,
-    find: impl Fn(&v1::TopicPartition) -> Converted<TopicIdPartition>,
+    find: &dyn Fn(&v1::TopicPartition) -> Converted<TopicIdPartition>,
 ) -> Converted<AdminRequest> {
     let Some(wire) = wire else {
         let message = "the request is empty";

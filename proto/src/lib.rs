@@ -20,6 +20,19 @@ pub mod v1 {
     tonic::include_proto!("ottla.v1");
 }
 
+/// The traits that Ottla's own servers implement. Each one provides tonic's trait of the same name.
+///
+/// For every `#[async_trait]` method, the compiler proves anew that all state behind `self` is
+/// `Sync`, which takes a second for a broker. For a native async method, it reuses the proof.
+pub mod handlers {
+    use tokio_stream::Stream;
+    use tonic::{Request, Response, Status, Streaming};
+
+    use crate::v1;
+
+    include!(concat!(env!("OUT_DIR"), "/handlers.rs"));
+}
+
 /// The compiled descriptors of the services for clients and of everything that they use, for
 /// reflection.
 pub const CLIENT_DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/client.bin"));

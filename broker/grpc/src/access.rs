@@ -9,9 +9,9 @@ use ottla_broker_service::access::{self, Part, Question};
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 use ottla_proto::access::{changes, named, quota_wire, rule_wire};
+use ottla_proto::handlers::AccessService;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
-use ottla_proto::v1::access_service_server::AccessService;
 use tonic::{Request, Response, Status};
 
 /// The service over one broker.
@@ -25,7 +25,6 @@ impl AccessRpc {
     }
 }
 
-#[tonic::async_trait]
 impl AccessService for AccessRpc {
     async fn alter_access(
         &self,

@@ -17,8 +17,8 @@ use ottla_model::admin::AdminReply;
 use ottla_model::config::{Scope, Setting};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, PartitionIndex};
+use ottla_proto::handlers::AdminService;
 use ottla_proto::status::to_status;
-use ottla_proto::v1::admin_service_server::AdminService;
 use ottla_proto::v1::decide_request::Request as Wire;
 use ottla_proto::{admin, v1};
 use tonic::metadata::MetadataValue;
@@ -50,7 +50,7 @@ impl AdminRpc {
         let caller = caller(&request, Listener::Client);
         let deadline = deadline(&request);
         let image = broker.image.current();
-        let change = admin::decode_request(Some(kind(request.into_inner())), move |named| {
+        let change = admin::decode_request(Some(kind(request.into_inner())), &|named| {
             let found = find(&image, named::partition_ref(named));
             found.map_err(|error| error.in_field("partitions"))
         });
@@ -73,7 +73,6 @@ pub(super) fn unexpected() -> Status {
     Status::internal("unexpected response type from the controller")
 }
 
-#[tonic::async_trait]
 impl AdminService for AdminRpc {
     async fn create_topic(
         &self,

@@ -9,9 +9,9 @@ use ottla_broker_admin::{Broker, BrokerCell, advertised};
 use ottla_broker_base::Listener;
 use ottla_broker_grpc_data::call::caller;
 use ottla_broker_grpc_data::held_body::{Encoded, Held};
+use ottla_proto::handlers::ClusterService;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
-use ottla_proto::v1::cluster_service_server::ClusterService;
 use tokio_stream::Empty;
 use tonic::{Request, Response, Status};
 
@@ -39,7 +39,6 @@ impl ClusterRpc {
     }
 }
 
-#[tonic::async_trait]
 impl ClusterService for ClusterRpc {
     /// Stays empty. The body of the response is replaced by messages that are encoded once for all
     /// watches.

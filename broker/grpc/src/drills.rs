@@ -10,9 +10,9 @@ use ottla_broker_grpc_data::call::deadline;
 use ottla_model::NodeId;
 use ottla_model::drill::DrillStep;
 use ottla_proto::drill::{fault_kind, millis};
+use ottla_proto::handlers::DrillService;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
-use ottla_proto::v1::drill_service_server::DrillService;
 use tonic::{Request, Response, Status};
 
 type LeaseRequest = Request<v1::DrillLeaseRequest>;
@@ -35,7 +35,6 @@ impl DrillRpc {
     }
 }
 
-#[tonic::async_trait]
 impl DrillService for DrillRpc {
     async fn begin_drill(&self, request: LeaseRequest) -> LeaseResult {
         self.step(request, DrillStep::Begin).await

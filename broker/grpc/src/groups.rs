@@ -20,9 +20,9 @@ use ottla_metadata::MetadataImage;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, TopicId};
 use ottla_proto::convert::topic_id;
+use ottla_proto::handlers::GroupService;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
-use ottla_proto::v1::group_service_server::GroupService;
 use ottla_shell::tasks::Task;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
@@ -215,7 +215,6 @@ impl Member {
     }
 }
 
-#[tonic::async_trait]
 impl GroupService for GroupRpc {
     type JoinGroupStream = Assignments;
 

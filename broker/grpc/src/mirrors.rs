@@ -12,9 +12,9 @@ use ottla_broker_mirror::check::Checked;
 use ottla_broker_mirror::promotion::Switched;
 use ottla_broker_mirror::status::{self, MirrorStatus, TopicStatus};
 use ottla_model::error::ApiError;
+use ottla_proto::handlers::MirrorService;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
-use ottla_proto::v1::mirror_service_server::MirrorService;
 use tonic::{Request, Response, Status};
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -37,7 +37,6 @@ macro_rules! permitted {
     }};
 }
 
-#[tonic::async_trait]
 impl MirrorService for MirrorRpc {
     async fn check_mirror(
         &self,

@@ -14,8 +14,8 @@ use ottla_metadata::MetadataImage;
 use ottla_model::NodeId;
 use ottla_model::admin::{AdminReply, AdminRequest, Reassign};
 use ottla_model::error::ApiError;
+use ottla_proto::handlers::OperationsService;
 use ottla_proto::status::to_status;
-use ottla_proto::v1::operations_service_server::OperationsService;
 use ottla_proto::{admin, v1};
 use tonic::{Request, Response, Status};
 
@@ -33,7 +33,6 @@ impl OperationsRpc {
     }
 }
 
-#[tonic::async_trait]
 impl OperationsService for OperationsRpc {
     async fn check_stop(
         &self,

@@ -7,15 +7,14 @@ use ottla_broker_service::schemas;
 use ottla_broker_service::schemas::rest::registry;
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
+use ottla_proto::handlers::SchemaService;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
-use ottla_proto::v1::schema_service_server::SchemaService;
 use tonic::{Request, Response, Status};
 
 #[derive(Clone)]
 pub struct SchemaRpc(pub BrokerCell);
 
-#[tonic::async_trait]
 impl SchemaService for SchemaRpc {
     async fn call_registry(
         &self,

@@ -18,10 +18,10 @@ use ottla_broker_service::transactions;
 use ottla_metadata::MetadataImage;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, TopicId};
+use ottla_proto::handlers::TransactionService;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
 use ottla_proto::v1::transaction_service_client::TransactionServiceClient;
-use ottla_proto::v1::transaction_service_server::TransactionService;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
@@ -154,7 +154,6 @@ async fn end(
     })
 }
 
-#[tonic::async_trait]
 impl TransactionService for TransactionRpc {
     async fn init_transactions(
         &self,

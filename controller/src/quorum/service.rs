@@ -9,8 +9,8 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _};
 use ottla_model::NodeId;
 use ottla_model::checksum::crc32c;
+use ottla_proto::handlers::RaftService;
 use ottla_proto::v1;
-use ottla_proto::v1::raft_service_server::RaftService;
 use ottla_shell::Peer;
 use ottla_shell::tasks::Task;
 use parking_lot::Mutex;
@@ -144,7 +144,6 @@ fn requests(
     futures::stream::iter([first]).chain(rest)
 }
 
-#[tonic::async_trait]
 impl RaftService for RaftHandler {
     type AppendStream = BoxStream<'static, Result<v1::AppendResponse, Status>>;
 

@@ -33,7 +33,7 @@ pub async fn serve(
     };
     let decided = async {
         let image = handler.feed.current().image;
-        let asked = admin::decode_request(request, move |it| convert::partition(it, &image))?;
+        let asked = admin::decode_request(request, &|it| convert::partition(it, &image))?;
         if let AdminRequest::Drill(request) = &asked {
             operations::check_drill(handler, request).await?;
         }

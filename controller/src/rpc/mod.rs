@@ -16,9 +16,9 @@ use futures::stream::BoxStream;
 use ottla_controller_core::Request as Ask;
 use ottla_model::error::ApiError;
 use ottla_model::{IncarnationId, NodeId};
+use ottla_proto::handlers::ControllerService;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
-use ottla_proto::v1::controller_service_server::ControllerService;
 use ottla_shell::Peer;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -73,7 +73,6 @@ fn refuse(error: ApiError) -> Status {
     to_status(&error)
 }
 
-#[tonic::async_trait]
 impl ControllerService for ControllerHandler {
     type ControlStream = BoxStream<'static, Result<v1::ControlResponse, Status>>;
     type WatchMetadataStream = BoxStream<'static, Result<v1::WatchMetadataResponse, Status>>;

@@ -10,9 +10,10 @@ use ottla_model::drill::{COUNTDOWN, Fault, FaultKind, SILENCE_MAX};
 use ottla_model::error::ApiError;
 use ottla_model::limits::SMALL_MESSAGE_BYTES_MAX;
 use ottla_proto::drill::{fault_kind, fault_kind_wire, millis};
+use ottla_proto::handlers::FaultService;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
-use ottla_proto::v1::fault_service_server::{FaultService, FaultServiceServer};
+use ottla_proto::v1::fault_service_server::FaultServiceServer;
 use ottla_shell::env::{self, Env, Links, Silencer};
 use ottla_shell::tasks::Task;
 use tokio::time::{Instant, sleep_until};
@@ -112,7 +113,6 @@ impl Faults {
     }
 }
 
-#[tonic::async_trait]
 impl FaultService for Faults {
     async fn describe_faults(
         &self,

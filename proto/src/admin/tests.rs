@@ -214,7 +214,7 @@ fn calls_without_result() -> [(AdminRequest, u8); 7] {
 #[test]
 fn every_request_and_its_reply_survive_the_wire() {
     for (request, reply, field) in calls() {
-        let decoded = decode_request(Some(encode_request(&request)), by_id);
+        let decoded = decode_request(Some(encode_request(&request)), &by_id);
         assert_eq!(decoded.as_ref(), Ok(&request));
         let response = v1::DecideResponse {
             response: encode_reply(&request, &reply),
@@ -237,7 +237,7 @@ fn a_controller_that_does_not_know_a_request_is_recognized() {
     let upgrade = AdminRequest::Upgrade {
         validate_only: false,
     };
-    let empty = Err(decode_request(None, by_id).unwrap_err());
+    let empty = Err(decode_request(None, &by_id).unwrap_err());
     assert!(is_unsupported(&upgrade, &empty));
     assert!(!is_unsupported(&elect(None, true), &empty));
     let refused = Err(ApiError::new(ErrorCode::InvalidRequest, "no"));

@@ -14,8 +14,8 @@ use ottla_model::error::ApiError;
 use ottla_proto::status::to_status;
 use ottla_shell::Connection;
 use tokio::time::Instant;
-use tonic::metadata::MetadataValue;
-use tonic::{Request, Response, Status};
+use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::{Extensions, Request, Response, Status};
 
 /// The longest time that a call may take.
 const PATIENCE_MAX: Duration = Duration::from_secs(120);
@@ -30,24 +30,28 @@ const CLIENT_ID_BYTES_MAX: usize = 128;
 
 /// Who makes a call. Another broker may call on behalf of a client.
 pub fn caller<T>(request: &Request<T>, listener: Listener) -> Caller {
-    let connection = request.extensions().get::<Connection>().cloned();
-    let header = |name| request.metadata().get(name)?.to_str().ok();
+    caller_of(request.metadata(), request.extensions(), listener)
+}
+
+fn caller_of(metadata: &MetadataMap, extensions: &Extensions, listener: Listener) -> Caller {
+    let connection = extensions.get::<Connection>().cloned();
+    let header = |name| metadata.get(name)?.to_str().ok();
     let forwarded = header(ON_BEHALF_OF).filter(|_| listener == Listener::Internal);
     let (address, client_id) = match forwarded.and_then(|text| text.split_once(' ')) {
         Some((address, client_id)) => (address.parse::<IpAddr>().ok(), client_id),
         None => {
             let client_id = client_id(header("user-agent").unwrap_or_default());
             let peer = connection.as_ref().and_then(Connection::peer);
-            let proxied = proxied_address(connection.as_ref(), request.metadata().as_ref());
+            let proxied = proxied_address(connection.as_ref(), metadata.as_ref());
             (proxied.or(peer), client_id)
         }
     };
     let principal = match listener {
         Listener::Client => {
-            let known = request.extensions().get::<Principal>().cloned();
+            let known = extensions.get::<Principal>().cloned();
             Some(known.unwrap_or_else(Principal::anonymous))
         }
-        Listener::Internal => forwarded_principal(request),
+        Listener::Internal => forwarded_principal(metadata),
     };
     let end = client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX);
     Caller {
@@ -80,13 +84,13 @@ pub fn client_of(connection: Option<Connection>, agent: &str) -> Caller {
 }
 
 /// Whom another broker calls for. A node that calls for itself names nobody.
-fn forwarded_principal<T>(request: &Request<T>) -> Option<Principal> {
-    let named = request.metadata().get_bin(PRINCIPAL);
+fn forwarded_principal(metadata: &MetadataMap) -> Option<Principal> {
+    let named = metadata.get_bin(PRINCIPAL);
     let name = named.and_then(|value| value.to_bytes().ok());
     match name {
         Some(name) => Some(Principal::user(&String::from_utf8_lossy(&name))),
         None => {
-            let is_for_client = request.metadata().contains_key(ON_BEHALF_OF);
+            let is_for_client = metadata.contains_key(ON_BEHALF_OF);
             is_for_client.then(Principal::anonymous)
         }
     }

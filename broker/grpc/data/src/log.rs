@@ -8,10 +8,10 @@ use ottla_broker_admin::BrokerCell;
 use ottla_broker_base::Listener;
 use ottla_broker_base::memory::CallBudget;
 use ottla_broker_service::producers;
+use ottla_proto::handlers::LogService;
 use ottla_proto::messages::Messages;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
-use ottla_proto::v1::log_service_server::LogService;
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -33,7 +33,6 @@ pub struct LogRpc {
 
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-#[tonic::async_trait]
 impl LogService for LogRpc {
     type ProduceStream = ResponseStream<v1::ProduceResponse>;
     type FetchStream = ResponseStream<v1::FetchResponse>;

@@ -21,9 +21,9 @@ use ottla_model::{
     TopicIdPartition,
 };
 use ottla_proto::convert::topic_id_partition;
+use ottla_proto::handlers::ReplicaService;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
-use ottla_proto::v1::replica_service_server::ReplicaService;
 use ottla_shell::Peer;
 use ottla_shell::tasks::Task;
 use tokio::sync::mpsc;
@@ -84,7 +84,6 @@ pub struct ReplicaRpc {
     pub identity: ProbeIdentity,
 }
 
-#[tonic::async_trait]
 impl ReplicaService for ReplicaRpc {
     type ReplicateStream = tokio_stream::Empty<Result<v1::ReplicateResponse, Status>>;
 

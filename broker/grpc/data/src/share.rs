@@ -15,9 +15,9 @@ use ottla_broker_share::coordinator::{self, explain_offset_error};
 use ottla_broker_share::receive::{self, Receive};
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
+use ottla_proto::handlers::ShareService;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
-use ottla_proto::v1::share_service_server::ShareService;
 use tonic::{Request, Response, Status};
 
 use super::call::{caller, time_left};
@@ -226,7 +226,6 @@ async fn describe(
     })
 }
 
-#[tonic::async_trait]
 impl ShareService for ShareRpc {
     async fn receive(&self, request: Request<v1::ReceiveRequest>) -> Reply<v1::ReceiveResponse> {
         let (time_left, held) = (time_left(&request, 2 * WAIT_MAX), Held::default());

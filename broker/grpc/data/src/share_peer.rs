@@ -13,8 +13,8 @@ use ottla_broker_share::{coordinator, receive};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
 use ottla_proto::convert::topic_id_partition;
+use ottla_proto::handlers::SharePeerService;
 use ottla_proto::v1;
-use ottla_proto::v1::share_peer_service_server::SharePeerService;
 use tonic::{Request, Response, Status};
 
 use super::share::{delivery_wire, key, names, serve};
@@ -67,7 +67,6 @@ fn acknowledgements(
     each.collect()
 }
 
-#[tonic::async_trait]
 impl SharePeerService for SharePeerRpc {
     async fn sync_share_state(
         &self,

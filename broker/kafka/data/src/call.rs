@@ -41,17 +41,7 @@ impl Call {
     pub fn answer<M: Message>(&self, message: &M) -> Answer {
         message.each_error_code("", None, &mut |number, topic| {
             if number != errors::NONE {
-                let api = self.api;
-                let code = ErrorCode::from_number(number).unwrap_or(ErrorCode::UnknownServerError);
-                let requests = &self.broker.measures.requests;
-                requests.failed(PROTOCOL, api, code.name());
-                if let Some(connection) = &self.caller.connection
-                    && !errors::is_instruction(code)
-                {
-                    let image = self.broker.image.current();
-                    let topic = topic_name(&image, topic);
-                    connection.usage().failed(api, code.name(), topic);
-                }
+                self.count_error(number, topic);
             }
         });
         let throttled = match self.toll.settle(&self.broker, &self.caller) {
@@ -66,6 +56,20 @@ impl Call {
             pieces: writer.frame(),
             unread: None,
             trace: None,
+        }
+    }
+
+    fn count_error(&self, number: i16, topic: Option<Topic<'_>>) {
+        let api = self.api;
+        let code = ErrorCode::from_number(number).unwrap_or(ErrorCode::UnknownServerError);
+        let requests = &self.broker.measures.requests;
+        requests.failed(PROTOCOL, api, code.name());
+        if let Some(connection) = &self.caller.connection
+            && !errors::is_instruction(code)
+        {
+            let image = self.broker.image.current();
+            let topic = topic_name(&image, topic);
+            connection.usage().failed(api, code.name(), topic);
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Generates the types and services from the `.proto` files, without a `protoc` binary.
 
+mod handlers;
+
 use std::path::{Path, PathBuf};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -10,6 +12,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .collect::<Result<_, _>>()?;
     files.sort();
     let descriptors = protox::compile(&files, ["."])?;
+    std::fs::write(out.join("handlers.rs"), handlers::generate(&descriptors))?;
     // What a client may know of: its own services, and what the details of an error are made of.
     let client = [
         "ottla/v1/access.proto",
