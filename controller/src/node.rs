@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ottla_controller_core::ControllerCore;
 use ottla_log::Disk;
 use ottla_metadata::{LEVEL_NEWEST, MetadataImage};
@@ -71,74 +72,76 @@ impl ControllerNode {
     ///
     /// # Errors
     /// [`StartError`] if the configuration or the directory cannot be used.
-    pub async fn start(
+    pub fn start(
         config: ControllerNodeConfig,
         metrics: &Metrics,
-        fatal: impl Fn(FatalError) + Send + Sync + 'static,
-    ) -> Result<ControllerNode, StartError> {
-        config.validate()?;
-        let (raft_runtime, stop_raft) = spawn_runtime("controller-raft")?;
-        let (decision_runtime, stop_decisions) = spawn_runtime("controller")?;
-        let starting = Task::request(open(config.clone(), Arc::new(fatal))).start_on(&raft_runtime);
-        let opened = starting.await;
-        let Opened {
-            quorum,
-            feed,
-            history,
-            identity,
-        } = opened.map_err(|error| StartError::Consensus(error.to_string()))??;
-        let measures = Arc::new(Measures::new(metrics));
-        metrics::register(metrics, &quorum, &feed, &measures);
-        let (timing, status) = (Arc::clone(&measures), quorum.status());
-        Task::lasting("election-timer", async move {
-            timing.time_elections(status).await
-        })
-        .start_on(&raft_runtime);
-        let core = ControllerCore::new(config.controller.clone());
-        let (decisions, worker) = Worker::new(
-            core,
-            Clock::start(),
-            Arc::clone(&quorum),
-            Arc::clone(&feed),
-            measures,
-            config.version.clone(),
-        );
-        Task::lasting("controller-decisions", worker.run()).start_on(&decision_runtime);
-        let prober = Prober {
-            dialer: config.dialer,
-            timeout: config.probe_timeout,
-        };
-        let (id, session) = (config.node_id, config.controller.session_timeout);
-        let unseen = liveness::look_after_unseen(decisions.clone(), prober.clone());
-        let asking = AskOthers::new(decisions.clone(), &feed, id, session, &prober);
-        let versions = Versions::new(decisions.clone(), &quorum, &feed, id);
-        Task::lasting("broker-liveness", unseen).start_on(&decision_runtime);
-        Task::lasting("broker-contacts", asking.run()).start_on(&decision_runtime);
-        Task::lasting("node-versions", versions.run()).start_on(&decision_runtime);
-        let sizes = Sizes::new(prober.dialer.clone());
-        let balancer = Balancer::new(decisions.clone(), &feed, sizes.clone());
-        Task::lasting("balancer", balancer.run()).start_on(&decision_runtime);
-        let status = follow(&raft_runtime, &quorum, &identity, &feed);
-        let timings = Timings {
-            beat_interval: config.beat_interval,
-            session_timeout: config.controller.session_timeout,
-            watch_stall: config.watch_stall,
-        };
-        Ok(ControllerNode {
-            handler: ControllerHandler {
-                decisions,
+        fatal: OnFatal,
+    ) -> BoxFuture<'_, Result<ControllerNode, StartError>> {
+        Box::pin(async move {
+            config.validate()?;
+            let (raft_runtime, stop_raft) = spawn_runtime("controller-raft")?;
+            let (decision_runtime, stop_decisions) = spawn_runtime("controller")?;
+            let starting = Task::request(open(config.clone(), fatal)).start_on(&raft_runtime);
+            let opened = starting.await;
+            let Opened {
                 quorum,
                 feed,
-                timings,
-                prober,
-                contacts: ContactBook::default(),
                 history,
-                sizes,
-            },
-            identity,
-            status,
-            runtime: raft_runtime,
-            stop: vec![stop_decisions, stop_raft],
+                identity,
+            } = opened.map_err(|error| StartError::Consensus(error.to_string()))??;
+            let measures = Arc::new(Measures::new(metrics));
+            metrics::register(metrics, &quorum, &feed, &measures);
+            let (timing, status) = (Arc::clone(&measures), quorum.status());
+            Task::lasting("election-timer", async move {
+                timing.time_elections(status).await
+            })
+            .start_on(&raft_runtime);
+            let core = ControllerCore::new(config.controller.clone());
+            let (decisions, worker) = Worker::new(
+                core,
+                Clock::start(),
+                Arc::clone(&quorum),
+                Arc::clone(&feed),
+                measures,
+                config.version.clone(),
+            );
+            Task::lasting("controller-decisions", worker.run()).start_on(&decision_runtime);
+            let prober = Prober {
+                dialer: config.dialer,
+                timeout: config.probe_timeout,
+            };
+            let (id, session) = (config.node_id, config.controller.session_timeout);
+            let unseen = liveness::look_after_unseen(decisions.clone(), prober.clone());
+            let asking = AskOthers::new(decisions.clone(), &feed, id, session, &prober);
+            let versions = Versions::new(decisions.clone(), &quorum, &feed, id);
+            Task::lasting("broker-liveness", unseen).start_on(&decision_runtime);
+            Task::lasting("broker-contacts", asking.run()).start_on(&decision_runtime);
+            Task::lasting("node-versions", versions.run()).start_on(&decision_runtime);
+            let sizes = Sizes::new(prober.dialer.clone());
+            let balancer = Balancer::new(decisions.clone(), &feed, sizes.clone());
+            Task::lasting("balancer", balancer.run()).start_on(&decision_runtime);
+            let status = follow(&raft_runtime, &quorum, &identity, &feed);
+            let timings = Timings {
+                beat_interval: config.beat_interval,
+                session_timeout: config.controller.session_timeout,
+                watch_stall: config.watch_stall,
+            };
+            Ok(ControllerNode {
+                handler: ControllerHandler {
+                    decisions,
+                    quorum,
+                    feed,
+                    timings,
+                    prober,
+                    contacts: ContactBook::default(),
+                    history,
+                    sizes,
+                },
+                identity,
+                status,
+                runtime: raft_runtime,
+                stop: vec![stop_decisions, stop_raft],
+            })
         })
     }
 
@@ -180,28 +183,34 @@ impl ControllerNode {
 
     /// Hands over the active role, if this node has it. The node's services must stay reachable
     /// meanwhile, because the successor reports its election to this node.
-    pub async fn hand_over(&self) {
-        let quorum = Arc::clone(&self.handler.quorum);
-        let handing_over = async move { quorum.hand_over(None, HAND_OVER_PATIENCE).await };
-        if let Err(error) = Task::request(handing_over).start_on(&self.runtime).await {
-            tracing::warn!(%error, "could not hand over the active role");
-        }
+    pub fn hand_over(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let quorum = Arc::clone(&self.handler.quorum);
+            let handing_over = async move { quorum.hand_over(None, HAND_OVER_PATIENCE).await };
+            if let Err(error) = Task::request(handing_over).start_on(&self.runtime).await {
+                tracing::warn!(%error, "could not hand over the active role");
+            }
+        })
     }
 
     /// Stops taking part, without handing over.
-    pub async fn stop(mut self) {
-        let quorum = Arc::clone(&self.handler.quorum);
-        let history = self.handler.history.clone();
-        let stopping = Task::request(async move {
-            quorum.shutdown().await;
-            let closed = env::spawn_blocking(move || history.close()).await;
-            drop(closed);
+    pub fn stop(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            // The whole node moves in, so that no field is dropped before the shutdown.
+            let mut node = self;
+            let quorum = Arc::clone(&node.handler.quorum);
+            let history = node.handler.history.clone();
+            let stopping = Task::request(async move {
+                quorum.shutdown().await;
+                let closed = env::spawn_blocking(move || history.close()).await;
+                drop(closed);
+            })
+            .start_on(&node.runtime);
+            if let Err(error) = stopping.await {
+                tracing::warn!(%error, "the controller did not shut down cleanly");
+            }
+            node.stop.clear();
         })
-        .start_on(&self.runtime);
-        if let Err(error) = stopping.await {
-            tracing::warn!(%error, "the controller did not shut down cleanly");
-        }
-        self.stop.clear();
     }
 }
 

@@ -18,10 +18,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ottla_broker::identity::BrokerIdentity;
 use ottla_broker::traces::Traces;
 use ottla_broker::{BrokerConfig, BrokerNode, ClientListener, Runtimes, ScrubPace};
-use ottla_controller::{ControllerNode, ControllerNodeConfig, Voter};
+use ottla_controller::{ControllerNode, ControllerNodeConfig, FatalError, Voter};
 use ottla_http::Site;
 use ottla_metadata::Endpoint;
 use ottla_model::admin::CreateTopic;
@@ -118,19 +119,21 @@ impl Node {
 
     /// Like [`Node::start`], with another disk, clock, network, randomness or spawner. Files that
     /// the configuration names, such as certificates, are read from the operating system.
-    pub async fn start_in(
+    pub fn start_in(
         mut env: Env,
         config: NodeConfig,
         hooks: Hooks,
-    ) -> Result<Node, NodeError> {
-        if env.object_store.is_none() {
-            env.object_store = object_store::open(&config)?;
-        }
-        env.supervisor = Arc::default();
-        let faults = Faults::install(&mut env, &config, &hooks);
-        let env = Arc::new(env);
-        env.scope(Node::assemble(Arc::clone(&env), config, hooks, faults))
-            .await
+    ) -> BoxFuture<'static, Result<Node, NodeError>> {
+        Box::pin(async move {
+            if env.object_store.is_none() {
+                env.object_store = object_store::open(&config)?;
+            }
+            env.supervisor = Arc::default();
+            let faults = Faults::install(&mut env, &config, &hooks);
+            let env = Arc::new(env);
+            env.scope(Node::assemble(Arc::clone(&env), config, hooks, faults))
+                .await
+        })
     }
 
     async fn assemble(
@@ -301,11 +304,10 @@ impl Node {
         controller.quorum.election_timeout_max = *settings.election_timeout.end();
         controller.quorum.snapshot_entries = settings.snapshot_interval_entries;
         let fatal = self.fatal();
-        ControllerNode::start(controller, &self.metrics, move |error| {
-            fatal(error.to_string())
-        })
-        .await
-        .map_err(|error| NodeError(told(&error)))
+        let fatal = Arc::new(move |error: FatalError| fatal(error.to_string()));
+        ControllerNode::start(controller, &self.metrics, fatal)
+            .await
+            .map_err(|error| NodeError(told(&error)))
     }
 
     /// Refuses a data directory whose broker and controller belong to different clusters.
@@ -426,8 +428,10 @@ impl Node {
 
     /// Stops the node. If others keep running, leadership moves to them first. Then all files are
     /// synced and closed.
-    pub async fn shutdown(self, departure: Departure) {
-        Arc::clone(&self.env).scope(self.depart(departure)).await;
+    pub fn shutdown(self, departure: Departure) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            Arc::clone(&self.env).scope(self.depart(departure)).await;
+        })
     }
 
     async fn depart(self, departure: Departure) {

@@ -2,6 +2,7 @@
 //! is repeated with an identity, so that the controller recognizes the effect of the first attempt
 //! and reports success.
 
+use futures::future::BoxFuture;
 use ottla_access::Principal;
 use ottla_metadata::MetadataImage;
 use ottla_model::admin::{AdminReply, AdminRequest};
@@ -35,43 +36,45 @@ impl From<ApiError> for Refused {
 
 /// Has the active controller decide, and waits until this broker has applied the change, so that
 /// the client sees its own change here.
-pub async fn decide(
-    controllers: &Controllers,
-    image: &ImageStore,
+pub fn decide<'a>(
+    controllers: &'a Controllers,
+    image: &'a ImageStore,
     deadline: Instant,
-    author: Option<&Principal>,
+    author: Option<&'a Principal>,
     request: AdminRequest,
-) -> Result<AdminReply, Refused> {
-    if let Some(reply) = admin::reply_if_empty(&request) {
-        return Ok(reply);
-    }
-    let left = deadline.saturating_duration_since(Instant::now());
-    let timeout_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
-    let known = author.filter(|it| !it.is_anonymous());
-    let author = known.map_or_else(String::new, ToString::to_string);
-    let repeatable = Repeatable::new(request, &image.current());
-    let call = |mut client: ControllerClient, is_repeat| {
-        let request = v1::DecideRequest {
-            timeout_ms,
-            request: Some(admin::encode_request(repeatable.attempt(is_repeat))),
-            principal: author.clone(),
-        };
-        async move {
-            let response = client.decide(request).await?.into_inner();
-            Ok((response, is_repeat))
+) -> BoxFuture<'a, Result<AdminReply, Refused>> {
+    Box::pin(async move {
+        if let Some(reply) = admin::reply_if_empty(&request) {
+            return Ok(reply);
         }
-    };
-    let (response, is_repeat) = controllers.call_or_repeat(deadline, call).await?;
-    let recognizes_repeats = response.recognizes_repeats;
-    let reply = admin::decode_reply(response.response);
-    if admin::is_unsupported(&repeatable.first, &reply) {
-        return Err(too_old().into());
-    }
-    let reply = reply.map_err(|error| refusal(error, is_repeat, recognizes_repeats))?;
-    let known = image.wait_for(MetadataOffset(response.metadata_offset));
-    // On a timeout, the change is committed, and this broker applies it later.
-    let _ = timeout_at(deadline, known).await;
-    Ok(reply)
+        let left = deadline.saturating_duration_since(Instant::now());
+        let timeout_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
+        let known = author.filter(|it| !it.is_anonymous());
+        let author = known.map_or_else(String::new, ToString::to_string);
+        let repeatable = Repeatable::new(request, &image.current());
+        let call = |mut client: ControllerClient, is_repeat| {
+            let request = v1::DecideRequest {
+                timeout_ms,
+                request: Some(admin::encode_request(repeatable.attempt(is_repeat))),
+                principal: author.clone(),
+            };
+            async move {
+                let response = client.decide(request).await?.into_inner();
+                Ok((response, is_repeat))
+            }
+        };
+        let (response, is_repeat) = controllers.call_or_repeat(deadline, call).await?;
+        let recognizes_repeats = response.recognizes_repeats;
+        let reply = admin::decode_reply(response.response);
+        if admin::is_unsupported(&repeatable.first, &reply) {
+            return Err(too_old().into());
+        }
+        let reply = reply.map_err(|error| refusal(error, is_repeat, recognizes_repeats))?;
+        let known = image.wait_for(MetadataOffset(response.metadata_offset));
+        // On a timeout, the change is committed, and this broker applies it later.
+        let _ = timeout_at(deadline, known).await;
+        Ok(reply)
+    })
 }
 
 fn too_old() -> ApiError {

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ottla_access::Principal;
 use ottla_broker_base::net::data_channel;
 use ottla_broker_base::{Caller, Isolation, OffsetAt, TRACE_PARENT, TraceContext};
@@ -153,104 +154,113 @@ impl Peer {
     }
 
     /// Appends a batch at the partition's leader. Returns the offset of its first record.
-    pub async fn append(
-        &mut self,
-        at: At<'_>,
+    pub fn append<'a>(
+        &'a mut self,
+        at: At<'a>,
         batch: Bytes,
         acks: Acks,
         patience: Duration,
-    ) -> Result<Offset, ApiError> {
-        let acks = match acks {
-            Acks::None => v1::Acks::None,
-            Acks::Leader => v1::Acks::Leader,
-            Acks::All => v1::Acks::All,
-        };
-        let message = v1::ProduceRequest {
-            request_id: 0,
-            acks: acks.into(),
-            timeout_ms: u32::try_from(patience.as_millis()).unwrap_or(u32::MAX),
-            partitions: vec![v1::ProducePartition {
-                partition: Some(at.wire()),
-                leader_epoch: None,
-                batch,
-            }],
-            transactional_id: String::new(),
-        };
-        let request = self.request(tokio_stream::once(message));
-        let client = &mut self.client;
-        let called = async move { client.produce(request).await?.into_inner().message().await };
-        let response = timeout(patience + MARGIN, called).await;
-        let response = response.map_err(|_| self.late())?;
-        let response = response.map_err(|status| self.failed(&status))?;
-        let result = response.and_then(|response| response.results.into_iter().next());
-        let result = result.ok_or_else(|| self.empty())?;
-        match result.error {
-            Some(error) => Err(ApiError::from(&error)),
-            None => Ok(Offset(result.base_offset)),
-        }
+    ) -> BoxFuture<'a, Result<Offset, ApiError>> {
+        Box::pin(async move {
+            let acks = match acks {
+                Acks::None => v1::Acks::None,
+                Acks::Leader => v1::Acks::Leader,
+                Acks::All => v1::Acks::All,
+            };
+            let message = v1::ProduceRequest {
+                request_id: 0,
+                acks: acks.into(),
+                timeout_ms: u32::try_from(patience.as_millis()).unwrap_or(u32::MAX),
+                partitions: vec![v1::ProducePartition {
+                    partition: Some(at.wire()),
+                    leader_epoch: None,
+                    batch,
+                }],
+                transactional_id: String::new(),
+            };
+            let request = self.request(tokio_stream::once(message));
+            let client = &mut self.client;
+            let called = async move { client.produce(request).await?.into_inner().message().await };
+            let response = timeout(patience + MARGIN, called).await;
+            let response = response.map_err(|_| self.late())?;
+            let response = response.map_err(|status| self.failed(&status))?;
+            let result = response.and_then(|response| response.results.into_iter().next());
+            let result = result.ok_or_else(|| self.empty())?;
+            match result.error {
+                Some(error) => Err(ApiError::from(&error)),
+                None => Ok(Offset(result.base_offset)),
+            }
+        })
     }
 
     /// Reads committed batches, and waits for new ones.
-    pub async fn fetch(
-        &mut self,
-        at: At<'_>,
+    pub fn fetch<'a>(
+        &'a mut self,
+        at: At<'a>,
         from: Offset,
         max_bytes: usize,
         max_wait: Duration,
         isolation: Isolation,
-    ) -> Result<Bytes, ApiError> {
-        let fetch = v1::FetchRequest {
-            request_id: 0,
-            max_wait_ms: u32::try_from(max_wait.as_millis()).unwrap_or(u32::MAX),
-            min_bytes: 1,
-            max_bytes: u32::try_from(max_bytes).unwrap_or(u32::MAX),
-            partitions: vec![v1::FetchPartition {
-                partition: Some(at.wire()),
-                offset: from.0,
-                max_bytes: 0,
-                leader_epoch: None,
-            }],
-            read_committed: isolation == Isolation::Committed,
-        };
-        let request = self.request(v1::FetchOnceRequest { fetch: Some(fetch) });
-        let response = timeout(max_wait + LOOKUP_TIMEOUT, self.client.fetch_once(request)).await;
-        let response = response.map_err(|_| self.late())?;
-        let response = response.map_err(|status| self.failed(&status))?;
-        let fetched = response.into_inner().fetch.unwrap_or_default();
-        // A partition without new records is left out.
-        let Some(result) = fetched.results.into_iter().next() else {
-            return Ok(Bytes::new());
-        };
-        match result.error {
-            Some(error) => Err(ApiError::from(&error)),
-            None => Ok(result.batches),
-        }
+    ) -> BoxFuture<'a, Result<Bytes, ApiError>> {
+        Box::pin(async move {
+            let fetch = v1::FetchRequest {
+                request_id: 0,
+                max_wait_ms: u32::try_from(max_wait.as_millis()).unwrap_or(u32::MAX),
+                min_bytes: 1,
+                max_bytes: u32::try_from(max_bytes).unwrap_or(u32::MAX),
+                partitions: vec![v1::FetchPartition {
+                    partition: Some(at.wire()),
+                    offset: from.0,
+                    max_bytes: 0,
+                    leader_epoch: None,
+                }],
+                read_committed: isolation == Isolation::Committed,
+            };
+            let request = self.request(v1::FetchOnceRequest { fetch: Some(fetch) });
+            let response =
+                timeout(max_wait + LOOKUP_TIMEOUT, self.client.fetch_once(request)).await;
+            let response = response.map_err(|_| self.late())?;
+            let response = response.map_err(|status| self.failed(&status))?;
+            let fetched = response.into_inner().fetch.unwrap_or_default();
+            // A partition without new records is left out.
+            let Some(result) = fetched.results.into_iter().next() else {
+                return Ok(Bytes::new());
+            };
+            match result.error {
+                Some(error) => Err(ApiError::from(&error)),
+                None => Ok(result.batches),
+            }
+        })
     }
 
     /// The ends of partitions that the broker leads, in their order; `None` for those that it does
     /// not lead.
-    pub async fn latest_offsets(
-        &mut self,
-        all: &[At<'_>],
-    ) -> Result<Vec<Option<Offset>>, ApiError> {
-        let each = all.iter().map(|at| (*at, Position::Latest(true)));
-        let results = self.list_offsets(each, Isolation::Uncommitted).await?;
-        let results = results.into_iter();
-        Ok(results.map(|result| result.offset.map(Offset)).collect())
+    pub fn latest_offsets<'a>(
+        &'a mut self,
+        all: &'a [At<'a>],
+    ) -> BoxFuture<'a, Result<Vec<Option<Offset>>, ApiError>> {
+        Box::pin(async move {
+            let each = all.iter().map(|at| (*at, Position::Latest(true)));
+            let results = self.list_offsets(each, Isolation::Uncommitted).await?;
+            let results = results.into_iter();
+            Ok(results.map(|result| result.offset.map(Offset)).collect())
+        })
     }
 
     /// When the first records at these offsets or behind them were written; `None` if the broker
     /// does not lead the partition, or cannot tell.
-    pub async fn timestamps(
-        &mut self,
-        all: &[(At<'_>, Offset)],
-    ) -> Result<Vec<Option<TimestampMs>>, ApiError> {
-        let each = all
-            .iter()
-            .map(|(at, offset)| (*at, Position::FromOffset(offset.0)));
-        let results = self.list_offsets(each, Isolation::Uncommitted).await?;
-        let times = results.into_iter().map(|it| it.timestamp_ms);
-        Ok(times.map(|time| time.map(TimestampMs)).collect())
+    pub fn timestamps<'a>(
+        &'a mut self,
+        all: &'a [(At<'a>, Offset)],
+    ) -> BoxFuture<'a, Result<Vec<Option<TimestampMs>>, ApiError>> {
+        Box::pin(async move {
+            let each = all
+                .iter()
+                .map(|(at, offset)| (*at, Position::FromOffset(offset.0)));
+            let results = self.list_offsets(each, Isolation::Uncommitted).await?;
+            let times = results.into_iter().map(|it| it.timestamp_ms);
+            Ok(times.map(|time| time.map(TimestampMs)).collect())
+        })
     }
 
     async fn list_offsets(
@@ -275,30 +285,32 @@ impl Peer {
     }
 
     /// Finds the offset of a position; `None` if no record has the timestamp or a later one.
-    pub async fn find_offset(
-        &mut self,
-        at: At<'_>,
+    pub fn find_offset<'a>(
+        &'a mut self,
+        at: At<'a>,
         position: OffsetAt,
         isolation: Isolation,
-    ) -> Result<Option<Offset>, ApiError> {
-        let position = match position {
-            OffsetAt::Earliest => Position::Earliest(true),
-            OffsetAt::Latest => Position::Latest(true),
-            OffsetAt::Time(TimestampMs(time)) => Position::TimestampMs(time),
-            OffsetAt::From(offset) => Position::FromOffset(offset.0),
-            _ => {
-                let message = "brokers do not ask each other for this position";
-                return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
+    ) -> BoxFuture<'a, Result<Option<Offset>, ApiError>> {
+        Box::pin(async move {
+            let position = match position {
+                OffsetAt::Earliest => Position::Earliest(true),
+                OffsetAt::Latest => Position::Latest(true),
+                OffsetAt::Time(TimestampMs(time)) => Position::TimestampMs(time),
+                OffsetAt::From(offset) => Position::FromOffset(offset.0),
+                _ => {
+                    let message = "brokers do not ask each other for this position";
+                    return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
+                }
+            };
+            let asked = std::iter::once((at, position));
+            let results = self.list_offsets(asked, isolation).await?;
+            let result = results.into_iter().next();
+            let result = result.ok_or_else(|| self.empty())?;
+            match result.error {
+                Some(error) => Err(ApiError::from(&error)),
+                None => Ok(result.offset.map(Offset)),
             }
-        };
-        let asked = std::iter::once((at, position));
-        let results = self.list_offsets(asked, isolation).await?;
-        let result = results.into_iter().next();
-        let result = result.ok_or_else(|| self.empty())?;
-        match result.error {
-            Some(error) => Err(ApiError::from(&error)),
-            None => Ok(result.offset.map(Offset)),
-        }
+        })
     }
 }
 

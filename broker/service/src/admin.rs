@@ -1,6 +1,7 @@
 //! The changes of the cluster that clients request: who may make them, and how the audit log
 //! describes them.
 
+use futures::future::BoxFuture;
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::Caller;
 use ottla_broker_cluster::decisions::{Refused, decide};
@@ -28,44 +29,46 @@ pub async fn change(
 }
 
 /// Like [`change`], for a caller whose permissions were checked.
-pub async fn change_permitted(
-    broker: &BrokerContext,
-    caller: &Caller,
+pub fn change_permitted<'a>(
+    broker: &'a BrokerContext,
+    caller: &'a Caller,
     deadline: Instant,
     request: AdminRequest,
-) -> Result<AdminReply, Refused> {
-    let name = match &request {
-        AdminRequest::DeleteTopic(delete) => Some(&delete.name),
-        AdminRequest::CreatePartitions(create) => Some(&create.name),
-        _ => None,
-    };
-    if let Some(name) = name.filter(|name| name.is_internal()) {
-        let message = format!("{name} is an internal topic and cannot be changed so");
-        return Err(ApiError::new(ErrorCode::InvalidTopic, message)
-            .in_field("name")
-            .into());
-    }
-    super::tiered::check_request(broker, &request)?;
-    let admitted = broker.admit_change(caller, &request)?;
-    let change = change_in_words(&request);
-    let author = caller.principal.as_ref();
-    let decided = decide(
-        &broker.controllers,
-        &broker.image,
-        deadline,
-        author,
-        request,
-    )
-    .await;
-    match &decided {
-        Err(_) => broker.not_changed(caller, admitted),
-        Ok(_) => {
-            if let Some(change) = change {
-                audit!(caller, change, "changed");
+) -> BoxFuture<'a, Result<AdminReply, Refused>> {
+    Box::pin(async move {
+        let name = match &request {
+            AdminRequest::DeleteTopic(delete) => Some(&delete.name),
+            AdminRequest::CreatePartitions(create) => Some(&create.name),
+            _ => None,
+        };
+        if let Some(name) = name.filter(|name| name.is_internal()) {
+            let message = format!("{name} is an internal topic and cannot be changed so");
+            return Err(ApiError::new(ErrorCode::InvalidTopic, message)
+                .in_field("name")
+                .into());
+        }
+        super::tiered::check_request(broker, &request)?;
+        let admitted = broker.admit_change(caller, &request)?;
+        let change = change_in_words(&request);
+        let author = caller.principal.as_ref();
+        let decided = decide(
+            &broker.controllers,
+            &broker.image,
+            deadline,
+            author,
+            request,
+        )
+        .await;
+        match &decided {
+            Err(_) => broker.not_changed(caller, admitted),
+            Ok(_) => {
+                if let Some(change) = change {
+                    audit!(caller, change, "changed");
+                }
             }
         }
-    }
-    decided
+        decided
+    })
 }
 
 /// Refuses a caller that may not make a change.

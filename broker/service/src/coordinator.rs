@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ottla_broker_base::Caller;
 use ottla_metadata::MetadataImage;
 use ottla_model::admin::AdminRequest;
@@ -44,43 +45,49 @@ pub struct Located {
 }
 
 /// The broker that coordinates a name. Creates the internal topic when it is first needed.
-pub async fn coordinator_of(
-    broker: &BrokerContext,
-    caller: &Caller,
-    topic: &str,
-    name: &str,
-) -> Result<Located, ApiError> {
-    // A consumer would find no offsets, and reset its position.
-    if broker.image.current().backup.is_restoring() {
-        return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, RESTORING));
-    }
-    let id = state_of(broker, caller, topic, name).await?;
-    let image = broker.image.current();
-    let unavailable = |message: &str| ApiError::new(ErrorCode::CoordinatorNotAvailable, message);
-    let partition = image.partition(id);
-    let leader = partition.and_then(|partition| partition.leader);
-    let id = leader.ok_or_else(|| unavailable("the coordinator is being elected"))?;
-    let registered = image
-        .broker(id)
-        .ok_or_else(|| unavailable("the coordinator is not registered"))?;
-    let endpoint = registered.endpoint(caller.listener_name()).cloned();
-    let endpoint = endpoint.ok_or_else(|| unavailable("the coordinator lacks this listener"))?;
-    Ok(Located { id, endpoint })
+pub fn coordinator_of<'a>(
+    broker: &'a BrokerContext,
+    caller: &'a Caller,
+    topic: &'a str,
+    name: &'a str,
+) -> BoxFuture<'a, Result<Located, ApiError>> {
+    Box::pin(async move {
+        // A consumer would find no offsets, and reset its position.
+        if broker.image.current().backup.is_restoring() {
+            return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, RESTORING));
+        }
+        let id = state_of(broker, caller, topic, name).await?;
+        let image = broker.image.current();
+        let unavailable =
+            |message: &str| ApiError::new(ErrorCode::CoordinatorNotAvailable, message);
+        let partition = image.partition(id);
+        let leader = partition.and_then(|partition| partition.leader);
+        let id = leader.ok_or_else(|| unavailable("the coordinator is being elected"))?;
+        let registered = image
+            .broker(id)
+            .ok_or_else(|| unavailable("the coordinator is not registered"))?;
+        let endpoint = registered.endpoint(caller.listener_name()).cloned();
+        let endpoint =
+            endpoint.ok_or_else(|| unavailable("the coordinator lacks this listener"))?;
+        Ok(Located { id, endpoint })
+    })
 }
 
 /// The partition with the state of a name. Creates the topic when it is first needed.
-pub async fn state_of(
-    broker: &BrokerContext,
-    caller: &Caller,
-    topic: &str,
-    name: &str,
-) -> Result<TopicIdPartition, ApiError> {
-    if broker.image.current().topic_by_name(topic).is_none() {
-        create(broker, caller, topic).await?;
-    }
-    partition_in(&broker.image.current(), topic, name).ok_or_else(|| {
-        let message = format!("the topic {topic} is being created");
-        ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
+pub fn state_of<'a>(
+    broker: &'a BrokerContext,
+    caller: &'a Caller,
+    topic: &'a str,
+    name: &'a str,
+) -> BoxFuture<'a, Result<TopicIdPartition, ApiError>> {
+    Box::pin(async move {
+        if broker.image.current().topic_by_name(topic).is_none() {
+            create(broker, caller, topic).await?;
+        }
+        partition_in(&broker.image.current(), topic, name).ok_or_else(|| {
+            let message = format!("the topic {topic} is being created");
+            ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
+        })
     })
 }
 

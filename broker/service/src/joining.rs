@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use ottla_access::Operation;
 use ottla_broker_base::Caller;
 use ottla_broker_cluster::router::Place;
@@ -151,22 +152,24 @@ async fn confirm_all(
 }
 
 /// Asks the coordinator whether partitions belong to a transaction.
-pub async fn confirm(
-    coordinator: &TransactionCoordinator,
-    caller: &Caller,
-    transaction: InTransaction<'_>,
+pub fn confirm<'a>(
+    coordinator: &'a TransactionCoordinator,
+    caller: &'a Caller,
+    transaction: InTransaction<'a>,
     producer: Producer,
     partitions: Partitions,
-) -> Result<Added, ApiError> {
-    let add = Add {
-        id: transaction.id.into(),
-        producer,
-        partitions,
-        verify_only: transaction.version == Version::One,
-        version: transaction.version,
-    };
-    match transactions::place(coordinator, caller, Operation::Write, transaction.id).await? {
-        Place::Here => transactions::add(coordinator, caller, &add).await,
-        Place::At(mut peer) => peer.join_transaction(&add).await,
-    }
+) -> BoxFuture<'a, Result<Added, ApiError>> {
+    Box::pin(async move {
+        let add = Add {
+            id: transaction.id.into(),
+            producer,
+            partitions,
+            verify_only: transaction.version == Version::One,
+            version: transaction.version,
+        };
+        match transactions::place(coordinator, caller, Operation::Write, transaction.id).await? {
+            Place::Here => transactions::add(coordinator, caller, &add).await,
+            Place::At(mut peer) => peer.join_transaction(&add).await,
+        }
+    })
 }

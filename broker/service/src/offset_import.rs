@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use ottla_broker_base::Caller;
 use ottla_broker_cluster::router::{Place, by_leader};
@@ -26,30 +27,32 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends offsets to their coordinators, which wait until they have the metadata at `metadata`. A
 /// group with many offsets has several outcomes.
-pub async fn commit(
-    coordinator: &GroupCoordinator,
+pub fn commit<'a>(
+    coordinator: &'a GroupCoordinator,
     mode: OffsetSync,
     metadata: MetadataOffset,
-    groups: &[MirroredGroup],
-) -> Result<Vec<(String, GroupOutcome)>, ApiError> {
-    let (caller, mut located) = (Caller::this_broker("mirror"), Vec::new());
-    for whole in groups {
-        let state = state_of(coordinator, &caller, Groups::TOPIC, &whole.group).await?;
-        for offsets in whole.offsets.chunks(OFFSETS_PER_COMMIT) {
-            let commit = MirroredGroup {
-                group: whole.group.clone(),
-                offsets: offsets.to_vec(),
-                is_share: whole.is_share,
-            };
-            located.push((state, commit));
+    groups: &'a [MirroredGroup],
+) -> BoxFuture<'a, Result<Vec<(String, GroupOutcome)>, ApiError>> {
+    Box::pin(async move {
+        let (caller, mut located) = (Caller::this_broker("mirror"), Vec::new());
+        for whole in groups {
+            let state = state_of(coordinator, &caller, Groups::TOPIC, &whole.group).await?;
+            for offsets in whole.offsets.chunks(OFFSETS_PER_COMMIT) {
+                let commit = MirroredGroup {
+                    group: whole.group.clone(),
+                    offsets: offsets.to_vec(),
+                    is_share: whole.is_share,
+                };
+                located.push((state, commit));
+            }
         }
-    }
-    let mut sends = Vec::new();
-    for (to, located) in by_leader(&coordinator.image.current(), located, |(state, _)| *state) {
-        let commits = located.into_iter().map(|(_, commit)| commit).collect();
-        sends.push(send(coordinator, to, mode, metadata, commits));
-    }
-    Ok(join_all(sends).await.into_iter().flatten().collect())
+        let mut sends = Vec::new();
+        for (to, located) in by_leader(&coordinator.image.current(), located, |(state, _)| *state) {
+            let commits = located.into_iter().map(|(_, commit)| commit).collect();
+            sends.push(send(coordinator, to, mode, metadata, commits));
+        }
+        Ok(join_all(sends).await.into_iter().flatten().collect())
+    })
 }
 
 /// Returns the group and the outcome of each commit.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ottla_access::{LimitKey, Operation};
 use ottla_broker_base::traffic::Traffic;
 use ottla_broker_base::{Caller, TraceContext};
@@ -128,7 +129,15 @@ fn stopping() -> ApiError {
 
 /// Hands each partition's batch to its replica, and returns when all are handed over. Requests that
 /// are submitted one after the other are appended in that order.
-pub async fn submit(
+pub fn submit<'a>(
+    broker: &'a Arc<DataPlane>,
+    caller: &'a Caller,
+    request: Produce<'a>,
+) -> BoxFuture<'a, Result<Submitted, ApiError>> {
+    Box::pin(admit_and_append(broker, caller, request))
+}
+
+async fn admit_and_append(
     broker: &Arc<DataPlane>,
     caller: &Caller,
     mut request: Produce<'_>,

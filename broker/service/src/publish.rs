@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ottla_access::{LimitKey, Operation, Resource};
 use ottla_broker_base::{Caller, TraceContext};
 use ottla_broker_cluster::peers::At;
@@ -50,29 +51,31 @@ pub struct PlainRecord<'a> {
 type Share<'r, 'a> = Vec<(usize, &'r PlainRecord<'a>)>;
 
 /// Appends the records. Returns their positions, in the order of the request.
-pub async fn publish(
-    broker: &Arc<DataPlane>,
-    caller: &Caller,
-    request: &Publish<'_>,
-) -> Result<Vec<(PartitionIndex, Offset)>, ApiError> {
-    broker.permit(caller, Operation::Write, Resource::topic(request.topic))?;
-    let image = broker.image.current();
-    let found = topic(&image, TopicRef::Name(request.topic));
-    let found = found.map_err(|error| error.in_field("topic"))?;
-    let mut placed = vec![None; request.records.len()];
-    let key = LimitKey::ProducerByteRate;
-    broker.pause_before(caller, key, request.timeout).await;
-    for (index, share) in split(found, request)? {
-        let id = TopicIdPartition::new(found.id, index);
-        let records = share.iter().map(|it| it.1);
-        let builder = BatchBuilder::new(Compression::None);
-        let batch = batch(builder, records, broker.clock.wall())?;
-        let first = append(broker, caller, request, id, batch).await?;
-        for (offset, (place, _)) in (first.0..).zip(&share) {
-            placed[*place] = Some((index, Offset(offset)));
+pub fn publish<'a>(
+    broker: &'a Arc<DataPlane>,
+    caller: &'a Caller,
+    request: &'a Publish<'a>,
+) -> BoxFuture<'a, Result<Vec<(PartitionIndex, Offset)>, ApiError>> {
+    Box::pin(async move {
+        broker.permit(caller, Operation::Write, Resource::topic(request.topic))?;
+        let image = broker.image.current();
+        let found = topic(&image, TopicRef::Name(request.topic));
+        let found = found.map_err(|error| error.in_field("topic"))?;
+        let mut placed = vec![None; request.records.len()];
+        let key = LimitKey::ProducerByteRate;
+        broker.pause_before(caller, key, request.timeout).await;
+        for (index, share) in split(found, request)? {
+            let id = TopicIdPartition::new(found.id, index);
+            let records = share.iter().map(|it| it.1);
+            let builder = BatchBuilder::new(Compression::None);
+            let batch = batch(builder, records, broker.clock.wall())?;
+            let first = append(broker, caller, request, id, batch).await?;
+            for (offset, (place, _)) in (first.0..).zip(&share) {
+                placed[*place] = Some((index, Offset(offset)));
+            }
         }
-    }
-    Ok(placed.into_iter().flatten().collect())
+        Ok(placed.into_iter().flatten().collect())
+    })
 }
 
 /// Distributes the records to partitions, in shares that each fit into a batch. Invalid records are
@@ -155,47 +158,49 @@ pub fn bytes_at_most(record: &PlainRecord<'_>) -> usize {
 }
 
 /// Appends one batch, here or at the partition's leader. Returns the offset of its first record.
-pub async fn append(
-    broker: &Arc<DataPlane>,
-    caller: &Caller,
-    request: &Publish<'_>,
+pub fn append<'a>(
+    broker: &'a Arc<DataPlane>,
+    caller: &'a Caller,
+    request: &'a Publish<'a>,
     id: TopicIdPartition,
     batch: Bytes,
-) -> Result<Offset, ApiError> {
-    if let Place::At(mut leader) = broker.router.to_leader(id, caller)? {
-        let at = At {
-            id,
-            topic: request.topic,
+) -> BoxFuture<'a, Result<Offset, ApiError>> {
+    Box::pin(async move {
+        if let Place::At(mut leader) = broker.router.to_leader(id, caller)? {
+            let at = At {
+                id,
+                topic: request.topic,
+            };
+            leader.trace = request.trace;
+            broker.count_use(caller, LimitKey::ProducerByteRate, batch.len() as f64);
+            return leader
+                .append(at, batch, request.acks, request.timeout)
+                .await;
+        }
+        let produce = Produce {
+            acks: request.acks,
+            timeout: request.timeout,
+            parts: vec![ProducePart {
+                at: PartitionRef {
+                    topic: TopicRef::Id(id.topic),
+                    partition: id.partition,
+                },
+                leader_epoch: None,
+                batch,
+            }],
+            transaction: None,
+            trace: request.trace,
         };
-        leader.trace = request.trace;
-        broker.count_use(caller, LimitKey::ProducerByteRate, batch.len() as f64);
-        return leader
-            .append(at, batch, request.acks, request.timeout)
-            .await;
-    }
-    let produce = Produce {
-        acks: request.acks,
-        timeout: request.timeout,
-        parts: vec![ProducePart {
-            at: PartitionRef {
-                topic: TopicRef::Id(id.topic),
-                partition: id.partition,
-            },
-            leader_epoch: None,
-            batch,
-        }],
-        transaction: None,
-        trace: request.trace,
-    };
-    let results = submit(broker, caller, produce).await?.outcome().await?;
-    match results.into_iter().next() {
-        Some(Ok(appended)) => Ok(appended.base_offset),
-        Some(Err(refused)) => Err(refused.error),
-        None => Err(ApiError::new(
-            ErrorCode::UnknownServerError,
-            "no result was given",
-        )),
-    }
+        let results = submit(broker, caller, produce).await?.outcome().await?;
+        match results.into_iter().next() {
+            Some(Ok(appended)) => Ok(appended.base_offset),
+            Some(Err(refused)) => Err(refused.error),
+            None => Err(ApiError::new(
+                ErrorCode::UnknownServerError,
+                "no result was given",
+            )),
+        }
+    })
 }
 
 pub fn batch<'a>(

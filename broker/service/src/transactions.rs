@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ottla_access::{Operation, Resource, ResourceKind};
 use ottla_broker_base::Caller;
 use ottla_broker_cluster::producer_ids::ProducerIds;
@@ -180,86 +181,94 @@ fn unexpected() -> ApiError {
 }
 
 /// Gives a transactional id to a producer, and fences the one before.
-pub async fn init(
-    coordinator: &TransactionCoordinator,
-    caller: &Caller,
-    init: &Init,
-) -> Result<Producer, ApiError> {
-    permit_write(coordinator, caller, &init.id)?;
-    let request = |core: &mut Transactions, context: &Context, reply, effects: &mut Effects| {
-        core.init(context, reply, init, effects);
-    };
-    let mut completion = Completion::new();
-    loop {
-        match ask(coordinator, &init.id, request).await? {
-            Reply::Initialized(Err(Refusal::Unfinished)) if completion.pause().await => {}
-            Reply::Initialized(result) => return result.map_err(told),
-            _ => return Err(unexpected()),
+pub fn init<'a>(
+    coordinator: &'a TransactionCoordinator,
+    caller: &'a Caller,
+    init: &'a Init,
+) -> BoxFuture<'a, Result<Producer, ApiError>> {
+    Box::pin(async move {
+        permit_write(coordinator, caller, &init.id)?;
+        let request = |core: &mut Transactions, context: &Context, reply, effects: &mut Effects| {
+            core.init(context, reply, init, effects);
+        };
+        let mut completion = Completion::new();
+        loop {
+            match ask(coordinator, &init.id, request).await? {
+                Reply::Initialized(Err(Refusal::Unfinished)) if completion.pause().await => {}
+                Reply::Initialized(result) => return result.map_err(told),
+                _ => return Err(unexpected()),
+            }
         }
-    }
+    })
 }
 
 /// Adds partitions to the transaction of a producer, or says which ones do not belong to it.
-pub async fn add(
-    coordinator: &TransactionCoordinator,
-    caller: &Caller,
-    add: &Add,
-) -> Result<Added, ApiError> {
-    permit_write(coordinator, caller, &add.id)?;
-    // A partition that the coordinator does not know counts as deleted, and would get no marker.
-    let is_known = |id: &TopicIdPartition| coordinator.image.current().partition(*id).is_some();
-    if !add.partitions.iter().all(is_known) {
-        let message =
-            "the transaction coordinator does not know the partition yet, or it was deleted";
-        return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
-    }
-    let request = |core: &mut Transactions, context: &Context, reply, effects: &mut Effects| {
-        core.add(context, reply, add, effects);
-    };
-    let mut completion = Completion::new();
-    loop {
-        match ask(coordinator, &add.id, request).await? {
-            Reply::Added(Err(Refusal::Unfinished)) if completion.pause().await => {}
-            Reply::Added(result) => return result.map_err(told),
-            _ => return Err(unexpected()),
+pub fn add<'a>(
+    coordinator: &'a TransactionCoordinator,
+    caller: &'a Caller,
+    add: &'a Add,
+) -> BoxFuture<'a, Result<Added, ApiError>> {
+    Box::pin(async move {
+        permit_write(coordinator, caller, &add.id)?;
+        // A partition that the coordinator does not know counts as deleted, and would get no marker.
+        let is_known = |id: &TopicIdPartition| coordinator.image.current().partition(*id).is_some();
+        if !add.partitions.iter().all(is_known) {
+            let message =
+                "the transaction coordinator does not know the partition yet, or it was deleted";
+            return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
         }
-    }
+        let request = |core: &mut Transactions, context: &Context, reply, effects: &mut Effects| {
+            core.add(context, reply, add, effects);
+        };
+        let mut completion = Completion::new();
+        loop {
+            match ask(coordinator, &add.id, request).await? {
+                Reply::Added(Err(Refusal::Unfinished)) if completion.pause().await => {}
+                Reply::Added(result) => return result.map_err(told),
+                _ => return Err(unexpected()),
+            }
+        }
+    })
 }
 
 /// Commits or aborts the transaction of a producer. Returns the producer of the next one.
-pub async fn end(
-    coordinator: &TransactionCoordinator,
-    caller: &Caller,
-    end: &End,
-) -> Result<Producer, ApiError> {
-    permit_write(coordinator, caller, &end.id)?;
-    let request = |core: &mut Transactions, context: &Context, reply, effects: &mut Effects| {
-        core.end(context, reply, end, effects);
-    };
-    let mut completion = Completion::new();
-    loop {
-        match ask(coordinator, &end.id, request).await? {
-            Reply::Ended(Err(Refusal::Unfinished)) if completion.pause().await => {}
-            Reply::Ended(result) => return result.map_err(told),
-            _ => return Err(unexpected()),
+pub fn end<'a>(
+    coordinator: &'a TransactionCoordinator,
+    caller: &'a Caller,
+    end: &'a End,
+) -> BoxFuture<'a, Result<Producer, ApiError>> {
+    Box::pin(async move {
+        permit_write(coordinator, caller, &end.id)?;
+        let request = |core: &mut Transactions, context: &Context, reply, effects: &mut Effects| {
+            core.end(context, reply, end, effects);
+        };
+        let mut completion = Completion::new();
+        loop {
+            match ask(coordinator, &end.id, request).await? {
+                Reply::Ended(Err(Refusal::Unfinished)) if completion.pause().await => {}
+                Reply::Ended(result) => return result.map_err(told),
+                _ => return Err(unexpected()),
+            }
         }
-    }
+    })
 }
 
 /// Aborts the open transaction of an id, for an administrator.
-pub async fn abort(
-    coordinator: &TransactionCoordinator,
-    caller: &Caller,
-    abort: &Abort,
-) -> Result<(), ApiError> {
-    permit_write(coordinator, caller, &abort.id)?;
-    let request = |core: &mut Transactions, context: &Context, reply, effects: &mut Effects| {
-        core.abort(context, reply, abort, effects);
-    };
-    match ask(coordinator, &abort.id, request).await? {
-        Reply::Aborted(result) => result.map_err(told),
-        _ => Err(unexpected()),
-    }
+pub fn abort<'a>(
+    coordinator: &'a TransactionCoordinator,
+    caller: &'a Caller,
+    abort: &'a Abort,
+) -> BoxFuture<'a, Result<(), ApiError>> {
+    Box::pin(async move {
+        permit_write(coordinator, caller, &abort.id)?;
+        let request = |core: &mut Transactions, context: &Context, reply, effects: &mut Effects| {
+            core.abort(context, reply, abort, effects);
+        };
+        match ask(coordinator, &abort.id, request).await? {
+            Reply::Aborted(result) => result.map_err(told),
+            _ => Err(unexpected()),
+        }
+    })
 }
 
 /// Notes a commit of a mirror's source.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use ottla_access::Operation;
 use ottla_broker_base::Caller;
@@ -26,57 +27,61 @@ pub struct TrimPart<'a> {
 
 /// Deletes records of partitions that this broker leads. The results are in the order of the
 /// request: the offset below which no in-sync replica has records.
-pub async fn trim(
-    broker: &DataPlane,
-    caller: &Caller,
-    parts: &[TrimPart<'_>],
+pub fn trim<'a>(
+    broker: &'a DataPlane,
+    caller: &'a Caller,
+    parts: &'a [TrimPart<'a>],
     patience: Duration,
-) -> Vec<Result<Offset, PartitionError>> {
-    let image = broker.image.current();
-    let check = |part: &TrimPart<'_>| {
-        broker.permit_topic(caller, Operation::Delete, part.at.topic)?;
-        check_not_internal(&topic(&image, part.at.topic)?.name)?;
-        let replica = broker.replica(&image, part.at)?;
-        if topic(&image, part.at.topic)?.read_only().is_some() {
-            let message = "the topic is a read-only mirror; delete the records at its source";
-            return Err(ApiError::new(ErrorCode::PolicyViolation, message).into());
+) -> BoxFuture<'a, Vec<Result<Offset, PartitionError>>> {
+    Box::pin(async move {
+        let image = broker.image.current();
+        let check = |part: &TrimPart<'_>| {
+            broker.permit_topic(caller, Operation::Delete, part.at.topic)?;
+            check_not_internal(&topic(&image, part.at.topic)?.name)?;
+            let replica = broker.replica(&image, part.at)?;
+            if topic(&image, part.at.topic)?.read_only().is_some() {
+                let message = "the topic is a read-only mirror; delete the records at its source";
+                return Err(ApiError::new(ErrorCode::PolicyViolation, message).into());
+            }
+            let cleanup = topic(&image, part.at.topic)?.config.cleanup;
+            if part.spares_compacted && cleanup.compact && !cleanup.delete {
+                let message = "the records of a compacted topic are not deleted";
+                return Err(ApiError::new(ErrorCode::PolicyViolation, message).into());
+            }
+            let partition = shown(&image, replica.id);
+            let before = part.before.map(|offset| offset.0);
+            audit!(caller, partition, before, "records deleted");
+            Ok::<_, PartitionError>((replica, topic(&image, part.at.topic)?.config.is_tiered))
+        };
+        let (check, image, mut trims) = (&check, &image, Vec::with_capacity(parts.len()));
+        for part in parts {
+            trims.push(async move {
+                let (replica, is_tiered) = check(part)?;
+                let (id, to, epoch) = (replica.id, part.before, part.leader_epoch);
+                let outcome = match is_tiered {
+                    true => {
+                        Box::pin(super::tiered::trim(broker, &replica, to, epoch, patience)).await
+                    }
+                    false => {
+                        let done = replica.trim(to, epoch, patience).await;
+                        done.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
+                    }
+                };
+                outcome.map_err(|code| {
+                    let error = ApiError::new(code, explain(broker, code, id, part));
+                    let (partition, error_code) = (shown(image, id), code.name());
+                    audit!(
+                        caller,
+                        partition,
+                        error_code,
+                        "the deletion of records failed"
+                    );
+                    broker.explained(id, error)
+                })
+            });
         }
-        let cleanup = topic(&image, part.at.topic)?.config.cleanup;
-        if part.spares_compacted && cleanup.compact && !cleanup.delete {
-            let message = "the records of a compacted topic are not deleted";
-            return Err(ApiError::new(ErrorCode::PolicyViolation, message).into());
-        }
-        let partition = shown(&image, replica.id);
-        let before = part.before.map(|offset| offset.0);
-        audit!(caller, partition, before, "records deleted");
-        Ok::<_, PartitionError>((replica, topic(&image, part.at.topic)?.config.is_tiered))
-    };
-    let (check, image, mut trims) = (&check, &image, Vec::with_capacity(parts.len()));
-    for part in parts {
-        trims.push(async move {
-            let (replica, is_tiered) = check(part)?;
-            let (id, to, epoch) = (replica.id, part.before, part.leader_epoch);
-            let outcome = match is_tiered {
-                true => Box::pin(super::tiered::trim(broker, &replica, to, epoch, patience)).await,
-                false => {
-                    let done = replica.trim(to, epoch, patience).await;
-                    done.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
-                }
-            };
-            outcome.map_err(|code| {
-                let error = ApiError::new(code, explain(broker, code, id, part));
-                let (partition, error_code) = (shown(image, id), code.name());
-                audit!(
-                    caller,
-                    partition,
-                    error_code,
-                    "the deletion of records failed"
-                );
-                broker.explained(id, error)
-            })
-        });
-    }
-    join_all(trims).await
+        join_all(trims).await
+    })
 }
 
 /// Coordinators need the whole log of an internal topic to load their state.

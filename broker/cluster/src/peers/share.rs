@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ottla_broker_core::groups::{Name, StateCall, StateReply};
 use ottla_broker_core::share::{AckType, Acknowledgement, Cause, Progress, SessionKey, Unfinished};
 use ottla_model::batch::Record;
@@ -163,31 +164,31 @@ impl Peer {
             .map_err(|it| self.failed(&it))
     }
 
-    pub async fn sync_share_state(
-        &self,
-        group: &str,
+    pub fn sync_share_state<'a>(
+        &'a self,
+        group: &'a str,
         calls: Vec<StateCall>,
-    ) -> Result<Vec<StateReply>, ApiError> {
-        let calls = calls
-            .into_iter()
-            .map(|it| v1::sync_share_state_request::Call {
-                partition: Some(v1::PartitionId {
-                    leader_epoch: it.stamp.leader_epoch.0,
-                    ..partition_id(&it.id)
-                }),
-                serial: it.stamp.serial,
-                state_epoch: it.write.as_ref().map_or(0, |it| it.0),
-                progress: it.write.map(|it| progress_wire(it.1)),
+    ) -> BoxFuture<'a, Result<Vec<StateReply>, ApiError>> {
+        Box::pin(async move {
+            let calls = calls
+                .into_iter()
+                .map(|it| v1::sync_share_state_request::Call {
+                    partition: Some(v1::PartitionId {
+                        leader_epoch: it.stamp.leader_epoch.0,
+                        ..partition_id(&it.id)
+                    }),
+                    serial: it.stamp.serial,
+                    state_epoch: it.write.as_ref().map_or(0, |it| it.0),
+                    progress: it.write.map(|it| progress_wire(it.1)),
+                });
+            let request = v1::SyncShareStateRequest {
+                group: group.to_owned(),
+                calls: calls.collect(),
+            };
+            let response = self.share(SHORT_TIMEOUT, request, async |mut client, it| {
+                client.sync_share_state(it).await
             });
-        let request = v1::SyncShareStateRequest {
-            group: group.to_owned(),
-            calls: calls.collect(),
-        };
-        let response = self.share(SHORT_TIMEOUT, request, async |mut client, it| {
-            client.sync_share_state(it).await
-        });
-        let replies =
-            response
+            let replies = response
                 .await?
                 .results
                 .into_iter()
@@ -196,80 +197,91 @@ impl Peer {
                     code => Err(ErrorCode::from_number(code as i16)
                         .unwrap_or(ErrorCode::UnknownServerError)),
                 });
-        Ok(replies.collect())
+            Ok(replies.collect())
+        })
     }
 
-    pub async fn share_heartbeat(&self, key: &SessionKey, topics: &[Name]) -> Result<(), ApiError> {
-        let request = v1::SendShareHeartbeatRequest {
-            group: key.group.to_string(),
-            member: key.member.to_string(),
-            topics: topics.iter().map(Name::to_string).collect(),
-        };
-        let response = self.share(SHORT_TIMEOUT, request, async |mut client, it| {
-            client.send_share_heartbeat(it).await
-        });
-        response.await.map(drop)
+    pub fn share_heartbeat<'a>(
+        &'a self,
+        key: &'a SessionKey,
+        topics: &'a [Name],
+    ) -> BoxFuture<'a, Result<(), ApiError>> {
+        Box::pin(async move {
+            let request = v1::SendShareHeartbeatRequest {
+                group: key.group.to_string(),
+                member: key.member.to_string(),
+                topics: topics.iter().map(Name::to_string).collect(),
+            };
+            let response = self.share(SHORT_TIMEOUT, request, async |mut client, it| {
+                client.send_share_heartbeat(it).await
+            });
+            response.await.map(drop)
+        })
     }
 
-    pub async fn acquire_records(
-        &self,
-        key: &SessionKey,
-        wanted: &Wanted,
-    ) -> Result<Vec<Delivery>, ApiError> {
-        let request = v1::AcquireRecordsRequest {
-            group: key.group.to_string(),
-            member: key.member.to_string(),
-            partitions: wanted.partitions.iter().map(partition_id).collect(),
-            max_records: wanted.max_records,
-            max_bytes: wanted.max_bytes,
-            max_wait_ms: u32::try_from(wanted.max_wait.as_millis()).unwrap_or(u32::MAX),
-        };
-        let limit = wanted.max_wait + STORE_TIMEOUT + SHORT_TIMEOUT;
-        let response = self.share(limit, request, async |mut client, it| {
-            client.acquire_records(it).await
-        });
-        Ok(response
-            .await?
-            .deliveries
-            .into_iter()
-            .map(delivery)
-            .collect())
+    pub fn acquire_records<'a>(
+        &'a self,
+        key: &'a SessionKey,
+        wanted: &'a Wanted,
+    ) -> BoxFuture<'a, Result<Vec<Delivery>, ApiError>> {
+        Box::pin(async move {
+            let request = v1::AcquireRecordsRequest {
+                group: key.group.to_string(),
+                member: key.member.to_string(),
+                partitions: wanted.partitions.iter().map(partition_id).collect(),
+                max_records: wanted.max_records,
+                max_bytes: wanted.max_bytes,
+                max_wait_ms: u32::try_from(wanted.max_wait.as_millis()).unwrap_or(u32::MAX),
+            };
+            let limit = wanted.max_wait + STORE_TIMEOUT + SHORT_TIMEOUT;
+            let response = self.share(limit, request, async |mut client, it| {
+                client.acquire_records(it).await
+            });
+            Ok(response
+                .await?
+                .deliveries
+                .into_iter()
+                .map(delivery)
+                .collect())
+        })
     }
 
     /// Without acknowledgements, it releases all that the member holds there.
-    pub async fn acknowledge_records(
-        &self,
-        key: &SessionKey,
-        all: &Acknowledgements,
-    ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
-        use v1::acknowledge_records_request::{Partition, Range};
-        let range = |it: &Acknowledgement| Range {
-            first_offset: it.offsets.start.0,
-            end_offset: it.offsets.end.0,
-            r#type: it.kind as i32,
-        };
-        let partitions = all.iter().map(|(id, ranges)| Partition {
-            partition: Some(partition_id(id)),
-            ranges: ranges.iter().map(range).collect(),
-        });
-        let request = v1::AcknowledgeRecordsRequest {
-            group: key.group.to_string(),
-            member: key.member.to_string(),
-            partitions: partitions.collect(),
-        };
-        let limit = SHORT_TIMEOUT
-            + if all.is_empty() {
-                Duration::ZERO
-            } else {
-                STORE_TIMEOUT
+    pub fn acknowledge_records<'a>(
+        &'a self,
+        key: &'a SessionKey,
+        all: &'a Acknowledgements,
+    ) -> BoxFuture<'a, Result<Vec<Result<(), ApiError>>, ApiError>> {
+        Box::pin(async move {
+            use v1::acknowledge_records_request::{Partition, Range};
+            let range = |it: &Acknowledgement| Range {
+                first_offset: it.offsets.start.0,
+                end_offset: it.offsets.end.0,
+                r#type: it.kind as i32,
             };
-        let response = self.share(limit, request, async |mut client, it| {
-            client.acknowledge_records(it).await
-        });
-        let results = response.await?.results.into_iter();
-        Ok(results
-            .map(|it| it.error.map_or(Ok(()), |it| Err(ApiError::from(&it))))
-            .collect())
+            let partitions = all.iter().map(|(id, ranges)| Partition {
+                partition: Some(partition_id(id)),
+                ranges: ranges.iter().map(range).collect(),
+            });
+            let request = v1::AcknowledgeRecordsRequest {
+                group: key.group.to_string(),
+                member: key.member.to_string(),
+                partitions: partitions.collect(),
+            };
+            let limit = SHORT_TIMEOUT
+                + if all.is_empty() {
+                    Duration::ZERO
+                } else {
+                    STORE_TIMEOUT
+                };
+            let response = self.share(limit, request, async |mut client, it| {
+                client.acknowledge_records(it).await
+            });
+            let results = response.await?.results.into_iter();
+            Ok(results
+                .map(|it| it.error.map_or(Ok(()), |it| Err(ApiError::from(&it))))
+                .collect())
+        })
     }
 
     pub async fn inspect_share(

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ottla_broker_core::transactions::{Add, Added, Partitions, TransactionNumber};
 use ottla_model::batch::{Ending, Marker};
 use ottla_model::error::ApiError;
@@ -53,77 +54,92 @@ pub fn partitions(wire: &[v1::PartitionId]) -> Result<Partitions, ApiError> {
 impl Peer {
     /// Has the broker write markers. Returns, for each transaction, the partitions that need no
     /// more.
-    pub async fn write_markers(&mut self, all: &[Ended]) -> Result<Vec<Partitions>, ApiError> {
-        let markers = all.iter().map(|ended| v1::TransactionMarker {
-            producer_id: ended.marker.producer_id.0,
-            producer_epoch: i32::from(ended.marker.producer_epoch.0),
-            transaction: ended.transaction,
-            committed: ended.marker.ending == Ending::Committed,
-            coordinator_epoch: ended.marker.coordinator_epoch,
-            partitions: ended
-                .partitions
-                .iter()
-                .map(|(id, epoch)| v1::PartitionId {
-                    leader_epoch: epoch.0,
-                    ..partition_id(id)
-                })
-                .collect(),
-        });
-        let markers = markers.collect();
-        let request = self.request(v1::WriteMarkersRequest { markers });
-        let mut client = ReplicaServiceClient::new(self.channel.clone())
-            .max_encoding_message_size(INTERNAL_MESSAGE_BYTES_MAX);
-        let response = timeout(MARKERS_TIMEOUT, client.write_markers(request)).await;
-        let response = response.map_err(|_| self.late())?;
-        let response = response.map_err(|status| self.failed(&status))?;
-        let results = response.into_inner().results.into_iter();
-        results.map(|it| partitions(&it.done)).collect()
+    pub fn write_markers<'a>(
+        &'a mut self,
+        all: &'a [Ended],
+    ) -> BoxFuture<'a, Result<Vec<Partitions>, ApiError>> {
+        Box::pin(async move {
+            let markers = all.iter().map(|ended| v1::TransactionMarker {
+                producer_id: ended.marker.producer_id.0,
+                producer_epoch: i32::from(ended.marker.producer_epoch.0),
+                transaction: ended.transaction,
+                committed: ended.marker.ending == Ending::Committed,
+                coordinator_epoch: ended.marker.coordinator_epoch,
+                partitions: ended
+                    .partitions
+                    .iter()
+                    .map(|(id, epoch)| v1::PartitionId {
+                        leader_epoch: epoch.0,
+                        ..partition_id(id)
+                    })
+                    .collect(),
+            });
+            let markers = markers.collect();
+            let request = self.request(v1::WriteMarkersRequest { markers });
+            let mut client = ReplicaServiceClient::new(self.channel.clone())
+                .max_encoding_message_size(INTERNAL_MESSAGE_BYTES_MAX);
+            let response = timeout(MARKERS_TIMEOUT, client.write_markers(request)).await;
+            let response = response.map_err(|_| self.late())?;
+            let response = response.map_err(|status| self.failed(&status))?;
+            let results = response.into_inner().results.into_iter();
+            results.map(|it| partitions(&it.done)).collect()
+        })
     }
 
     /// Adds partitions to a producer's transaction, or asks which ones do not belong to it.
-    pub async fn join_transaction(&mut self, add: &Add) -> Result<Added, ApiError> {
-        let request = self.request(v1::JoinTransactionRequest {
-            transactional_id: add.id.to_string(),
-            producer_id: add.producer.id.0,
-            producer_epoch: i32::from(add.producer.epoch.0),
-            partitions: add.partitions.iter().map(partition_id).collect(),
-            add: !add.verify_only,
-        });
-        let mut client = ReplicaServiceClient::new(self.channel.clone());
-        let response = timeout(LOOKUP_TIMEOUT, client.join_transaction(request)).await;
-        let response = response.map_err(|_| self.late())?;
-        let response = response.map_err(|status| self.failed(&status))?;
-        let response = response.into_inner();
-        Ok(Added {
-            number: TransactionNumber(response.transaction),
-            missing: partitions(&response.missing)?,
+    pub fn join_transaction<'a>(
+        &'a mut self,
+        add: &'a Add,
+    ) -> BoxFuture<'a, Result<Added, ApiError>> {
+        Box::pin(async move {
+            let request = self.request(v1::JoinTransactionRequest {
+                transactional_id: add.id.to_string(),
+                producer_id: add.producer.id.0,
+                producer_epoch: i32::from(add.producer.epoch.0),
+                partitions: add.partitions.iter().map(partition_id).collect(),
+                add: !add.verify_only,
+            });
+            let mut client = ReplicaServiceClient::new(self.channel.clone());
+            let response = timeout(LOOKUP_TIMEOUT, client.join_transaction(request)).await;
+            let response = response.map_err(|_| self.late())?;
+            let response = response.map_err(|status| self.failed(&status))?;
+            let response = response.into_inner();
+            Ok(Added {
+                number: TransactionNumber(response.transaction),
+                missing: partitions(&response.missing)?,
+            })
         })
     }
 
     /// Aborts the unfinished transaction of a producer, if the broker coordinates one. Returns
     /// whether it does. One that is being committed is refused.
-    pub async fn abort_producer(&mut self, producer: ProducerId) -> Result<bool, ApiError> {
-        use v1::TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
-        let list = v1::ListTransactionsRequest {};
-        let listed = self.transactions(list, |client, request| async move {
-            let mut client = client.max_decoding_message_size(INTERNAL_MESSAGE_BYTES_MAX);
-            client.list_transactions(request).await
-        });
-        let unfinished = listed.await?.transactions.into_iter().find(|it| {
-            it.producer.is_some_and(|it| it.producer_id == producer.0)
-                && matches!(it.state(), Ongoing | PrepareAbort | PrepareCommit)
-        });
-        let Some(unfinished) = unfinished else {
-            return Ok(false);
-        };
-        let abort = v1::AbortTransactionRequest {
-            transactional_id: unfinished.transactional_id,
-            number: unfinished.number,
-        };
-        let aborted = self.transactions(abort, |mut client, request| async move {
-            client.abort_transaction(request).await
-        });
-        aborted.await.map(|_| true)
+    pub fn abort_producer(
+        &mut self,
+        producer: ProducerId,
+    ) -> BoxFuture<'_, Result<bool, ApiError>> {
+        Box::pin(async move {
+            use v1::TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
+            let list = v1::ListTransactionsRequest {};
+            let listed = self.transactions(list, |client, request| async move {
+                let mut client = client.max_decoding_message_size(INTERNAL_MESSAGE_BYTES_MAX);
+                client.list_transactions(request).await
+            });
+            let unfinished = listed.await?.transactions.into_iter().find(|it| {
+                it.producer.is_some_and(|it| it.producer_id == producer.0)
+                    && matches!(it.state(), Ongoing | PrepareAbort | PrepareCommit)
+            });
+            let Some(unfinished) = unfinished else {
+                return Ok(false);
+            };
+            let abort = v1::AbortTransactionRequest {
+                transactional_id: unfinished.transactional_id,
+                number: unfinished.number,
+            };
+            let aborted = self.transactions(abort, |mut client, request| async move {
+                client.abort_transaction(request).await
+            });
+            aborted.await.map(|_| true)
+        })
     }
 
     /// Calls the broker's service of transactions, on behalf of the client.

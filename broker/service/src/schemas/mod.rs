@@ -10,6 +10,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ottla_access::Resource;
 use ottla_metadata::LEVEL_0_3;
 use ottla_model::backup::RESTORING;
@@ -84,49 +85,53 @@ fn permit(registry: &SchemaRegistry, caller: &Caller, request: &Request) -> Resu
 }
 
 /// Serves a request, and waits through a change of the coordinator.
-pub async fn call(
-    registry: &SchemaRegistry,
-    caller: &Caller,
-    request: &Request,
+pub fn call<'a>(
+    registry: &'a SchemaRegistry,
+    caller: &'a Caller,
+    request: &'a Request,
     timeout: Duration,
-) -> Result<Reply> {
-    permit(registry, caller, request)?;
-    let message = "the schema registry needs feature level 3: run `ottla cluster upgrade`";
-    let refusal = || ApiError::new(ErrorCode::UnsupportedVersion, message);
-    require_level(registry, LEVEL_0_3, refusal).map_err(|it| match it.code.is_retriable() {
-        true => Code::NO_LEADER.with(it.message),
-        false => Code::NOT_PERMITTED.with(it.message),
-    })?;
-    let image = registry.image.current();
-    // New ids would collide with those that the restore brings.
-    if image.backup.is_restoring() && caller.principal.is_some() {
-        return Err(Code::NO_LEADER.with(RESTORING));
-    }
-    drop(image);
-    let (deadline, mut last) = (Instant::now() + timeout, "the request timed out".to_owned());
-    let attempts = async {
-        loop {
-            let error = match attempt(registry, caller, request).await {
-                Ok(result) => return result,
-                Err(error) => error,
-            };
-            let may_be_done = matches!(
-                error.code,
-                ErrorCode::NetworkException | ErrorCode::RequestTimedOut
-            );
-            if may_be_done && !request.is_repeatable() {
-                return Err(Code::TIMEOUT.with(format!("{error}; the change may have been made")));
-            }
-            if !error.code.is_retriable() {
-                return Err(Code::STORE.with(error.message));
-            }
-            last = error.message;
-            sleep(RETRY_BACKOFF).await;
+) -> BoxFuture<'a, Result<Reply>> {
+    Box::pin(async move {
+        permit(registry, caller, request)?;
+        let message = "the schema registry needs feature level 3: run `ottla cluster upgrade`";
+        let refusal = || ApiError::new(ErrorCode::UnsupportedVersion, message);
+        require_level(registry, LEVEL_0_3, refusal).map_err(|it| match it.code.is_retriable() {
+            true => Code::NO_LEADER.with(it.message),
+            false => Code::NOT_PERMITTED.with(it.message),
+        })?;
+        let image = registry.image.current();
+        // New ids would collide with those that the restore brings.
+        if image.backup.is_restoring() && caller.principal.is_some() {
+            return Err(Code::NO_LEADER.with(RESTORING));
         }
-    };
-    let result = timeout_at(deadline, attempts).await;
-    result.unwrap_or_else(|_| {
-        Err(Code::TIMEOUT.with(format!("the schema registry is not available: {last}")))
+        drop(image);
+        let (deadline, mut last) = (Instant::now() + timeout, "the request timed out".to_owned());
+        let attempts = async {
+            loop {
+                let error = match attempt(registry, caller, request).await {
+                    Ok(result) => return result,
+                    Err(error) => error,
+                };
+                let may_be_done = matches!(
+                    error.code,
+                    ErrorCode::NetworkException | ErrorCode::RequestTimedOut
+                );
+                if may_be_done && !request.is_repeatable() {
+                    return Err(
+                        Code::TIMEOUT.with(format!("{error}; the change may have been made"))
+                    );
+                }
+                if !error.code.is_retriable() {
+                    return Err(Code::STORE.with(error.message));
+                }
+                last = error.message;
+                sleep(RETRY_BACKOFF).await;
+            }
+        };
+        let result = timeout_at(deadline, attempts).await;
+        result.unwrap_or_else(|_| {
+            Err(Code::TIMEOUT.with(format!("the schema registry is not available: {last}")))
+        })
     })
 }
 
@@ -167,11 +172,17 @@ fn not_serving(code: ErrorCode) -> ApiError {
 }
 
 /// Serves a request that another broker forwards.
-pub async fn forwarded(registry: &SchemaRegistry, caller: &Caller, request: &Request) -> Attempt {
-    match permit(registry, caller, request) {
-        Ok(()) => coordinate(registry, caller, request).await,
-        Err(denied) => Ok(Err(denied)),
-    }
+pub fn forwarded<'a>(
+    registry: &'a SchemaRegistry,
+    caller: &'a Caller,
+    request: &'a Request,
+) -> BoxFuture<'a, Attempt> {
+    Box::pin(async move {
+        match permit(registry, caller, request) {
+            Ok(()) => coordinate(registry, caller, request).await,
+            Err(denied) => Ok(Err(denied)),
+        }
+    })
 }
 
 async fn coordinate(registry: &SchemaRegistry, caller: &Caller, request: &Request) -> Attempt {
