@@ -12,7 +12,7 @@ use ottla_shell::env::{Blocking, Env, Runtime, Spawner, System};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::{PATIENCE, config, connect, ports, write};
+use super::{PATIENCE, config, connect, mirrored_node, ports, write};
 use crate::{Hooks, Node};
 
 /// The tasks that have ended, or may have, when a node is in use.
@@ -78,6 +78,10 @@ async fn run(victim: Option<&'static str>) -> Vec<&'static str> {
         let mut member = client.group_consumer(GroupConsumerConfig::new("billing", ["orders"]));
         timeout(PATIENCE, member.next()).await.unwrap().unwrap();
     }
+    let _source = match victim.is_none_or(|name| name.starts_with("mirror-")) {
+        true => Some(mirrored_node(&dir.path().join("source"), &client).await),
+        false => None,
+    };
     if let Some(name) = victim {
         *planter.victim.lock() = victim;
         let waker = planter.wakers.lock().get(name).cloned();
@@ -108,6 +112,9 @@ async fn a_panic_in_any_lasting_task_ends_the_node_within_a_second() {
         "replica-timers",
         "coordinator",
         "history",
+        "mirror-fetcher",
+        "restore-points",
+        "tiered-storage",
     ] {
         assert!(lasting.contains(&expected), "{expected} in {lasting:?}");
     }
