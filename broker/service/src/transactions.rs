@@ -210,7 +210,7 @@ pub fn add<'a>(
 ) -> BoxFuture<'a, Result<Added, ApiError>> {
     Box::pin(async move {
         permit_write(coordinator, caller, &add.id)?;
-        // A partition that the coordinator does not know counts as deleted, and would get no marker.
+        // The coordinator counts an unknown partition as deleted, and would write no marker.
         let is_known = |id: &TopicIdPartition| coordinator.image.current().partition(*id).is_some();
         if !add.partitions.iter().all(is_known) {
             let message =

@@ -62,7 +62,7 @@ async fn is_replicated(client: &mut Client, broker: i32) -> bool {
         && partitions.all(|it| it.replica_nodes.len() == REPLICAS && it.isr_nodes.len() == REPLICAS)
 }
 
-/// An admin client asks for no topics. It cannot reach a controller that the response does not list.
+/// An admin client asks for no topics, and cannot reach a controller that the response omits.
 async fn check_controller_id(client: &mut Client, broker: i32) {
     let request = MetadataRequest {
         topics: Some(Vec::new()),
