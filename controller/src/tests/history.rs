@@ -8,24 +8,42 @@ use crate::tests::sessions::{FakeBroker, create_topic};
 /// The history before an offset as one controller tells it, oldest first. Later events may come at
 /// any time, as when a broker is fenced.
 fn history(cluster: &Cluster, id: i32, end: i64) -> v1::DescribeHistoryResponse {
+    let mut whole = page(cluster, id, end, String::new());
+    while !whole.next_page_token.is_empty() {
+        let next = page(cluster, id, end, whole.next_page_token);
+        whole.next_page_token = next.next_page_token;
+        whole.events.extend(next.events);
+        whole.gaps.extend(next.gaps);
+    }
+    whole.gaps.sort_by_key(|gap| gap.first_offset);
+    whole.gaps.dedup_by_key(|gap| gap.first_offset);
+    whole.events.retain(|event| event.offset < end);
+    whole
+}
+
+fn page(cluster: &Cluster, id: i32, end: i64, page_token: String) -> v1::DescribeHistoryResponse {
     let request = v1::DescribeHistoryRequest {
-        limit: 1_000,
+        limit: 100,
+        page_token,
         ..v1::DescribeHistoryRequest::default()
     };
     let request = v1::ReadHistoryRequest {
         request: Some(request),
     };
     let mut client = cluster.client(id);
-    // A busy disk can write it later than a response waits.
-    let mut response = wait_for("the history to be written", || {
+    // A busy machine can write the history later than a response waits.
+    let response = wait_for("the history to be written", || {
         let response = cluster
             .client
             .block_on(client.read_history(request.clone()));
+        let is_lagging = |status: &tonic::Status| status.message().contains("history lags");
+        if response.as_ref().is_err_and(is_lagging) {
+            return None;
+        }
         let response = response.unwrap().into_inner().response.unwrap();
         (response.end_offset >= end).then_some(response)
     });
     assert_eq!(response.answered_by, id);
-    response.events.retain(|event| event.offset < end);
     response
 }
 
@@ -107,6 +125,8 @@ fn a_controller_that_got_a_snapshot_names_what_it_missed() {
             assert!(known.insert(offset), "{offset} is both there and missing");
         }
     }
-    assert!(known.into_iter().eq(0..end));
+    let all = BTreeSet::from_iter(0..end);
+    let odd = Vec::from_iter(known.symmetric_difference(&all));
+    assert!(odd.is_empty(), "{odd:?} of 0..{end}, with {:?}", told.gaps);
     assert!(history(&cluster, active, end).gaps.is_empty());
 }
