@@ -27,7 +27,7 @@ struct Places<'a> {
     begun: &'a BTreeSet<Offset>,
     /// The base and the size of the segment that the next batch continues.
     active: Option<(Offset, u64)>,
-    /// Batches below this offset are not needed: their segments may have been removed.
+    /// Batches wholly below this offset are not needed: their segments may have been removed.
     needed_from: Offset,
 }
 
@@ -53,7 +53,7 @@ impl Places<'_> {
 
     /// The segment of the next batch, and its position there; `None` if it is not needed.
     fn next(&mut self, meta: &BatchMeta) -> Option<(Offset, u64)> {
-        if meta.base < self.needed_from {
+        if meta.next <= self.needed_from {
             return None;
         }
         let (base, at) = match self.active {
@@ -210,7 +210,7 @@ fn find_missing(
 
 /// Makes placed batches, and all before them, part of what the checkpoint has of their log. Batches
 /// from the journal are written where they were. Placed ones that may be only in memory are written
-/// again.
+/// again, and synced: recovery then follows the later entries, which a torn batch would make void.
 pub(super) fn adopt(
     shared: &Shared,
     dir: &Path,
@@ -231,6 +231,7 @@ pub(super) fn adopt(
         dir,
         open: None,
     };
+    let mut unsynced = BTreeSet::new();
     for piece in log.appends.drain(..=last) {
         let mut from = 0;
         for (index, meta) in piece.metas.iter().enumerate() {
@@ -250,6 +251,7 @@ pub(super) fn adopt(
                 Some(_) => {
                     let header = &piece.bytes[index * HEADER_BYTES..][..HEADER_BYTES];
                     let found = files.read((base, at), header, meta.size, true)?;
+                    unsynced.insert(base);
                     Some(found.ok_or_else(|| Rebuild::Damaged(missing(dir, base, at, meta)))?)
                 }
             };
@@ -274,5 +276,24 @@ pub(super) fn adopt(
     }
     log.keep_end = kept.end;
     shared.mark_dir(dir);
+    Ok(sync_segments(shared, &mut files, &unsynced)?)
+}
+
+/// Makes segments durable, with their names.
+fn sync_segments(
+    shared: &Shared,
+    files: &mut Files<'_>,
+    bases: &BTreeSet<Offset>,
+) -> Result<(), LogError> {
+    let dir = files.dir;
+    for base in bases {
+        let file = files.get(*base, OpenMode::Existing)?;
+        shared
+            .syncs
+            .run(&log_path(dir, *base), || file.sync_data())?;
+    }
+    if !bases.is_empty() {
+        shared.sync_dir(dir)?;
+    }
     Ok(())
 }

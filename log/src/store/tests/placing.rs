@@ -129,3 +129,73 @@ fn an_append_is_not_reported_if_the_checkpoint_gets_its_write_error() {
         assert!(told.ticket(id(1)) < Some(3));
     }
 }
+
+/// A log with three segments of one batch each in a checkpoint, and the disk after its process has
+/// died. By then the log has started at `start_before`, got a placed batch of the offsets 3 to 6
+/// that is not synced, and started at `start_after`.
+fn trimmed_behind_an_unsynced_append(start_before: i64, start_after: i64) -> SimDisk {
+    let disk = SimDisk::new();
+    let store = try_open(&disk, placing_from(0)).unwrap();
+    let log = store.get_or_create(id(1), settings()).unwrap();
+    for (ticket, base) in (1..).zip(0..3) {
+        log.append(ticket, batch(base, 1, 3_000)).unwrap();
+    }
+    log.sync().unwrap();
+    while !log.may_place() {
+        wait_for_checkpoint(&store);
+    }
+    log.advance_log_start(Offset(start_before)).unwrap();
+    log.sync().unwrap();
+
+    let hold = disk.hold(Call::Sync, "0003.log");
+    log.append(4, batch(3, 4, 3_000)).unwrap();
+    assert!(hold.wait_until_reached());
+    let journaled = store.stats().journal_bytes;
+    log.advance_log_start(Offset(start_after)).unwrap();
+    let deadline = Instant::now() + PATIENCE;
+    while store.stats().journal_bytes == journaled {
+        assert!(Instant::now() < deadline, "the journal does not go on");
+        std::thread::yield_now();
+    }
+    let left = disk.fork();
+    hold.release();
+    left
+}
+
+/// Opens the store, and requires that its log can be read up to the checkpoint or the placed batch.
+fn assert_is_whole(disk: &SimDisk, when: &str) {
+    let store = open(disk);
+    assert!(store.damage().is_empty(), "{when}: {:?}", store.damage());
+    let log = store.get(id(1)).unwrap();
+    assert!([3, 7].contains(&log.log_end().0), "{when}");
+    read_all(&log).unwrap_or_else(|error| panic!("{when}: {error}"));
+}
+
+/// If the append is torn, the later log start is void, and the first segment is needed again.
+#[test]
+fn recovery_syncs_a_placed_append_before_it_follows_later_entries() {
+    let left = trimmed_behind_an_unsynced_append(0, 1);
+    for operations in 0.. {
+        let interrupted = left.fork();
+        interrupted.lose_power_after(operations);
+        let is_recovered = try_open(&interrupted, config()).is_ok();
+        for seed in 0..8 {
+            let disk = interrupted.fork();
+            disk.crash_keeping_some(seed);
+            assert_is_whole(&disk, &format!("{operations} operations, seed {seed}"));
+        }
+        if is_recovered {
+            break;
+        }
+    }
+}
+
+#[test]
+fn a_placed_batch_that_contains_the_log_start_can_be_torn() {
+    let left = trimmed_behind_an_unsynced_append(3, 5);
+    for seed in 0..200 {
+        let disk = left.fork();
+        disk.crash_keeping_some(seed);
+        assert_is_whole(&disk, &format!("seed {seed}"));
+    }
+}
