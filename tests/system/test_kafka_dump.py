@@ -8,7 +8,7 @@ from pathlib import Path
 
 
 from harness import KEYED, fail
-from harness.java import kafka_classpath
+from harness.java import QUICK_JVM, kafka_classpath
 
 RECORDS = 4_000
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
@@ -43,7 +43,7 @@ def compacted(cluster, topic):
 
 
 def dump(files):
-    command = ["java", "-cp", kafka_classpath(), "org.apache.kafka.tools.DumpLogSegments",
+    command = ["java", *QUICK_JVM, "-cp", kafka_classpath(), "org.apache.kafka.tools.DumpLogSegments",
                "--deep-iteration", "--index-sanity-check", "--files", ",".join(str(file) for file in files)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=300)
     if done.returncode != 0:

@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 from harness import fail
-from harness.java import compile_client
+from harness.java import QUICK_JVM, compile_client
 
 from clients import scenarios
 
@@ -29,7 +29,7 @@ def commands(folder):
     (scenarios.FOLDER / "js" / "login.js").write_text((HERE / "js" / "login.js").read_text())
     [go] = scenarios.install("sarama")
     classpath = compile_client(HERE / "java" / "Login.java")
-    java = ["java", "-Xmx256m", "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls="
+    java = ["java", *QUICK_JVM, "-Xmx256m", "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls="
             f"{(folder / 'token').as_uri()}", "-cp", classpath, "Login"]
     return {
         "librdkafka": [python, HERE / "python" / "login.py", "librdkafka"],

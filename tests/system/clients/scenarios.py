@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from harness import TARGET, audit, fail, wait_for
-from harness.java import compile_client
+from harness.java import QUICK_JVM, compile_client
 
 HERE = Path(__file__).resolve().parent
 FOLDER = TARGET / "clients"
@@ -43,7 +43,7 @@ def go_client(folder):
 
 
 def java_client(folder):
-    return ["java", "-Xmx256m", "-cp", compile_client(HERE / "java" / "Tour.java"), "Tour"]
+    return ["java", *QUICK_JVM, "-Xmx256m", "-cp", compile_client(HERE / "java" / "Tour.java"), "Tour"]
 
 
 BOTH_PROTOCOLS = ["classic", "consumer"]
