@@ -200,11 +200,14 @@ pub async fn take_mirrored(
         group, is_share, ..
     }: &MirroredGroup,
     only_compares: bool,
-    offsets: impl FnOnce(&MetadataImage) -> Vec<NewOffset>,
+    offsets: impl FnOnce(&MetadataImage) -> Result<Vec<NewOffset>, ErrorCode>,
 ) -> GroupOutcome {
     let (caller, name) = (Caller::this_broker("mirror"), Name::from(group.as_str()));
     let taken = decided(coordinator, &caller, group, |groups, context, effects| {
-        let offsets = offsets(&coordinator.image.current());
+        let offsets = match offsets(&coordinator.image.current()) {
+            Ok(offsets) => offsets,
+            Err(code) => return GroupOutcome::Failed(code),
+        };
         match is_share {
             true => groups.restore_share_offsets(context, &name, offsets, effects),
             false => groups.take_mirrored(context, (&name, offsets), only_compares, effects),

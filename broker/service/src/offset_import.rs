@@ -9,9 +9,10 @@ use ottla_broker_base::Caller;
 use ottla_broker_cluster::router::{Place, by_leader};
 use ottla_broker_coordinators::Machine as _;
 use ottla_broker_core::groups::{Groups, Name, NewOffset};
+use ottla_broker_core::mirror::takes_offset;
 use ottla_metadata::MetadataImage;
 use ottla_model::error::ApiError;
-use ottla_model::mirror::{GroupOutcome, MirrorState, MirroredGroup, OffsetSync};
+use ottla_model::mirror::{GroupOutcome, MirroredGroup, OffsetSync};
 use ottla_model::{ErrorCode, MetadataOffset, NodeId};
 use tokio::time::timeout;
 
@@ -117,24 +118,27 @@ pub async fn take(
 }
 
 /// The offsets whose topics are in the state that the sender has assumed.
-fn due(image: &MetadataImage, mode: OffsetSync, group: &MirroredGroup) -> Vec<NewOffset> {
-    let offsets = group.offsets.iter().filter_map(|(id, offset, metadata)| {
-        let topic = image.topic(id.topic)?;
-        let state = topic.mirrored.as_ref().map(|mirrored| mirrored.state);
-        let is_due = match mode {
-            OffsetSync::Periodic => state == Some(MirrorState::Mirroring),
-            OffsetSync::Final => state == Some(MirrorState::Promoting),
-            OffsetSync::Compare => true,
-            OffsetSync::Restore => image.backup.is_restoring(),
+fn due(
+    image: &MetadataImage,
+    mode: OffsetSync,
+    group: &MirroredGroup,
+) -> Result<Vec<NewOffset>, ErrorCode> {
+    let mut offsets = Vec::new();
+    for (id, offset, metadata) in &group.offsets {
+        let Some(topic) = image.topic(id.topic) else {
+            continue;
         };
-        is_due.then(|| NewOffset {
-            topic: Name::from(topic.name.as_str()),
-            partition: id.partition.0,
-            offset: offset.0,
-            // Consumers would wait for a leader of the source's epoch.
-            leader_epoch: -1,
-            metadata: Name::from(metadata.as_str()),
-        })
-    });
-    offsets.collect()
+        let state = topic.mirrored.as_ref().map(|mirrored| mirrored.state);
+        if takes_offset(mode, state, image.backup.is_restoring())? {
+            offsets.push(NewOffset {
+                topic: Name::from(topic.name.as_str()),
+                partition: id.partition.0,
+                offset: offset.0,
+                // Consumers would wait for a leader of the source's epoch.
+                leader_epoch: -1,
+                metadata: Name::from(metadata.as_str()),
+            });
+        }
+    }
+    Ok(offsets)
 }

@@ -1,8 +1,33 @@
-//! The result of copying the offsets of the source's groups.
+//! Copies of the offsets of the source's groups: which of them a coordinator takes, and the result.
 
 use std::collections::BTreeSet;
 
+use ottla_model::ErrorCode;
+use ottla_model::mirror::{MirrorState, OffsetSync};
+
 use super::some_of;
+
+/// Whether a coordinator takes a copied offset of a topic in this mirror state.
+///
+/// # Errors
+/// The topic's promotion was cancelled. Its final copy must fail: another promotion may begin, and
+/// the controller then accepts `Promote` from both.
+pub fn takes_offset(
+    mode: OffsetSync,
+    state: Option<MirrorState>,
+    is_restoring: bool,
+) -> Result<bool, ErrorCode> {
+    match mode {
+        OffsetSync::Periodic => Ok(state == Some(MirrorState::Mirroring)),
+        OffsetSync::Final => match state {
+            Some(MirrorState::Promoting) => Ok(true),
+            Some(state) if !state.is_writable() => Err(ErrorCode::PolicyViolation),
+            _ => Ok(false),
+        },
+        OffsetSync::Compare => Ok(true),
+        OffsetSync::Restore => Ok(is_restoring),
+    }
+}
 
 /// What became of the groups that have offsets in the copied topics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

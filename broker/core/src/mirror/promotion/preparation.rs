@@ -159,7 +159,7 @@ impl Preparation {
                 self.continue_attempt(now, Stage::CopyingOffsets);
             }
             (Stage::CopyingOffsets, Reply::OffsetsCopied(copied)) => {
-                self.on_offsets(now, &copied)?
+                self.on_offsets(now, &copied, mirror)?
             }
             (Stage::CopyingTransactionalIds, Reply::TransactionalIdsCopied(copied)) => match copied
             {
@@ -329,8 +329,24 @@ impl Preparation {
         })
     }
 
-    fn on_offsets(&mut self, now: Instant, copied: &CopiedGroups) -> Result<(), ApiError> {
+    fn on_offsets(
+        &mut self,
+        now: Instant,
+        copied: &CopiedGroups,
+        mirror: Option<&MirrorView>,
+    ) -> Result<(), ApiError> {
         if let Some(error) = copied.errors.first() {
+            let mut topics = self
+                .topics
+                .iter()
+                .filter_map(|it| mirror?.topics.get(&it.id));
+            if let Some(topic) = topics.find(|it| it.state() == MirrorState::Mirroring) {
+                return Err(refusal(format!(
+                    "topic {} is no longer being promoted; another promotion of it may have \
+                     failed, so repeat this one",
+                    topic.name
+                )));
+            }
             return self.retry(now, refusal(format!("cannot copy offsets: {error}")));
         }
         if let Some(active) = copied.active_here_note() {

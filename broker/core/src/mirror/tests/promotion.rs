@@ -91,6 +91,20 @@ fn another_broker_finishes_a_promotion_whose_broker_dies_at_any_step() {
 }
 
 #[test]
+fn a_promotion_that_another_cancels_at_any_step_promotes_only_with_the_group_offsets() {
+    let cancel = |story: &mut PromotionStory| {
+        let both = ["a", "b"].map(|name| (id(name), Transition::CancelPromotion));
+        story.cluster.apply(&both).unwrap();
+    };
+    // The story checks what was copied when `Promote` is sent.
+    let stories = at_every_step(PromotionKind::Lossless, cancel);
+    let errors = Vec::from_iter(stories.into_iter().filter_map(|mut it| it.run().err()));
+    let expected = "nothing was promoted: topic a is no longer being promoted; another promotion \
+                    of it may have failed, so repeat this one";
+    assert!(errors.iter().any(|error| error == expected), "{errors:?}");
+}
+
+#[test]
 fn a_record_between_the_first_and_the_last_listing_cancels_the_promotion() {
     let produce = |story: &mut PromotionStory| story.cluster.produce_at_source();
     let mut stories = at_every_step(PromotionKind::Lossless, produce);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_model::error::ApiError;
-use ottla_model::mirror::{Findings, Transition};
+use ottla_model::mirror::{Findings, OffsetSync, Transition};
 use ottla_model::{ErrorCode, Instant, Offset, TopicId};
 
 use super::cluster::{LATENCY, ModelCluster, seconds};
@@ -12,7 +12,7 @@ use crate::mirror::PromotionCall as Call;
 use crate::mirror::PromotionReply as Reply;
 use crate::mirror::{
     CopiedGroups, PromotedTopics, Promotion, PromotionEffect, PromotionInput, PromotionKind,
-    PromotionRequest, SourceEnd, SourceEnds, refusal,
+    PromotionRequest, SourceEnd, SourceEnds, refusal, takes_offset,
 };
 
 /// The leaders of the source.
@@ -135,9 +135,12 @@ impl PromotionStory {
                 let mut copies = self.cluster.partitions.iter();
                 let is_whole =
                     copies.all(|(id, copy)| progress.of(*id).end == Some(copy.source_end));
-                self.copied.extend((is_up && is_whole).then_some("offsets"));
+                let taken = takes_offset(OffsetSync::Final, Some(self.cluster.state("a")), false);
+                let is_copied = is_up && is_whole && taken == Ok(true);
+                self.copied.extend(is_copied.then_some("offsets"));
                 Reply::OffsetsCopied(CopiedGroups {
                     groups: BTreeSet::from(["readers".to_owned()]),
+                    errors: Vec::from_iter(taken.err().map(|code| code.to_string())),
                     ..CopiedGroups::default()
                 })
             }
