@@ -220,6 +220,14 @@ fn transition(
     }
     for (id, step) in steps {
         let topic = draft.image().topic(id);
+        // A deleted topic must not hold back what a broker records of the other topics.
+        let is_from_broker = matches!(
+            step,
+            Transition::Stop(_) | Transition::Synced(_) | Transition::CancelPromotion
+        );
+        if topic.is_none() && is_from_broker {
+            continue;
+        }
         let topic = topic.and_then(|it| Some((it, it.mirrored.as_deref()?)));
         let Some((topic, before)) = topic.filter(|(_, it)| it.mirror == name) else {
             let message = format!("the mirror '{name}' has no topic with the id {id}");

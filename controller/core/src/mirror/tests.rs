@@ -124,6 +124,28 @@ fn a_topic_that_stops_during_its_promotion_is_not_promoted() {
 }
 
 #[test]
+fn a_deleted_topic_fails_a_promotion_but_not_its_cancellation() {
+    let (mut fixture, topic) = mirroring();
+    let deleted = TopicId::from_bytes([9; 16]);
+    let both = |step: Transition| {
+        let steps = vec![(deleted, step.clone()), (topic, step)];
+        request(MirrorChange::Transition(steps))
+    };
+    fixture.must(step(topic, Transition::BeginPromotion));
+    for refused in [Transition::Promote, Transition::FailOver] {
+        assert_eq!(
+            fixture.refused(both(refused)).code,
+            ErrorCode::ResourceNotFound
+        );
+    }
+    fixture.must(both(Transition::CancelPromotion));
+    assert_eq!(state(&fixture, topic), MirrorState::Mirroring);
+    fixture.must(both(Transition::Synced(TimestampMs(9))));
+    fixture.must(both(Transition::Stop("truncated".to_owned())));
+    assert_eq!(state(&fixture, topic), MirrorState::Stopped);
+}
+
+#[test]
 fn a_writable_topic_is_never_mirrored_again() {
     let (mut fixture, topic) = mirroring();
     fixture.must(step(topic, Transition::FailOver));
