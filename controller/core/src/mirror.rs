@@ -121,7 +121,7 @@ fn delete(draft: &mut Draft, name: String, mirror: &MirrorImage) -> Result<(), A
     if let Some((topic, _)) = read_only.first() {
         return refuse(format!(
             "the mirror '{name}' still has read-only topics ({}, such as {}); promote them, fail \
-             over, or delete them",
+             over, or pause the mirror and delete them",
             read_only.len(),
             topic.name
         ));
@@ -233,6 +233,13 @@ fn transition(
             let message = format!("the mirror '{name}' has no topic with the id {id}");
             return Err(ApiError::new(ErrorCode::ResourceNotFound, message));
         };
+        if step == Transition::Promote && before.state == MirrorState::Mirroring {
+            return refuse(format!(
+                "the promotion of topic {} was cancelled, by a resume or by another promotion \
+                 that failed; repeat it",
+                topic.name
+            ));
+        }
         let Some(mirrored) = after(before, step) else {
             let (topic, state) = (&topic.name, before.state);
             let reason = Some(&before.reason).filter(|it| !it.is_empty());

@@ -114,7 +114,8 @@ fn the_barrier_is_one_record_that_raises_every_leader_epoch_once() {
 #[test]
 fn a_topic_that_stops_during_its_promotion_is_not_promoted() {
     let (mut fixture, topic) = mirroring();
-    fixture.refused(step(topic, Transition::Promote));
+    let cancelled = fixture.refused(step(topic, Transition::Promote));
+    assert!(cancelled.message.ends_with("repeat it"), "{cancelled}");
     fixture.must(step(topic, Transition::BeginPromotion));
     fixture.must(step(topic, Transition::Stop("truncated".to_owned())));
     let refused = fixture.refused(step(topic, Transition::Promote));

@@ -27,7 +27,7 @@ pub use calls::{
     PromotedTopics, PromotionCall, PromotionEffect, PromotionInput, PromotionKind, PromotionReply,
     PromotionRequest,
 };
-use preparation::Preparation;
+use preparation::{Preparation, timeout_within_quiet_period};
 pub use source_ends::{SourceEnd, SourceEnds};
 
 /// The most of a call's time that is kept for the barrier.
@@ -142,7 +142,7 @@ impl Promotion {
     ) -> Result<PromotionPhase, ApiError> {
         match phase {
             PromotionPhase::New => match self.request.kind {
-                PromotionKind::Lossless => self.start_promotion(effects),
+                PromotionKind::Lossless => self.start_promotion(now, effects),
                 PromotionKind::Failover => self.start_failover(effects),
             },
             PromotionPhase::SyncingTopics if now >= self.request.deadline => {
@@ -216,11 +216,18 @@ impl Promotion {
         mirror.ok_or_else(|| no_such_mirror(&self.request.mirror))
     }
 
-    fn start_promotion(&mut self, effects: &mut Effects) -> Result<PromotionPhase, ApiError> {
+    fn start_promotion(
+        &mut self,
+        now: Instant,
+        effects: &mut Effects,
+    ) -> Result<PromotionPhase, ApiError> {
         let (mirror, names) = (self.mirror()?, &self.request.topics);
         let has_work = mirror.select(names)?.iter().any(needs_promotion);
         if mirror.is_paused && has_work {
             return Err(not_promoted(refusal("the mirror is paused".to_owned())));
+        }
+        if has_work && now + mirror.config.promotion_quiet >= self.preparation_deadline(now) {
+            return Err(not_promoted(timeout_within_quiet_period()));
         }
         if mirror.is_paused || !(has_work || names.is_empty()) {
             return self.begin(effects);
@@ -256,9 +263,13 @@ impl Promotion {
         Ok(PromotionPhase::Beginning)
     }
 
-    fn prepare(&self, now: Instant, effects: &mut Effects) -> Result<PromotionPhase, ApiError> {
+    fn preparation_deadline(&self, now: Instant) -> Instant {
         let left = self.request.deadline.since(now);
-        let deadline = (now + (left - BARRIER_TIME.min(left / 4))).min(self.request.deadline);
+        (now + (left - BARRIER_TIME.min(left / 4))).min(self.request.deadline)
+    }
+
+    fn prepare(&self, now: Instant, effects: &mut Effects) -> Result<PromotionPhase, ApiError> {
+        let deadline = self.preparation_deadline(now);
         // The topics may have got more partitions meanwhile.
         let mirror = self.mirror()?;
         let topics = mirror.select(&names_of(&self.topics))?;

@@ -300,8 +300,7 @@ impl Preparation {
         let Some((id, end)) = self.incomplete_copy() else {
             let quiet_until = self.first_listed_at + self.quiet;
             if quiet_until > now && quiet_until >= self.deadline {
-                let message = "the timeout is shorter than promotion.quiet.ms";
-                return Err(refusal(message.to_owned()));
+                return Err(timeout_within_quiet_period());
             }
             self.enter(quiet_until.max(now), Stage::FindingCoordinators);
             return Ok(());
@@ -370,6 +369,10 @@ impl Preparation {
         }
         self.stage = Stage::Complete;
     }
+}
+
+pub(super) fn timeout_within_quiet_period() -> ApiError {
+    refusal("the timeout is shorter than promotion.quiet.ms".to_owned())
 }
 
 fn partition_name(mirror: Option<&MirrorView>, id: TopicIdPartition) -> String {

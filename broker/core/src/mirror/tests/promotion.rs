@@ -290,5 +290,6 @@ fn a_timeout_within_the_quiet_period_is_not_blamed_on_the_source() {
         story.run().unwrap_err(),
         "nothing was promoted: the timeout is shorter than promotion.quiet.ms"
     );
-    assert_eq!(story.cluster.state("a"), MirrorState::Mirroring);
+    // A cancellation would end another promotion of these topics, too.
+    assert_eq!(story.transitions, []);
 }
