@@ -23,7 +23,7 @@ GROUP = "billing"
 # The same rules, only faster.
 FASTER = [(r"for: \d+\w", "for: 0s"), (r"lag_seconds\) > 300", "lag_seconds) > 5"),
           (r"silence_seconds\) > 60", "silence_seconds) > 5"), (r"\[15m\]", "[20s]"),
-          (r"< 3600", "< 20")]
+          (r"< 3600", "< 20"), (r"sync_seconds_bucket\[5m\]", "sync_seconds_bucket[10s]")]
 # What no story can cause in a short time is tried on invented values: a disk that is slow, and one
 # that fills up.
 INVENTED = """
