@@ -20,8 +20,9 @@ git rev-parse --quiet --verify "$release^{commit}" >/dev/null || {
 folder=$(realpath -m "${CARGO_TARGET_DIR:-target}")/semver
 tools=$folder/tools-$version
 if [ ! -x "$tools/bin/cargo-semver-checks" ]; then
-    micromamba create -y -q -p "$tools" -c conda-forge --override-channels "cargo-semver-checks=$version" ||
-        cargo install --quiet --locked --root "$tools" --version "$version" cargo-semver-checks
+    # Optimising the tool would take longer than the comparison does without.
+    CARGO_PROFILE_DEV_DEBUG=false cargo install --quiet --debug --locked --root "$tools" --version "$version" \
+        cargo-semver-checks
 fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
