@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_controller_core::ControllerConfig;
+use ottla_controller_core::raft::TimeoutConfig;
 use ottla_log::{Disk, RealDisk};
 use ottla_metadata::Endpoint;
 use ottla_model::NodeId;
@@ -28,15 +29,9 @@ pub struct Voter {
 pub struct QuorumConfig {
     /// Every controller of the cluster, this one included. The same on each of them.
     pub voters: Vec<Voter>,
-    /// The interval of the active controller's heartbeats.
-    pub heartbeat_interval: Duration,
-    /// The other controllers hold an election when they hear no heartbeat for
-    /// `election_timeout_max` plus a random time between both bounds. A closed connection is
-    /// detected at once and does not wait for either.
-    pub election_timeout_min: Duration,
-    /// Also the duration of the leader lease: no other controller is elected that long after the
-    /// last heartbeat.
-    pub election_timeout_max: Duration,
+    /// The other controllers hold an election when they hear no heartbeat for the lease plus an
+    /// election timeout. A closed connection is detected at once and waits for neither.
+    pub timeouts: TimeoutConfig,
     /// How long an empty directory must answer for a controller before it replaces the registered
     /// directory. A disk may be mounted late after a boot.
     pub lost_after: Duration,
@@ -58,9 +53,7 @@ impl QuorumConfig {
     pub fn new(voters: Vec<Voter>) -> QuorumConfig {
         QuorumConfig {
             voters,
-            heartbeat_interval: Duration::from_millis(100),
-            election_timeout_min: Duration::from_millis(400),
-            election_timeout_max: Duration::from_millis(600),
+            timeouts: TimeoutConfig::default(),
             lost_after: Duration::from_secs(10),
             snapshot_entries: 10_000,
             snapshot_bytes: 64 * 1024 * 1024,
@@ -135,12 +128,15 @@ impl ControllerNodeConfig {
             let text = format!("controller {negative} has a negative id");
             return Err(StartError::Config(text));
         }
-        if quorum.heartbeat_interval * 2 > quorum.election_timeout_min
-            || quorum.election_timeout_min >= quorum.election_timeout_max
+        let timeouts = &quorum.timeouts;
+        if timeouts.heartbeat_interval * 2 > timeouts.election_timeout_min
+            || timeouts.election_timeout_min >= timeouts.election_timeout_max
         {
             return Err(StartError::Config(format!(
                 "the heartbeat interval ({:?}) must be at most half of the shortest election timeout ({:?}), and that below the longest ({:?})",
-                quorum.heartbeat_interval, quorum.election_timeout_min, quorum.election_timeout_max
+                timeouts.heartbeat_interval,
+                timeouts.election_timeout_min,
+                timeouts.election_timeout_max
             )));
         }
         let own = quorum.voters.iter().find(|v| v.node_id == self.node_id);

@@ -12,8 +12,8 @@ use ottla_shell::{Dialer, HeldStream, env};
 use tokio::sync::Notify;
 use tonic::transport::{Channel, Uri};
 
-/// How long a connection attempt may take.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a connection attempt may take. With TLS it needs two round trips.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 use ottla_controller_core::ControllerCore;
@@ -36,9 +35,6 @@ use crate::quorum::{Guard, OnFatal, Quorum, QuorumParts, QuorumStatus};
 use crate::rpc::{ControllerHandler, Timings};
 use crate::sizes::Sizes;
 use crate::versions::Versions;
-
-/// How long handing over waits for another controller to take over.
-pub(crate) const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);
 
 /// What a controller node knows of itself and of the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -186,7 +182,7 @@ impl ControllerNode {
     pub fn hand_over(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let quorum = Arc::clone(&self.handler.quorum);
-            let handing_over = async move { quorum.hand_over(None, HAND_OVER_PATIENCE).await };
+            let handing_over = async move { quorum.hand_over(None).await };
             if let Err(error) = Task::request(handing_over).start_on(&self.runtime).await {
                 tracing::warn!(%error, "could not hand over the active role");
             }

@@ -299,9 +299,11 @@ impl Node {
         controller.dialer = security.dialer.clone();
         controller.beat_interval = config.broker.beat_interval;
         controller.controller.session_timeout = settings.session_timeout;
-        controller.quorum.heartbeat_interval = settings.heartbeat;
-        controller.quorum.election_timeout_min = *settings.election_timeout.start();
-        controller.quorum.election_timeout_max = *settings.election_timeout.end();
+        let timeouts = &mut controller.quorum.timeouts;
+        timeouts.heartbeat_interval = settings.heartbeat;
+        timeouts.election_timeout_min = *settings.election_timeout.start();
+        timeouts.election_timeout_max = *settings.election_timeout.end();
+        timeouts.is_adaptive = settings.has_adaptive_timeouts;
         controller.quorum.snapshot_entries = settings.snapshot_interval_entries;
         let fatal = self.fatal();
         let fatal = Arc::new(move |error: FatalError| fatal(error.to_string()));

@@ -540,7 +540,11 @@ async fn strangers_on_the_internal_port_are_refused() {
         };
         let status = raft.vote(vote).await.expect_err("a refusal");
         assert_eq!(status.code(), Code::InvalidArgument, "{status:?}");
-        let append = v1::AppendRequest { envelope, body };
+        let append = v1::AppendRequest {
+            envelope,
+            body,
+            ..Default::default()
+        };
         let stream = raft.append(futures::stream::iter([append])).await;
         let status = stream.expect_err("a refusal");
         assert_eq!(status.code(), Code::InvalidArgument, "{status:?}");

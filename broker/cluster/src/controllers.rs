@@ -16,6 +16,7 @@ use ottla_proto::v1::controller_service_client::ControllerServiceClient;
 use ottla_shell::Dialer;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
@@ -24,7 +25,8 @@ use crate::image::ImageStore;
 
 /// The pause between two rounds over all controllers.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
-/// The timeout of one attempt, after which another controller is tried.
+/// The timeout of one attempt, after which another controller is tried. A controller that answers
+/// this broker's heartbeats gets longer, because its change may wait for slow disks.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A client of one controller.
@@ -137,8 +139,7 @@ impl Controllers {
                 let Some(client) = self.client(id) else {
                     continue;
                 };
-                let limit = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
-                let answer = timeout_at(limit, call(client, is_repeat)).await;
+                let answer = self.attempt(id, deadline, call(client, is_repeat)).await;
                 is_repeat |= match &answer {
                     Ok(Ok(_)) => false,
                     Ok(Err(status)) => may_be_carried_out(status),
@@ -164,6 +165,23 @@ impl Controllers {
                 return Err(no_quorum(&last));
             }
             sleep(ROUND_PAUSE).await;
+        }
+    }
+
+    async fn attempt<T>(
+        &self,
+        controller: NodeId,
+        deadline: Instant,
+        call: impl Future<Output = T>,
+    ) -> Result<T, Elapsed> {
+        let mut call = std::pin::pin!(call);
+        loop {
+            let limit = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
+            let answer = timeout_at(limit, &mut call).await;
+            let is_active = self.image.active_controller() == Some(controller);
+            if answer.is_ok() || limit == deadline || !is_active {
+                return answer;
+            }
         }
     }
 }

@@ -28,8 +28,10 @@ use crate::image::ImageStore;
 use outage::{Outage, cause_of};
 use refusal::Refused;
 
-/// The timeout for the first response on a control stream.
+/// The timeout for opening a control stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for the registration on an open stream. It waits for the controllers' disks.
+const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The longest time between two contacts with a controller that is not the active one.
 const CONTACT_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,6 +41,8 @@ const EAGER_BEAT: Duration = Duration::from_millis(50);
 /// How long a controller may lag behind this broker's metadata before their logs count as diverged.
 /// A controller that is no longer active detects that much earlier.
 const DIVERGED_AFTER: Duration = Duration::from_secs(10);
+
+type Responses = Streaming<v1::ControlResponse>;
 
 /// The state of the registration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -260,18 +264,10 @@ impl Registration {
         let _ = sender.try_send(v1::ControlRequest {
             message: Some(first),
         });
-        let open = async {
-            let mut stream = client
-                .control(ReceiverStream::new(receiver))
-                .await?
-                .into_inner();
-            let answer = stream.message().await?;
-            Ok::<_, Status>((stream, answer))
-        };
-        let (stream, answer) = match timeout(OPEN_TIMEOUT, open).await {
-            Ok(Ok(opened)) => opened,
-            Ok(Err(status)) => return Ended::Broken(status),
-            Err(_) => return Ended::Broken(Status::deadline_exceeded("no response in time")),
+        let opening = client.control(ReceiverStream::new(receiver));
+        let (stream, answer) = match open(opening, id, image).await {
+            Ok(opened) => opened,
+            Err(status) => return Ended::Broken(status),
         };
         let registered = match answer.and_then(|answer| answer.message) {
             Some(Hear::Registered(registered)) => registered,
@@ -353,7 +349,7 @@ impl Registration {
     /// Beats on an open stream until it ends or the controller falls silent.
     async fn beat(
         &self,
-        mut stream: Streaming<v1::ControlResponse>,
+        mut stream: Responses,
         sender: mpsc::Sender<v1::ControlRequest>,
         image: &ImageStore,
         interval: Duration,
@@ -431,6 +427,27 @@ impl Registration {
             Some(Hear::NotActive(other)) => Some(Ended::NotActive(other.active_id.map(NodeId))),
             Some(Hear::Refused(error)) => Some(Ended::Refused(ApiError::from(&error))),
             Some(Hear::Registered(_)) | None => None,
+        }
+    }
+}
+
+/// Opens a control stream, and waits for its first response. The wait ends early if the metadata
+/// names another active controller.
+async fn open(
+    opening: impl Future<Output = Result<tonic::Response<Responses>, Status>>,
+    controller: NodeId,
+    image: &ImageStore,
+) -> Result<(Responses, Option<v1::ControlResponse>), Status> {
+    let late = || Status::deadline_exceeded("no response in time");
+    let opened = timeout(OPEN_TIMEOUT, opening).await.map_err(|_| late())?;
+    let (mut stream, began) = (opened?.into_inner(), Instant::now());
+    loop {
+        if let Ok(answer) = timeout(OPEN_TIMEOUT, stream.message()).await {
+            return Ok((stream, answer?));
+        }
+        let is_replaced = image.likely_controller().is_some_and(|it| it != controller);
+        if is_replaced || began.elapsed() >= REGISTER_TIMEOUT {
+            return Err(late());
         }
     }
 }

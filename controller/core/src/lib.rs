@@ -28,6 +28,7 @@ mod partition_change;
 mod placement;
 mod producer_ids;
 pub mod quorum;
+pub mod raft;
 mod reassignment;
 mod registration;
 mod release;

@@ -22,7 +22,6 @@ use super::chunk::{Chunk, Chunks, Parked};
 use super::{Ask, Decided, Decisions, Shared, events, no_quorum, not_active};
 use crate::feed::{Current, Feed};
 use crate::metrics::Measures;
-use crate::node::HAND_OVER_PATIENCE;
 use crate::quorum::{Applied, ProposeError, Quorum, QuorumStatus};
 
 /// The most bytes of one entry.
@@ -226,7 +225,7 @@ impl Worker {
                 Event::Finished(result) => {
                     round = None;
                     if let Err(error) = result {
-                        if !self.start_over(error).await {
+                        if !self.start_over(term, error).await {
                             return;
                         }
                         // The controller's own requests may have been lost with the failed round.
@@ -259,9 +258,10 @@ impl Worker {
             ),
         }
         let quorum = Arc::clone(&self.quorum);
-        Task::finite("controller-handover", async move {
-            quorum.hand_over(to, HAND_OVER_PATIENCE).await
-        })
+        Task::finite(
+            "controller-handover",
+            async move { quorum.hand_over(to).await },
+        )
         .start();
     }
 
@@ -362,7 +362,7 @@ impl Worker {
 
     /// Handles a failed round. The scratch image contains records that were not committed, so it is
     /// reset to the committed image. Returns whether this controller remains active.
-    async fn start_over(&mut self, error: ProposeError) -> bool {
+    async fn start_over(&mut self, term: u64, error: ProposeError) -> bool {
         tracing::warn!(%error, "a round of changes was not committed");
         match error {
             // In either case, another controller decides from here on.
@@ -372,6 +372,12 @@ impl Worker {
                     answer(ask.answer, Err(refusal(&ProposeError::NoQuorum)));
                 }
                 tokio::time::sleep(NO_QUORUM_PAUSE).await;
+            }
+            ProposeError::HandingOver { .. } => {
+                // The successor's election ends the term, or else the lease expires.
+                let has_ended = |it: &QuorumStatus| !it.is_leader || it.term != term;
+                drop(self.status.wait_for(has_ended).await);
+                return false;
             }
             ProposeError::NotLeader { .. } => {}
         }
@@ -449,10 +455,12 @@ fn too_late() -> ApiError {
 
 fn refusal(error: &ProposeError) -> ApiError {
     match error {
-        ProposeError::NotLeader { leader } => not_active(QuorumStatus {
-            leader: *leader,
-            ..QuorumStatus::default()
-        }),
+        ProposeError::NotLeader { leader } | ProposeError::HandingOver { to: leader } => {
+            not_active(QuorumStatus {
+                leader: *leader,
+                ..QuorumStatus::default()
+            })
+        }
         ProposeError::NoQuorum => {
             no_quorum("no majority of controllers responds; nothing was changed")
         }

@@ -24,12 +24,11 @@ use ottla_model::{DirectoryId, NodeId};
 use tokio::time::{sleep, timeout};
 
 use super::member::Member;
+use super::network::GREET_TIMEOUT;
 use super::types::{VoterNode, raft_id};
-use crate::node::HAND_OVER_PATIENCE;
 
 /// How often the leader checks for controllers that do not respond.
 const INTERVAL: Duration = Duration::from_millis(500);
-const GREET_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long to wait for a membership change. It may still be committed later.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum lag, in entries, of a learner that becomes a voter.
@@ -38,7 +37,6 @@ const LAG_MAX: u64 = 1_000;
 /// The leader's task that maintains the membership.
 pub struct Admission {
     member: Member,
-    patience: Duration,
     lost_after: Duration,
     /// Which directories answered in the place of voters, and since when.
     answered: BTreeMap<NodeId, (DirectoryId, Instant)>,
@@ -121,12 +119,11 @@ fn may_remove(voters: usize, rest_heard: usize, is_heard: bool) -> bool {
 }
 
 impl Admission {
-    /// After `patience` without a word a controller counts as not heard; see
-    /// [`QuorumConfig::lost_after`](crate::config::QuorumConfig::lost_after) for when it is lost.
-    pub fn new(member: &Member, patience: Duration, lost_after: Duration) -> Admission {
+    /// See [`QuorumConfig::lost_after`](crate::config::QuorumConfig::lost_after) for when a
+    /// controller is lost.
+    pub fn new(member: &Member, lost_after: Duration) -> Admission {
         Admission {
             member: member.clone(),
-            patience,
             lost_after,
             answered: BTreeMap::new(),
         }
@@ -169,7 +166,7 @@ impl Admission {
         let me = self.member.guard.identity().node_id;
         if self.member.peers.is_removed(me) {
             // The next active controller takes this one out.
-            self.member.hand_over(None, HAND_OVER_PATIENCE).await;
+            self.member.hand_over(None).await;
             return false;
         }
         for id in self.member.peers.others() {
@@ -213,12 +210,14 @@ impl Admission {
             let matched = all.get(&raft)?.as_ref()?;
             Some(matched.index)
         });
+        let elections = &self.member.elections;
+        let timeout = elections.timeouts(|it, now| it.contact_timeout(now, id));
         let last = metrics.last_log_index.unwrap_or(0);
         let members_at = metrics.membership_config.log_id().map(|at| at.index);
         Some(Known {
             directory: node.directory_id(),
             is_voter: membership.voter_ids().any(|voter| voter == raft),
-            is_heard: heard.is_some_and(|at| at.elapsed() < self.patience),
+            is_heard: heard.is_some_and(|at| at.elapsed() < timeout),
             lag: matched.map_or(u64::MAX, |matched| last.saturating_sub(matched)),
             knows_members: matched >= members_at,
         })

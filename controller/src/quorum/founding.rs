@@ -11,10 +11,10 @@ use ottla_proto::v1::GreetResponse;
 use tokio::time::sleep;
 
 use super::member::Member;
+use super::network::GREET_TIMEOUT;
 use super::types::{VoterNode, raft_id};
 use crate::error::FatalError;
 
-const GREET_TIMEOUT: Duration = Duration::from_millis(500);
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
+use ottla_controller_core::raft::RaftTimeouts;
 use ottla_model::NodeId;
 use tokio::time::timeout;
 
@@ -12,26 +14,38 @@ use crate::connection::is_refused;
 
 /// How long it may take to see whether another controller's port is closed.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(150);
+/// How often each voter is asked to take over.
+const ATTEMPTS: usize = 2;
 
 impl Member {
-    /// Hands leadership to a voter, if this node leads: to `chosen`, or else to the one with the
-    /// longest log of those that are reachable. The successor must be able to reach this node,
-    /// which learns from it that it leads.
-    pub async fn hand_over(&self, chosen: Option<NodeId>, patience: Duration) {
-        let Some(to) = self.successor(chosen).await else {
-            return;
-        };
-        tracing::info!(%to, "handing over the active role");
-        let trigger = self.raft.trigger();
-        if trigger.transfer_leader(raft_id(to)).await.is_err() {
+    /// Hands leadership to another voter, if this node leads. If that voter starts no election,
+    /// the next is asked: a leader that has begun to hand over never decides again in its term. The
+    /// successor must be able to reach this node, which learns from it that it leads.
+    pub async fn hand_over(&self, chosen: Option<NodeId>) {
+        let (mut status, began) = (self.status.clone(), *self.status.borrow());
+        if !began.is_leader {
             return;
         }
+        let successors = self.successors(chosen).await;
+        if successors.is_empty() {
+            tracing::info!("no other controller can be reached to take over the active role");
+            return;
+        }
+        for to in successors.repeat(ATTEMPTS) {
+            tracing::info!(%to, "handing over the active role");
+            let trigger = self.raft.trigger();
+            if trigger.transfer_leader(raft_id(to)).await.is_err() {
+                return;
+            }
+            let is_electing = status.wait_for(|status| status.term != began.term);
+            let limit = self.elections.timeouts(RaftTimeouts::vote_timeout);
+            if timeout(limit, is_electing).await.is_ok() {
+                break;
+            }
+        }
         let me = self.guard.identity().node_id;
-        let mut status = self.status.clone();
-        let moved = status.wait_for(|status| {
-            !status.is_leader && status.leader.is_some_and(|leader| leader != me)
-        });
-        let moved = timeout(patience, moved).await;
+        let moved = status.wait_for(|status| status.leader.is_some_and(|leader| leader != me));
+        let moved = timeout(self.elections.lease() * 2, moved).await;
         match moved.map(|status| status.map(|status| status.leader)) {
             Ok(Ok(Some(leader))) => tracing::info!(%leader, "another controller is active"),
             // The others elect one.
@@ -41,26 +55,31 @@ impl Member {
         }
     }
 
-    /// The successor, if this node leads.
-    async fn successor(&self, chosen: Option<NodeId>) -> Option<NodeId> {
+    /// The voters that may take over: `chosen`, then those that responded lately, by the length of
+    /// their logs. None if `chosen` cannot take over.
+    async fn successors(&self, chosen: Option<NodeId>) -> Vec<NodeId> {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let leads = self.status.borrow().is_leader;
-        let replication = metrics.replication.filter(|_| leads)?;
-        let voters = self.peers.voters();
-        let others = replication.into_iter().map(|(id, at)| (at, node_id(id)));
+        let (voters, lease) = (self.peers.voters(), self.elections.lease());
+        let responds = |id: &u64| {
+            let heard = metrics.heartbeat.as_ref().and_then(|all| *all.get(id)?);
+            heard.is_some_and(|at| at.elapsed() < lease)
+        };
+        let others = metrics.replication.iter().flatten();
         let mut others: Vec<_> = others
-            .filter(|(_, id)| voters.contains(id) && !self.peers.is_removed(*id))
-            .filter(|(_, id)| chosen.is_none_or(|chosen| chosen == *id))
+            .map(|(id, at)| (chosen == Some(node_id(*id)), responds(id), at, node_id(*id)))
+            .filter(|(.., id)| voters.contains(id) && !self.peers.is_removed(*id))
             .collect();
         others.sort_unstable();
-        for (_, id) in others.into_iter().rev() {
+        let reachable = others.into_iter().rev().map(async |(.., id)| {
             // A controller that is shutting down too may no longer respond.
-            match self.peers.endpoint(id) {
-                Some(endpoint) if !is_refused(&endpoint, LOOK_TIMEOUT).await => return Some(id),
-                _ => {}
-            }
+            let endpoint = self.peers.endpoint(id)?;
+            (!is_refused(&endpoint, LOOK_TIMEOUT).await).then_some(id)
+        });
+        let reachable = futures::future::join_all(reachable).await;
+        let reachable: Vec<_> = reachable.into_iter().flatten().collect();
+        match chosen {
+            Some(chosen) if !reachable.contains(&chosen) => Vec::new(),
+            _ => reachable,
         }
-        tracing::info!("no other controller can be reached to take over the active role");
-        None
     }
 }

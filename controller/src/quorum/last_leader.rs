@@ -2,14 +2,11 @@
 //! cluster's history.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ottla_metadata::Predecessor;
 use ottla_model::NodeId;
 use parking_lot::Mutex;
-
-/// An election that begins later after a request to take over has another reason.
-const HAND_OVER_TIME: Duration = Duration::from_secs(2);
 
 /// The last leader. Clones share it.
 #[derive(Debug, Clone, Default)]
@@ -17,28 +14,28 @@ pub struct LastLeader(Arc<Mutex<Known>>);
 
 #[derive(Debug, Default)]
 struct Known {
-    heard: Option<(NodeId, Instant)>,
-    asked: Option<(NodeId, Instant)>,
+    /// With the leader's term.
+    heard: Option<(NodeId, u64, Instant)>,
+    /// The last term whose leader asked for a successor.
+    handed_over_in: Option<u64>,
 }
 
 impl LastLeader {
     /// A leader sent entries or a heartbeat.
-    pub fn note_heard(&self, leader: NodeId) {
-        self.0.lock().heard = Some((leader, Instant::now()));
+    pub fn note_heard(&self, leader: NodeId, term: u64) {
+        self.0.lock().heard = Some((leader, term, Instant::now()));
     }
 
     /// A leader asked for another one.
-    pub fn note_hand_over(&self, leader: NodeId) {
-        self.0.lock().asked = Some((leader, Instant::now()));
+    pub fn note_hand_over(&self, term: u64) {
+        self.0.lock().handed_over_in = Some(term);
     }
 
     /// The last leader, and how long it has been silent.
     pub fn predecessor(&self) -> Option<Predecessor> {
         let known = self.0.lock();
-        let (controller, at) = known.heard?;
-        let asked = known.asked;
-        let handed_over =
-            asked.is_some_and(|(by, at)| by == controller && at.elapsed() < HAND_OVER_TIME);
+        let (controller, term, at) = known.heard?;
+        let handed_over = known.handed_over_in == Some(term);
         Some(Predecessor {
             controller,
             silent_ms: u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX),
@@ -55,11 +52,11 @@ mod tests {
     fn only_the_last_leader_can_have_handed_over() {
         let last = LastLeader::default();
         assert_eq!(last.predecessor(), None);
-        last.note_heard(NodeId(1));
-        last.note_hand_over(NodeId(1));
+        last.note_heard(NodeId(1), 5);
+        last.note_hand_over(5);
         let first = last.predecessor().unwrap();
         assert_eq!((first.controller, first.handed_over), (NodeId(1), true));
-        last.note_heard(NodeId(2));
+        last.note_heard(NodeId(2), 6);
         let second = last.predecessor().unwrap();
         assert_eq!((second.controller, second.handed_over), (NodeId(2), false));
     }

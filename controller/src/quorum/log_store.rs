@@ -16,6 +16,7 @@ use ottla_log::{Disk, LogError};
 use ottla_shell::env;
 use parking_lot::RwLock;
 
+use super::elections::Elections;
 use super::frame::{Checkpoint, Frame, encode_entry};
 use super::log_cache::{LogCache, Replay};
 use super::log_writer::{Change, LogWriter, Waiter};
@@ -90,6 +91,12 @@ impl LogStore {
         })?;
         let cache = Arc::new(RwLock::new(cache));
         Ok(LogStore { cache, writer })
+    }
+
+    /// The same store, whose writes the election timer waits for and measures.
+    pub fn timed_by(mut self, elections: &Elections) -> LogStore {
+        self.writer.elections = Some(elections.clone());
+        self
     }
 
     /// Whether there is no vote, no entry and no marker.

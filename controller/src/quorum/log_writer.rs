@@ -14,6 +14,7 @@ use ottla_log::wal::{Wal, WalPosition};
 use ottla_shell::{env, told};
 use tokio::sync::{mpsc, oneshot};
 
+use super::elections::{Elections, PendingWrite};
 use super::frame::{Checkpoint, Frame};
 use super::types::{LogId, TypeConfig, Vote};
 use crate::dir_lock::DirLock;
@@ -60,12 +61,13 @@ impl Waiter {
     }
 }
 
-type Command = (Change, Waiter);
+type Command = (Change, Waiter, Option<PendingWrite>);
 
 /// The way to the writer, which ends when the last handle is gone.
 #[derive(Debug, Clone)]
 pub struct LogWriter {
     commands: mpsc::Sender<Command>,
+    pub(super) elections: Option<Elections>,
 }
 
 impl LogWriter {
@@ -91,12 +93,18 @@ impl LogWriter {
             positions,
         };
         env::scheduler().start("raft-log", signal, Box::new(writer))?;
-        Ok(LogWriter { commands })
+        Ok(LogWriter {
+            commands,
+            elections: None,
+        })
     }
 
     /// Queues a change. Changes happen in the order of these calls.
     pub async fn enqueue(&self, change: Change, waiter: Waiter) -> io::Result<()> {
-        let sent = self.commands.send((change, waiter)).await;
+        let is_synced = !matches!(waiter, Waiter::Nobody);
+        let timed_by = self.elections.as_ref().filter(|_| is_synced);
+        let pending = timed_by.map(Elections::begin_write);
+        let sent = self.commands.send((change, waiter, pending)).await;
         sent.map_err(|_| io::Error::other("the writer of the Raft log has stopped"))
     }
 
@@ -126,6 +134,7 @@ struct Writer {
 /// A group of commands that is written.
 struct Written {
     waiters: Vec<Waiter>,
+    pending: Vec<PendingWrite>,
     trim_to: Option<WalPosition>,
     written: Result<(), LogError>,
 }
@@ -156,7 +165,9 @@ impl Writer {
         let mut waiters = Vec::with_capacity(group.len());
         let mut trim_to = None;
         let mut written = Ok(());
-        for (change, waiter) in group {
+        let mut pending = Vec::new();
+        for (change, waiter, write) in group {
+            pending.extend(write);
             if written.is_ok() {
                 written = self.write(change, &mut trim_to);
             }
@@ -164,6 +175,7 @@ impl Writer {
         }
         Written {
             waiters,
+            pending,
             trim_to,
             written,
         }
@@ -172,6 +184,7 @@ impl Writer {
     fn complete(&mut self, group: Written) {
         let Written {
             waiters,
+            pending,
             trim_to,
             mut written,
         } = group;
@@ -189,6 +202,8 @@ impl Writer {
             // Raft stops because of this, and the node reports the cause.
             tracing::debug!(error = %told(error), "cannot write the Raft log");
         }
+        // First, so that the responses to these writes report their duration.
+        drop(pending);
         for waiter in waiters {
             waiter.complete(&written);
         }

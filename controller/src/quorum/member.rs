@@ -2,13 +2,17 @@
 
 use std::sync::Arc;
 
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::RaftError;
 use tokio::sync::watch;
 
 use super::QuorumStatus;
+use super::elections::Elections;
 use super::guard::Guard;
 use super::log_store::LogStore;
 use super::network::Peers;
-use super::types::Raft;
+use super::status::is_followed;
+use super::types::{Raft, TypeConfig, VoteRequest, VoteResponse};
 
 /// Handles of the member. Clones refer to the same member.
 #[derive(Clone)]
@@ -17,5 +21,26 @@ pub struct Member {
     pub store: LogStore,
     pub peers: Peers,
     pub guard: Arc<Guard>,
+    pub elections: Elections,
     pub status: watch::Receiver<QuorumStatus>,
+}
+
+impl Member {
+    /// Whether a majority has responded within the lease. `None` if this node does not lead.
+    pub fn holds_lease(&self) -> Option<bool> {
+        let (lease, metrics) = (self.elections.lease(), self.raft.metrics());
+        let metrics = metrics.borrow_watched();
+        let leads = metrics.state.is_leader();
+        leads.then(|| is_followed(&metrics, lease))
+    }
+
+    /// Decides a vote by term and log alone. The lease was checked at the pre-vote, and openraft's
+    /// own lease is far longer.
+    pub async fn vote(
+        &self,
+        mut request: VoteRequest,
+    ) -> Result<VoteResponse, RaftError<TypeConfig>> {
+        request.leadership_transfer = true;
+        self.raft.vote(request).await
+    }
 }

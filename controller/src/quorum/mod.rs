@@ -5,6 +5,7 @@ mod address_book;
 mod admission;
 #[cfg(test)]
 mod crash_matrix;
+mod elections;
 mod founding;
 mod frame;
 mod guard;
@@ -36,6 +37,7 @@ use openraft::errors::{
     ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError,
 };
 use ottla_controller_core::quorum;
+use ottla_controller_core::raft::RaftTimeouts;
 use ottla_metadata::{Endpoint, Predecessor};
 use ottla_model::NodeId;
 use ottla_proto::v1;
@@ -78,6 +80,9 @@ pub enum ProposeError {
     /// It was not appended: this node does not lead.
     #[error("this controller does not lead the quorum")]
     NotLeader { leader: Option<NodeId> },
+    /// It was not appended: this node hands over, and never leads again in this term.
+    #[error("this controller is handing over the active role")]
+    HandingOver { to: Option<NodeId> },
     /// It was not appended: no majority has answered for longer than the lease.
     #[error("no majority of controllers responds")]
     NoQuorum,
@@ -92,8 +97,6 @@ pub enum ProposeError {
 pub struct Quorum {
     member: Member,
     handler: RaftHandler,
-    /// How long a leader that no majority answers may decide.
-    lease: Duration,
     tasks: Mutex<JoinSet<()>>,
 }
 
@@ -104,6 +107,9 @@ impl Quorum {
     /// See [`ProposeError`]; only [`ProposeError::Unknown`] and [`ProposeError::Stopped`] leave
     /// open whether the entry takes effect.
     pub async fn propose(&self, entry: Bytes) -> Result<Applied, ProposeError> {
+        if self.member.holds_lease() == Some(false) {
+            return Err(ProposeError::NoQuorum);
+        }
         let written = self.member.raft.client_write(EntryData(entry)).await;
         let error = match written {
             Ok(response) => return Ok(response.data),
@@ -137,11 +143,9 @@ impl Quorum {
     /// # Errors
     /// [`ProposeError`] if it does not, or no majority answers.
     pub async fn confirm(&self) -> Result<(), ProposeError> {
-        let confirmed = self
-            .member
-            .raft
-            .ensure_linearizable(ReadPolicy::ReadIndex)
-            .await;
+        let confirming = self.member.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+        let confirmed = tokio::time::timeout(self.member.elections.lease(), confirming).await;
+        let confirmed = confirmed.map_err(|_| ProposeError::NoQuorum)?;
         let Err(error) = confirmed else {
             return Ok(());
         };
@@ -179,18 +183,20 @@ impl Quorum {
             &self.member.raft,
             &self.member.peers,
             self.member.store.last_log_id(),
-            self.lease,
+            self.member.elections.lease(),
         )
     }
 
     /// The members of the quorum. A new leader first gives every voter the time to answer it, so
     /// that one that is only slower than the majority does not count as down.
     pub async fn members(&self) -> Vec<quorum::Member> {
-        let (me, timeout) = (self.guard().identity().node_id, self.lease * 2);
+        let (me, elections) = (self.guard().identity().node_id, &self.member.elections);
         loop {
             let since = self.member.status.borrow().leader_since;
+            let timeout = elections.timeouts(RaftTimeouts::step_down_timeout);
             let is_new = since.is_some_and(|since| since.elapsed() < timeout);
-            let members = self.view().members(me, timeout);
+            let timeout_of = |id| elections.timeouts(|it, now| it.contact_timeout(now, id));
+            let members = self.view().members(me, timeout_of);
             if !is_new || members.iter().all(|it| it.is_heard || !it.is_voter) {
                 return members;
             }
@@ -204,8 +210,8 @@ impl Quorum {
     }
 
     /// Hands leadership to another voter, if this node leads.
-    pub async fn hand_over(&self, chosen: Option<NodeId>, patience: Duration) {
-        self.member.hand_over(chosen, patience).await;
+    pub async fn hand_over(&self, chosen: Option<NodeId>) {
+        self.member.hand_over(chosen).await;
     }
 
     /// Stops taking part.
@@ -220,7 +226,10 @@ impl Quorum {
 fn refused(forward: &ForwardToLeader<TypeConfig>) -> ProposeError {
     match forward.reason {
         ForwardReason::LeaseExpired => ProposeError::NoQuorum,
-        ForwardReason::NotLeader | ForwardReason::LeadershipTransfer => ProposeError::NotLeader {
+        ForwardReason::LeadershipTransfer => ProposeError::HandingOver {
+            to: forward.leader_id.map(node_id),
+        },
+        ForwardReason::NotLeader => ProposeError::NotLeader {
             leader: forward.leader_id.map(node_id),
         },
     }

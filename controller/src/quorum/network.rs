@@ -19,6 +19,7 @@ use openraft::raft::{
     TransferLeaderRequest, TransferLeaderResponse,
 };
 use openraft::{OptionalSend, alias::VoteOf};
+use ottla_controller_core::raft::Input;
 use ottla_metadata::Endpoint;
 use ottla_model::NodeId;
 use ottla_model::checksum::crc32c;
@@ -26,21 +27,27 @@ use ottla_model::limits::INTERNAL_MESSAGE_BYTES_MAX;
 use ottla_proto::v1;
 use ottla_proto::v1::raft_service_client::RaftServiceClient;
 use ottla_shell::Dialer;
+use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use super::address_book::{AddressBook, Listed};
+use super::elections::Elections;
 use super::guard::Guard;
 use super::lent_stream::lend;
 use super::types::{
-    AppendRequest, Snapshot, TypeConfig, VoteRequest, VoteResponse, VoterNode, node_id, raft_id,
+    AppendRequest, LogId, Snapshot, TypeConfig, VoteRequest, VoteResponse, VoterNode, node_id,
+    raft_id,
 };
-use super::wire::{PreVoteBody, SnapshotHead, decode, encode};
+use super::wire::{PreVoteBody, SnapshotHead, decode, encode, millis};
 use crate::connection::channel;
 
-/// How long the response to an append with entries may take. After a timeout they are sent again,
-/// so a follower that needs longer for them never catches up.
-const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the response to an append, a heartbeat or a vote request may take. It may wait for
+/// several syncs, and a slow response still counts. After a timeout entries are sent again, so a
+/// follower that needs longer for them never catches up.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a greeting may take, with the connection that it opens.
+pub const GREET_TIMEOUT: Duration = Duration::from_secs(3);
 /// The size of one part of a snapshot, in bytes.
 const SNAPSHOT_PART_BYTES: usize = 1024 * 1024;
 /// How long one part of a snapshot may take.
@@ -55,13 +62,20 @@ type Failure = RPCError<TypeConfig>;
 pub struct Peers {
     guard: Arc<Guard>,
     book: Arc<AddressBook>,
+    elections: Elections,
 }
 
 impl Peers {
-    pub fn new(guard: Arc<Guard>, configured: BTreeMap<NodeId, Endpoint>, dialer: Dialer) -> Peers {
+    pub fn new(
+        guard: Arc<Guard>,
+        configured: BTreeMap<NodeId, Endpoint>,
+        dialer: Dialer,
+        elections: &Elections,
+    ) -> Peers {
         Peers {
             guard,
             book: Arc::new(AddressBook::new(configured, dialer)),
+            elections: elections.clone(),
         }
     }
 
@@ -145,16 +159,43 @@ impl Peers {
 
     /// Asks a controller whether it also finds that the active controller's process ended, and
     /// would vote for this node.
-    pub async fn ask_leader_gone(&self, to: NodeId, ask: &PreVoteBody, ttl: Duration) -> bool {
+    pub async fn ask_leader_gone(
+        &self,
+        to: NodeId,
+        leader: NodeId,
+        term: u64,
+        last_log_id: Option<LogId>,
+    ) -> Result<bool, Status> {
+        let ask = PreVoteBody::LeaderGone {
+            leader: raft_id(leader),
+            term,
+            last_log_id,
+        };
+        decode(&self.pre_vote(to, &ask).await?)
+    }
+
+    /// Asks a controller whether it would grant this vote.
+    pub async fn ask_pre_vote(
+        &self,
+        to: NodeId,
+        vote: VoteRequest,
+    ) -> Result<VoteResponse, Status> {
+        decode(&self.pre_vote(to, &PreVoteBody::Vote(vote)).await?)
+    }
+
+    async fn pre_vote(&self, to: NodeId, ask: &PreVoteBody) -> Result<Bytes, Status> {
         let Some(way) = self.book.way(to) else {
-            return false;
+            return Err(Status::not_found(format!("controller {to} is not known")));
         };
-        let peer = self.peer(to, way.urgent);
-        let Ok(body) = encode(ask) else {
-            return false;
+        let mut peer = self.peer(to, way.urgent);
+        let message = v1::PreVoteRequest {
+            envelope: peer.envelope(),
+            body: encode(ask)?,
         };
-        let answer = peer.pre_vote_body(body, ttl).await;
-        answer.is_ok_and(|answer| decode::<bool>(&answer).unwrap_or(false))
+        let asked = peer.client.pre_vote(with_ttl(message, CALL_TIMEOUT));
+        let answer = within(CALL_TIMEOUT, asked).await;
+        let answer = answer.inspect_err(|status| self.guard.on_refusal(status))?;
+        Ok(answer.body)
     }
 
     fn peer(&self, target: NodeId, channel: Channel) -> Peer {
@@ -163,6 +204,7 @@ impl Peers {
             .max_encoding_message_size(INTERNAL_MESSAGE_BYTES_MAX);
         Peer {
             guard: Arc::clone(&self.guard),
+            elections: self.elections.clone(),
             target,
             client,
         }
@@ -226,6 +268,7 @@ impl PeerNetwork {
 #[derive(Clone)]
 struct Peer {
     guard: Arc<Guard>,
+    elections: Elections,
     target: NodeId,
     client: RaftServiceClient<Channel>,
 }
@@ -248,24 +291,14 @@ impl Peer {
         RPCError::Unreachable(unreachable(status))
     }
 
-    async fn pre_vote_body(&self, body: Bytes, ttl: Duration) -> Result<Bytes, Status> {
-        let message = v1::PreVoteRequest {
-            envelope: self.envelope(),
-            body,
-        };
-        let mut client = self.client.clone();
-        let answer = within(ttl, client.pre_vote(with_ttl(message, ttl))).await;
-        let answer = answer.inspect_err(|status| self.guard.on_refusal(status))?;
-        Ok(answer.body)
-    }
-
     /// Opens an append stream. The requests go out as they come; each answer must follow within
     /// the deadline as long as one is owed.
     async fn append_stream(
         &self,
         mut requests: impl Stream<Item = AppendRequest> + Send + Unpin + 'static,
-        ttl: Duration,
+        is_heartbeat: bool,
     ) -> Result<BoxStream<'static, Result<StreamAppendResult<TypeConfig>, Failure>>, Failure> {
+        let (ttl, follower) = (CALL_TIMEOUT, self.target);
         // openraft delays the first request while it backs off, so the deadline starts after it.
         let Some(first) = requests.next().await else {
             return Ok(futures::stream::empty().boxed());
@@ -274,19 +307,29 @@ impl Peer {
         let requests = futures::stream::iter([first]).chain(requests);
         let owed = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&owed);
-        let mut envelope = self.envelope();
+        let (mut envelope, elections) = (self.envelope(), self.elections.clone());
         let outgoing = requests.filter_map(move |request| {
             counted.fetch_add(1, Ordering::Relaxed);
-            let envelope = envelope.take();
-            let body = encode(&request);
+            let delays = elections.timeouts(|it, now| it.report_to(now, follower));
+            let message = encode(&request).map(|body| v1::AppendRequest {
+                envelope: envelope.take(),
+                round_trip_ms: millis(delays.round_trip),
+                sync_ms: millis(delays.sync),
+                body,
+            });
             // A request of our own types always has an encoding; without one, the stream ends in
             // a deadline.
-            futures::future::ready(body.ok().map(|body| v1::AppendRequest { envelope, body }))
+            futures::future::ready(message.ok())
         });
-        let mut client = self.client.clone();
+        let (mut client, began) = (self.client.clone(), Instant::now());
         let answers = within(ttl, client.append(Request::new(outgoing))).await;
         let action = RPCTypes::AppendEntries;
         let mut answers = answers.map_err(|status| self.failed(status, action, ttl))?;
+        if is_heartbeat {
+            // The response's headers do not wait for the follower's disk.
+            let took = began.elapsed();
+            self.elections.note(Input::RoundTrip { follower, took });
+        }
         let peer = self.clone();
         let results = async_stream::stream! {
             let _until_the_call_ends = lender;
@@ -298,6 +341,10 @@ impl Peer {
                 };
                 let Some(next) = next else { break };
                 owed.fetch_sub(1, Ordering::Relaxed);
+                if let Ok(answer) = &next {
+                    let sync = Duration::from_millis(answer.sync_ms.into());
+                    peer.elections.note(Input::FollowerSync { follower, sync });
+                }
                 let decoded = next.and_then(|answer| decode(&answer.body));
                 let failed = decoded.is_err();
                 yield decoded.map_err(|status| peer.failed(status, action, ttl));
@@ -316,11 +363,10 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, Failure> {
         let requests = futures::stream::iter([rpc]);
-        let ttl = option.soft_ttl();
-        let mut answers = self.peer().append_stream(requests, ttl).await?;
+        let mut answers = self.peer().append_stream(requests, self.is_urgent).await?;
         match answers.next().await {
             Some(answer) => answer.map(AppendEntriesResponse::from),
             None => Err(RPCError::Network(NetworkError::from_string(
@@ -332,7 +378,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<
         's,
         Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, Failure>>, Failure>,
@@ -341,19 +387,18 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            // openraft's timeout is its heartbeat interval, also for entries.
-            let ttl = match self.is_urgent {
-                true => option.soft_ttl(),
-                false => APPEND_TIMEOUT,
-            };
-            let results = self.peer().append_stream(input, ttl).await?;
+            let results = self.peer().append_stream(input, self.is_urgent).await?;
             let results: BoxStream<'s, _> = results;
             Ok(results)
         })
     }
 
-    async fn vote(&mut self, rpc: VoteRequest, option: RPCOption) -> Result<VoteResponse, Failure> {
-        let (peer, ttl) = (self.candidate_to()?, option.soft_ttl());
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest,
+        _option: RPCOption,
+    ) -> Result<VoteResponse, Failure> {
+        let (peer, ttl) = (self.candidate_to()?, CALL_TIMEOUT);
         let failed = |status| peer.failed(status, RPCTypes::Vote, ttl);
         let message = v1::VoteRequest {
             envelope: peer.envelope(),
@@ -363,18 +408,6 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let answer = within(ttl, client.vote(with_ttl(message, ttl))).await;
         let decoded = answer.and_then(|answer| decode(&answer.body));
         decoded.map_err(failed)
-    }
-
-    async fn pre_vote(
-        &mut self,
-        rpc: VoteRequest,
-        option: RPCOption,
-    ) -> Result<VoteResponse, Failure> {
-        let (peer, ttl) = (self.candidate_to()?, option.soft_ttl());
-        let failed = |status| peer.failed(status, RPCTypes::Vote, ttl);
-        let body = encode(&PreVoteBody::Vote(rpc)).map_err(&failed)?;
-        let answer = peer.pre_vote_body(body, ttl).await.map_err(&failed)?;
-        decode(&answer).map_err(failed)
     }
 
     async fn full_snapshot(
@@ -414,9 +447,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     async fn transfer_leader(
         &mut self,
         req: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, Failure> {
-        let (peer, ttl) = (self.peer(), option.soft_ttl());
+        let (peer, ttl) = (self.peer(), CALL_TIMEOUT);
         let failed = |status| peer.failed(status, RPCTypes::TransferLeader, ttl);
         let message = v1::TransferLeaderRequest {
             envelope: peer.envelope(),
@@ -505,7 +538,6 @@ mod tests {
     use ottla_model::DirectoryId;
     use tokio::io::AsyncReadExt as _;
     use tokio::net::TcpListener;
-    use tokio::time::Instant;
 
     use super::super::types::Vote;
     use super::*;
@@ -517,7 +549,13 @@ mod tests {
         disk.create_dir_all(dir).unwrap();
         let identity = Identity::open(disk, dir, NodeId(1), DirectoryId::from_random(1)).unwrap();
         let guard = Guard::new(Arc::new(identity), Arc::new(|error| panic!("{error}")));
-        Peers::new(Arc::new(guard), BTreeMap::new(), Dialer::default())
+        let elections = Elections::new(NodeId(1), Default::default());
+        Peers::new(
+            Arc::new(guard),
+            BTreeMap::new(),
+            Dialer::default(),
+            &elections,
+        )
     }
 
     #[tokio::test]

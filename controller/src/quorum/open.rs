@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use openraft::SnapshotPolicy;
 use ottla_log::Disk;
@@ -16,9 +15,9 @@ use tokio::task::JoinSet;
 
 use super::Quorum;
 use super::admission::Admission;
+use super::elections::Elections;
 use super::founding::Founding;
 use super::guard::Guard;
-use super::leader_watch::LeaderWatch;
 use super::log_store::LogStore;
 use super::member::Member;
 use super::network::Peers;
@@ -73,7 +72,8 @@ impl Quorum {
             ..WalConfig::new(log_id_if_new)
         };
         let store = LogStore::open(Arc::clone(&disk), Some(lock.clone()), &dir.join("log"), wal);
-        let store = store.map_err(StartError::Log)?;
+        let elections = Elections::new(guard.identity().node_id, config.timeouts);
+        let store = store.map_err(StartError::Log)?.timed_by(&elections);
         check_not_lost(&guard, &store, &dir)?;
         let (snapshots, newest) = open_snapshots(disk, dir.join("snapshots"), &store)?;
         let snapshots = snapshots.holding(lock);
@@ -86,9 +86,9 @@ impl Quorum {
         let (applied, counted) = (Arc::clone(&feed), Arc::clone(&since));
         let machine = StateMachine::open(snapshots.clone(), newest, applied, history, counted);
         let machine = machine.map_err(damaged)?;
-        let peers = Peers::new(Arc::clone(&guard), endpoints(&config), dialer);
+        let peers = Peers::new(Arc::clone(&guard), endpoints(&config), dialer, &elections);
         let me = raft_id(guard.identity().node_id);
-        let raft_config = Arc::new(raft_config(&config)?);
+        let raft_config = Arc::new(raft_config()?);
         let raft = Raft::build(me, raft_config, peers.clone(), store.clone(), machine).await;
         let raft = raft.map_err(|error| StartError::Consensus(error.to_string()))?;
         let keeper = SnapshotKeeper {
@@ -97,30 +97,29 @@ impl Quorum {
             snapshots,
             since,
         };
-        let patience = config.election_timeout_max * 2;
         let (follower, status) =
-            StatusFollower::new(&raft, Arc::clone(&guard), peers.clone(), feed, patience);
+            StatusFollower::new(&raft, Arc::clone(&guard), peers.clone(), feed, &elections);
         raft.run();
         let member = Member {
             raft,
             store,
             peers,
             guard,
+            elections,
             status,
         };
         let mut tasks = JoinSet::new();
         Task::lasting("raft-status", follower.run()).start_in(&mut tasks);
         Task::lasting("raft-snapshots", keeper.run()).start_in(&mut tasks);
-        let (watching, founding) = (member.clone(), member.clone());
-        Task::lasting("raft-leader-watch", LeaderWatch { member: watching }.run())
-            .start_in(&mut tasks);
+        Task::lasting("raft-elections", member.clone().run_elections()).start_in(&mut tasks);
+        Task::lasting("raft-leader-watch", member.clone().watch_leaders()).start_in(&mut tasks);
+        let founding = member.clone();
         Task::finite("quorum-bootstrap", Founding { member: founding }.run()).start_in(&mut tasks);
-        let admission = Admission::new(&member, patience, config.lost_after);
+        let admission = Admission::new(&member, config.lost_after);
         Task::lasting("quorum-membership", admission.run()).start_in(&mut tasks);
         Ok(Quorum {
             handler: RaftHandler::new(member.clone()),
             member,
-            lease: config.election_timeout_max,
             tasks: tasks.into(),
         })
     }
@@ -170,14 +169,15 @@ fn endpoints(config: &QuorumConfig) -> BTreeMap<NodeId, Endpoint> {
         .collect()
 }
 
-fn raft_config(config: &QuorumConfig) -> Result<openraft::Config, StartError> {
-    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+fn raft_config() -> Result<openraft::Config, StartError> {
     let raft = openraft::Config {
         cluster_name: "ottla".to_owned(),
-        heartbeat_interval: millis(config.heartbeat_interval),
-        election_timeout_min: millis(config.election_timeout_min),
-        election_timeout_max: millis(config.election_timeout_max),
-        enable_pre_vote: Some(true),
+        // The election timer sends heartbeats and starts elections. So these three only bound
+        // openraft's calls and its lease, and must be longer than any timeout of ours.
+        enable_tick: false,
+        heartbeat_interval: 60_000,
+        election_timeout_min: 120_000,
+        election_timeout_max: 180_000,
         // A node that lost the end of its log, which can look like a crash, receives the entries
         // again. Without this option, its leader would request the lost entries forever.
         allow_log_reversion: Some(true),

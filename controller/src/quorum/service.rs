@@ -2,11 +2,14 @@
 //! the requests to the Raft thread.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _};
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::StreamAppendError;
+use ottla_controller_core::raft::{Input, PeerDelays, PreVote};
 use ottla_model::NodeId;
 use ottla_model::checksum::crc32c;
 use ottla_proto::handlers::RaftService;
@@ -20,18 +23,15 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::last_leader::LastLeader;
 use super::member::Member;
-use super::types::{AppendRequest, Snapshot, TransferLeaderRequest, VoteRequest, node_id};
-use super::wire::{PreVoteBody, SnapshotHead, check_vote, decode, encode};
-use crate::connection::is_refused;
+use super::types::{
+    AppendRequest, LogId, Snapshot, TransferLeaderRequest, VoteRequest, VoteResponse, node_id,
+};
+use super::wire::{PreVoteBody, SnapshotHead, check_vote, decode, encode, millis};
 
 /// Answers of one append stream that wait for the network.
 const ANSWERS_MAX: usize = 64;
 /// The largest snapshot that is accepted, in bytes.
 const SNAPSHOT_BYTES_MAX: u64 = 4 << 30;
-/// The timeout of a check of the leader's port.
-const LOOK_TIMEOUT: Duration = Duration::from_millis(150);
-/// How long the lease of a leader is ignored after its process was found to have ended.
-const GONE_FOR: Duration = Duration::from_secs(1);
 
 /// The service.
 #[derive(Clone)]
@@ -39,8 +39,6 @@ pub struct RaftHandler {
     member: Member,
     /// The consensus' own thread.
     runtime: tokio::runtime::Handle,
-    /// The leader whose process was last found gone, and when.
-    gone: Arc<Mutex<Option<(NodeId, Instant)>>>,
     last_leader: LastLeader,
 }
 
@@ -50,7 +48,6 @@ impl RaftHandler {
         RaftHandler {
             member,
             runtime: tokio::runtime::Handle::current(),
-            gone: Arc::default(),
             last_leader: LastLeader::default(),
         }
     }
@@ -69,46 +66,37 @@ impl RaftHandler {
 
     /// Whether this node also finds that the leader's process ended, and the candidate's log is
     /// long enough for its vote.
-    async fn would_replace(&self, ask: &PreVoteBody) -> bool {
-        let PreVoteBody::LeaderGone {
-            leader,
-            term,
-            last_log_id,
-        } = ask
-        else {
-            return false;
-        };
-        let leader = node_id(*leader);
-        if self.member.guard.is_barred() {
-            return false;
-        }
-        let status = *self.member.status.borrow();
-        let same = status.term <= *term && status.leader.is_none_or(|own| own == leader);
-        if status.is_leader || !same || *last_log_id < self.member.store.last_log_id() {
+    async fn would_replace(
+        &self,
+        candidate: NodeId,
+        leader: NodeId,
+        term: u64,
+        last_log_id: Option<LogId>,
+    ) -> bool {
+        let (member, status) = (&self.member, *self.member.status.borrow());
+        let same = status.term <= term && status.leader.is_none_or(|own| own == leader);
+        if member.guard.is_barred() || status.is_leader || !same {
             return false;
         }
-        let Some(endpoint) = self.member.peers.endpoint(leader) else {
-            return false;
-        };
-        let refused = is_refused(&endpoint, LOOK_TIMEOUT).await;
-        if refused {
-            *self.gone.lock() = Some((leader, Instant::now()));
-        }
-        refused
+        // Only the leader that this node follows is probed again, until its port opens.
+        let is_dead = status.leader.is_none()
+            || member.elections.is_known_dead(leader)
+            || member.probe_leader(leader, status.term).await;
+        is_dead && self.grant_pre_vote(candidate, last_log_id)
     }
 
-    /// Ignores the lease of a leader whose process has ended: the vote is handled like one in a
-    /// transfer of leadership.
-    fn without_lease_of_the_dead(&self, mut vote: VoteRequest) -> VoteRequest {
-        let status = *self.member.status.borrow();
-        if let Some((leader, found)) = *self.gone.lock()
-            && status.leader == Some(leader)
-            && !status.is_leader
-            && found.elapsed() < GONE_FOR
-        {
-            vote.leadership_transfer = true;
-        }
-        vote
+    fn would_vote(&self, candidate: NodeId, request: &VoteRequest) -> VoteResponse {
+        let own = self.member.raft.metrics().borrow_watched().vote;
+        let is_granted = request.vote >= own && self.grant_pre_vote(candidate, request.last_log_id);
+        VoteResponse::new(own, self.member.store.last_log_id(), is_granted)
+    }
+
+    fn grant_pre_vote(&self, candidate: NodeId, last_log_id: Option<LogId>) -> bool {
+        self.member.elections.grant_pre_vote(PreVote {
+            candidate,
+            log: last_log_id.cmp(&self.member.store.last_log_id()),
+            holds_lease: self.member.holds_lease() == Some(true),
+        })
     }
 }
 
@@ -123,25 +111,29 @@ fn append_request(from: NodeId, body: &[u8]) -> Result<AppendRequest, Status> {
     Ok(request)
 }
 
-/// The requests of an append stream, until it ends or one cannot be read.
+/// The requests of an append stream, until it ends or one cannot be read. `reported` gets the
+/// delays that the leader sent last.
 fn requests(
     from: NodeId,
-    first: AppendRequest,
-    rest: Streaming<v1::AppendRequest>,
+    messages: impl Stream<Item = Result<v1::AppendRequest, Status>> + Send + 'static,
     last_leader: LastLeader,
+    reported: Arc<Mutex<PeerDelays>>,
 ) -> impl Stream<Item = AppendRequest> + Send + 'static {
-    last_leader.note_heard(from);
-    let rest = rest.scan((), move |(), message| {
-        let request = message.and_then(|message| append_request(from, &message.body));
-        if request.is_ok() {
-            last_leader.note_heard(from);
-        }
+    messages.scan((), move |(), message| {
+        let request = message.and_then(|message| {
+            let request = append_request(from, &message.body)?;
+            last_leader.note_heard(from, request.vote.leader_id.term);
+            *reported.lock() = PeerDelays {
+                round_trip: Duration::from_millis(message.round_trip_ms.into()),
+                sync: Duration::from_millis(message.sync_ms.into()),
+            };
+            Ok(request)
+        });
         let request = request
             .inspect_err(|status| tracing::debug!(%status, "an append stream ended"))
             .ok();
         futures::future::ready(request)
-    });
-    futures::stream::iter([first]).chain(rest)
+    })
 }
 
 impl RaftService for RaftHandler {
@@ -157,16 +149,24 @@ impl RaftService for RaftHandler {
             return Ok(Response::new(futures::stream::empty().boxed()));
         };
         let from = self.sender(&peer, first.envelope.as_ref())?;
-        let first = append_request(from, &first.body)?;
+        append_request(from, &first.body)?;
         let (sender, receiver) = mpsc::channel(ANSWERS_MAX);
-        let raft = self.member.raft.clone();
-        let requests = requests(from, first, messages, self.last_leader.clone());
+        let (raft, elections) = (self.member.raft.clone(), self.member.elections.clone());
+        let messages = futures::stream::iter([Ok(first)]).chain(messages);
+        let reported = Arc::<Mutex<PeerDelays>>::default();
+        let last_leader = self.last_leader.clone();
+        let requests = requests(from, messages, last_leader, Arc::clone(&reported));
         Task::request(async move {
             let answers = raft.stream_append(requests);
             futures::pin_mut!(answers);
             while let Some(answer) = answers.next().await {
+                if matches!(answer, Ok(Ok(_) | Err(StreamAppendError::Conflict(_)))) {
+                    let (leader, delays) = (from, *reported.lock());
+                    elections.note(Input::LeaderHeard { leader, delays });
+                }
+                let sync_ms = millis(elections.timeouts(|it, now| it.report_to(now, from)).sync);
                 let answer = answer.map_err(stopped).and_then(|answer| encode(&answer));
-                let answer = answer.map(|body| v1::AppendResponse { body });
+                let answer = answer.map(|body| v1::AppendResponse { sync_ms, body });
                 if sender.send(answer).await.is_err() {
                     break;
                 }
@@ -185,8 +185,7 @@ impl RaftService for RaftHandler {
         let from = self.sender(&peer, message.envelope.as_ref())?;
         let vote: VoteRequest = decode(&message.body)?;
         check_vote(&vote.vote, from)?;
-        let vote = self.without_lease_of_the_dead(vote);
-        let answer = self.member.raft.vote(vote).await.map_err(stopped)?;
+        let answer = self.member.vote(vote).await.map_err(stopped)?;
         let body = encode(&answer)?;
         Ok(Response::new(v1::VoteResponse { body }))
     }
@@ -201,9 +200,17 @@ impl RaftService for RaftHandler {
         let body = match decode(&message.body)? {
             PreVoteBody::Vote(vote) => {
                 check_vote(&vote.vote, from)?;
-                encode(&self.member.raft.pre_vote(vote).await.map_err(stopped)?)?
+                encode(&self.would_vote(from, &vote))?
             }
-            ask @ PreVoteBody::LeaderGone { .. } => encode(&self.would_replace(&ask).await)?,
+            PreVoteBody::LeaderGone {
+                leader,
+                term,
+                last_log_id,
+            } => encode(
+                &self
+                    .would_replace(from, node_id(leader), term, last_log_id)
+                    .await,
+            )?,
         };
         Ok(Response::new(v1::PreVoteResponse { body }))
     }
@@ -226,9 +233,12 @@ impl RaftService for RaftHandler {
             snapshot: image,
         };
         let (raft, vote) = (self.member.raft.clone(), head.vote);
-        let installing =
-            Task::request(async move { raft.install_full_snapshot(vote, snapshot).await })
-                .start_on(&self.runtime);
+        let write = self.member.elections.begin_write();
+        let installing = Task::request(async move {
+            let _until_it_is_synced = write;
+            raft.install_full_snapshot(vote, snapshot).await
+        })
+        .start_on(&self.runtime);
         let answer = installing.await.map_err(stopped)?.map_err(stopped)?;
         let body = encode(&answer)?;
         Ok(Response::new(v1::InstallSnapshotResponse { body }))
@@ -243,7 +253,8 @@ impl RaftService for RaftHandler {
         let from = self.sender(&peer, message.envelope.as_ref())?;
         let transfer: TransferLeaderRequest = decode(&message.body)?;
         check_vote(transfer.from_leader(), from)?;
-        self.last_leader.note_hand_over(from);
+        let term = transfer.from_leader().leader_id.term;
+        self.last_leader.note_hand_over(term);
         let handled = self.member.raft.handle_transfer_leader(transfer).await;
         handled
             .map_err(stopped)?

@@ -8,20 +8,23 @@ use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::Fatal;
 use openraft::{RaftMetrics, ServerState};
+use ottla_controller_core::raft::{Input, RaftState, RaftTimeouts};
 use ottla_metadata::Endpoint;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::QuorumStatus;
 use super::address_book::Listed;
+use super::elections::Elections;
 use super::guard::{Guard, Registered};
 use super::network::Peers;
 use super::types::{Raft, TypeConfig, node_id};
 use crate::error::FatalError;
 use crate::feed::Feed;
 
-/// The interval at which the status is checked without a change of the metrics.
-const INTERVAL: Duration = Duration::from_millis(100);
+/// The interval at which the status is checked without a change of the metrics. It is longer than
+/// the usual time between heartbeats, which change them.
+const INTERVAL: Duration = Duration::from_millis(150);
 
 /// Keeps the status up to date.
 pub struct StatusFollower {
@@ -29,8 +32,7 @@ pub struct StatusFollower {
     guard: Arc<Guard>,
     peers: Peers,
     feed: Arc<Feed>,
-    /// How long a leader without a responding majority is reported as the leader.
-    patience: Duration,
+    elections: Elections,
     sender: watch::Sender<QuorumStatus>,
 }
 
@@ -41,7 +43,7 @@ impl StatusFollower {
         guard: Arc<Guard>,
         peers: Peers,
         feed: Arc<Feed>,
-        patience: Duration,
+        elections: &Elections,
     ) -> (StatusFollower, watch::Receiver<QuorumStatus>) {
         let (sender, status) = watch::channel(QuorumStatus::default());
         let follower = StatusFollower {
@@ -49,7 +51,7 @@ impl StatusFollower {
             guard,
             peers,
             feed,
-            patience,
+            elections: elections.clone(),
             sender,
         };
         follower.note();
@@ -83,7 +85,8 @@ impl StatusFollower {
         let membership = written_at.map_or(0, |log_id| log_id.index + 1);
         // Brokers must not stay with a leader that has lost its majority: another may have been
         // elected.
-        let is_followed = is_followed(&metrics, self.patience);
+        let timeout = self.elections.timeouts(RaftTimeouts::step_down_timeout);
+        let is_followed = is_followed(&metrics, timeout);
         let leads = metrics.state == ServerState::Leader;
         let is_running = metrics.running_state.is_ok();
         let leader = metrics.current_leader.map(node_id);
@@ -111,8 +114,25 @@ impl StatusFollower {
             is_committed: metrics.membership_config == metrics.committed_membership_config,
             directories,
         });
+        self.elections.note(Input::State(self.raft_state(&metrics)));
         self.sender
             .send_if_modified(|current| std::mem::replace(current, status) != status);
+    }
+
+    fn raft_state(&self, metrics: &RaftMetrics<TypeConfig>) -> RaftState {
+        let (latest, committed) = (
+            &metrics.membership_config,
+            &metrics.committed_membership_config,
+        );
+        // Until its removal is committed, a voter may have the only log that can win.
+        let mut voters = latest.voter_ids().chain(committed.voter_ids());
+        let sets = latest.membership().get_joint_config().iter();
+        RaftState {
+            term: metrics.current_term,
+            is_leader: metrics.state == ServerState::Leader,
+            may_stand: voters.any(|id| id == metrics.id) && !self.guard.is_barred(),
+            voters: (sets.map(|it| it.iter().copied().map(node_id).collect())).collect(),
+        }
     }
 }
 

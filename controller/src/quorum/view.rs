@@ -41,16 +41,19 @@ pub struct MemberView {
 }
 
 impl QuorumView {
-    /// The members, as changes of the quorum see them. Who has been silent for longer than
-    /// `patience` is not heard.
-    pub fn members(self, me: NodeId, patience: Duration) -> Vec<Member> {
-        let patience = as_count(patience.as_millis() as u64);
+    /// The members, as changes of the quorum see them. A member that has been silent for longer
+    /// than its timeout is not heard.
+    pub fn members(self, me: NodeId, timeout_of: impl Fn(NodeId) -> Duration) -> Vec<Member> {
+        let is_recent = |id, ms| ms < as_count(timeout_of(id).as_millis() as u64);
         let member = |it: MemberView, is_voter| Member {
             node: it.node_id,
             directory: it.directory,
             endpoint: it.endpoint,
             is_voter,
-            is_heard: it.node_id == me || it.last_contact_ms.is_some_and(|ms| ms < patience),
+            is_heard: it.node_id == me
+                || it
+                    .last_contact_ms
+                    .is_some_and(|ms| is_recent(it.node_id, ms)),
         };
         let voters = self.voters.into_iter().map(|it| member(it, true));
         let observers = self.observers.into_iter().map(|it| member(it, false));

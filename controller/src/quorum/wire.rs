@@ -1,5 +1,7 @@
 //! The bodies of the calls between controllers: Raft messages, encoded with postcard.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use ottla_model::NodeId;
 use ottla_model::checksum::crc32c;
@@ -79,4 +81,9 @@ pub fn check_vote(vote: &Vote, from: NodeId) -> Result<(), Status> {
         )));
     }
     Ok(())
+}
+
+/// A measured duration, as appends and their responses report it.
+pub fn millis(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }

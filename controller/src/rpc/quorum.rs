@@ -16,7 +16,6 @@ use tonic::{Code, Status};
 
 use super::{ControllerHandler, DECISION_TIMEOUT, convert};
 use crate::active::not_active;
-use crate::node::HAND_OVER_PATIENCE;
 
 /// How long a controller that is to be added may take to answer.
 const GREET_TIMEOUT: Duration = Duration::from_secs(1);
@@ -108,9 +107,10 @@ async fn carry_out(
 /// Hands over the active role. It goes on if the caller leaves.
 async fn hand_over(handler: &ControllerHandler, to: Option<NodeId>) {
     let quorum = Arc::clone(&handler.quorum);
-    let handing_over = Task::finite("controller-handover", async move {
-        quorum.hand_over(to, HAND_OVER_PATIENCE).await
-    })
+    let handing_over = Task::finite(
+        "controller-handover",
+        async move { quorum.hand_over(to).await },
+    )
     .start();
     drop(handing_over.await);
 }

@@ -45,7 +45,7 @@ fn without_the_third(tune: fn(&mut crate::ControllerNodeConfig)) -> Cluster {
 #[test]
 fn a_newly_active_controller_waits_for_late_voters_before_it_checks_a_change() {
     let mut cluster = without_the_third(|config| {
-        config.quorum.election_timeout_max = Duration::from_secs(4);
+        config.quorum.timeouts.election_timeout_max = Duration::from_secs(4);
     });
     let why = refusal(&mut cluster, |cluster| cluster.start(3));
     assert!(why.contains("could not lose another controller"), "{why}");

@@ -209,7 +209,7 @@ fn the_quorum_can_be_inspected() {
 fn a_controller_that_no_majority_answers_does_not_say_that_it_leads() {
     let mut cluster = Cluster::founded();
     let active = cluster.wait_active();
-    let lease_ms = cluster.config(active).quorum.election_timeout_max;
+    let lease_ms = cluster.config(active).quorum.timeouts.election_timeout_max;
     let lease_ms = i64::try_from(lease_ms.as_millis()).unwrap();
     for id in cluster.ids() {
         if id != active {

@@ -286,7 +286,7 @@ fn controller(file: &ConfigFile) -> Result<ControllerSettings, Problem> {
     let given = &file.controller;
     let heartbeat = time("controller.heartbeat_ms", given.heartbeat_ms, 10, 10_000)?;
     let key = "controller.election_timeout_ms";
-    let [least, most] = given.election_timeout_ms;
+    let [least, most] = given.election_timeout_ms.unwrap_or([400, 600]);
     if least >= most {
         return problem(
             key,
@@ -319,6 +319,7 @@ fn controller(file: &ConfigFile) -> Result<ControllerSettings, Problem> {
         initial_level: ottla_metadata::LEVEL_NEWEST,
         heartbeat,
         election_timeout: time(key, least, 20, 60_000)?..=time(key, most, 20, 60_000)?,
+        has_adaptive_timeouts: given.election_timeout_ms.is_none(),
         session_timeout,
         snapshot_interval_entries: within(
             "controller.snapshot_interval_entries",

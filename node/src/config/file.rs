@@ -134,7 +134,8 @@ pub struct ControllerSection {
     pub heartbeat_ms: u64,
     /// How long a controller waits for a heartbeat before it starts an election: a random time
     /// between these two, in milliseconds. The second is also the length of the leader's lease.
-    pub election_timeout_ms: [u64; 2],
+    /// If it is not set, they are 400 and 600, plus two round trips and two syncs as measured.
+    pub election_timeout_ms: Option<[u64; 2]>,
     /// How long a broker counts as alive without a heartbeat while its connection stays open, in
     /// milliseconds.
     pub session_timeout_ms: u64,
@@ -146,7 +147,7 @@ impl Default for ControllerSection {
     fn default() -> ControllerSection {
         ControllerSection {
             heartbeat_ms: 100,
-            election_timeout_ms: [400, 600],
+            election_timeout_ms: None,
             session_timeout_ms: 3_000,
             snapshot_interval_entries: 50_000,
         }

@@ -92,6 +92,8 @@ pub struct Voter {
 pub struct ControllerSettings {
     pub heartbeat: Duration,
     pub election_timeout: RangeInclusive<Duration>,
+    /// Whether measured round trips and syncs are added to the election timeout.
+    pub has_adaptive_timeouts: bool,
     pub session_timeout: Duration,
     pub snapshot_interval_entries: u64,
     /// The size of one file of the Raft log. Only a program that embeds the node can change it.
