@@ -1,6 +1,7 @@
 //! What a long series of seeds must reach. A path that none takes is not checked.
 
 use crate::faults::Fault;
+use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
@@ -85,7 +86,8 @@ const RARE_PATHS: [&str; 74] = [
 pub fn missed(counters: &[&String]) -> Vec<String> {
     let faults = Fault::ALL.map(|it| format!("fault: {it:?}"));
     let workloads = WORKLOADS.map(|(it, _)| format!("workload: {it:?}"));
-    let named = faults.into_iter().chain(workloads);
+    let lasting = LastingFault::ALL.map(|it| format!("lasting fault: {it:?}"));
+    let named = faults.into_iter().chain(lasting).chain(workloads);
     let is_reached = |path: &&str| counters.iter().any(|it| it.starts_with(path));
     let paths = RARE_PATHS.into_iter().filter(|it| !is_reached(it));
     named

@@ -16,14 +16,14 @@ use crate::clients::commits::Committer;
 use crate::clients::read::{self, Cursor};
 use crate::clients::tiering;
 use crate::clients::{Client, metadata, mirror, produce, schemas, share};
-use crate::faults;
 use crate::plan::{DATA_DIR, LOG_DIRS, Workload};
 use crate::run::Run;
 use crate::world::trace::{self, require};
 use crate::world::{dice, os, sleep_ms};
+use crate::{faults, liveness};
 
 /// How long each step may take.
-const TIMEOUT_MS: u64 = 90_000;
+pub const TIMEOUT_MS: u64 = 90_000;
 /// Long enough for a whole log over the slowest connection.
 pub const REQUEST_TIMEOUT_MS: u64 = 20_000;
 /// A scan goes on after errors for so long. It may take longer than a step, and the balancer may
@@ -65,6 +65,10 @@ pub async fn check(run: &Rc<Run>) {
     let partitions = run.topics.borrow().live().to_vec();
     for partition in &partitions {
         until("I9", async || takes_records(&mut client, *partition).await).await;
+    }
+    if run.plan.checks_liveness {
+        liveness::check(run).await;
+        until("I9", async || is_healed(&mut client).await).await;
     }
     for turn in 0..REPLICAS {
         until("I9", async || lead_by_turn(&mut client, turn).await).await;
@@ -148,7 +152,7 @@ async fn healthy_topics(client: &mut Client) -> Result<Vec<DescribedTopic>, Stri
     Ok(agreed.unwrap_or_default())
 }
 
-async fn is_healed(client: &mut Client) -> Check {
+pub async fn is_healed(client: &mut Client) -> Check {
     let quorum = metadata::quorum(client)
         .await
         .map_err(|_| "no controller is active")?;

@@ -8,6 +8,7 @@ mod coverage;
 mod durability;
 mod faults;
 mod heal;
+mod liveness;
 mod plan;
 mod run;
 mod watchdog;
@@ -54,6 +55,9 @@ struct RunArgs {
     /// Skips the seeds that lack this workload; they do not count.
     #[arg(long, conflicts_with = "seeds")]
     workload: Option<Workload>,
+    /// Skips the seeds without a liveness phase; they do not count.
+    #[arg(long, conflicts_with = "seeds")]
+    liveness: bool,
     /// Begins no seed after so many seconds.
     #[arg(long, value_parser = value_parser!(u64).range(1..))]
     seconds: Option<u64>,
@@ -109,9 +113,10 @@ fn with_default(changes: Option<Targets>) -> Targets {
         .with_targets(changes)
 }
 
-fn has(seed: u64, workload: Workload) -> bool {
+fn is_wanted(seed: u64, args: &RunArgs) -> bool {
     world::dice::seed(seed);
-    Plan::draw().has(workload)
+    let plan = Plan::draw();
+    args.workload.is_none_or(|it| plan.has(it)) && (plan.checks_liveness || !args.liveness)
 }
 
 fn run_batch(args: RunArgs) -> bool {
@@ -125,7 +130,7 @@ fn run_batch(args: RunArgs) -> bool {
     let summary = if args.seeds.is_empty() {
         let from = args.from.unwrap_or_else(|| rand::random_range(0..1 << 48));
         println!("seeds from {from}");
-        let seeds = (from..).filter(|seed| args.workload.is_none_or(|it| has(*seed, it)));
+        let seeds = (from..).filter(|seed| is_wanted(*seed, &args));
         batch.run(seeds.take(usize::try_from(args.count).unwrap_or(usize::MAX)))
     } else {
         batch.run(args.seeds.into_iter())

@@ -95,6 +95,8 @@ pub struct Plan {
     pub workloads: Vec<Workload>,
     pub topics: Vec<TopicKind>,
     pub faults: Vec<Fault>,
+    /// Whether a fault that stays, on slow hardware, follows the others.
+    pub checks_liveness: bool,
     /// How long workloads and faults last.
     pub duration_ms: u64,
     /// The longest time between the starts of two faults.
@@ -122,8 +124,8 @@ pub struct Settings {
     /// Decides how many streams, lanes and compactors there are.
     cores: usize,
     snapshot_entries: u64,
-    session_timeout_ms: u64,
-    replica_lag_ms: u64,
+    pub session_timeout_ms: u64,
+    pub replica_lag_ms: u64,
     cleanup_interval_ms: u64,
     internal_partitions: u32,
     leader_rebalance_delay_ms: u64,
@@ -202,6 +204,7 @@ impl Plan {
                 },
             },
             settings: Settings::draw(),
+            checks_liveness: percent(30),
         }
     }
 

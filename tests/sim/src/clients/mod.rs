@@ -101,6 +101,12 @@ impl Client {
         }
     }
 
+    /// The same client, which asks for metadata and coordinators only at these hosts.
+    pub fn through(mut self, hosts: &[Host]) -> Client {
+        self.brokers.retain(|it| hosts.contains(it));
+        self
+    }
+
     /// Unique in the run.
     pub fn number(&self) -> u64 {
         self.interface.process

@@ -142,6 +142,13 @@ impl Machine {
         self.down_until = self.down_until.max(os::now() + dice::range(1..500));
     }
 
+    /// Adds this to each sync of the running process.
+    pub fn set_sync_ms(&self, sync_ms: u64) {
+        if let Some(process) = &self.process {
+            process.units.set_sync_ms(sync_ms);
+        }
+    }
+
     /// `None` gives the disk its usual speed back.
     pub fn slow_down_disk(&self, delay: Option<Delay>) {
         if let Some(process) = &self.process {

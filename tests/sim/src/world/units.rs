@@ -23,9 +23,23 @@ pub struct Units(Mutex<State>);
 struct State {
     all: Vec<Started>,
     next_number: u64,
-    disk_delay: Delay,
+    disk_delay: DiskDelay,
     /// How long the running step has slept.
     slept: Duration,
+}
+
+/// The time before a step of a unit.
+#[derive(Clone, Copy)]
+struct DiskDelay {
+    drawn: Delay,
+    /// A write and its sync are two steps, and each takes half of this in addition.
+    sync_ms: u64,
+}
+
+impl DiskDelay {
+    fn draw(self) -> u64 {
+        self.drawn.draw() + self.sync_ms / 2
+    }
 }
 
 struct Started {
@@ -56,13 +70,20 @@ impl Units {
         Units(Mutex::new(State {
             all: Vec::new(),
             next_number: 0,
-            disk_delay,
+            disk_delay: DiskDelay {
+                drawn: disk_delay,
+                sync_ms: 0,
+            },
             slept: Duration::ZERO,
         }))
     }
 
     pub fn set_disk_delay(&self, delay: Delay) {
-        self.0.lock().disk_delay = delay;
+        self.0.lock().disk_delay.drawn = delay;
+    }
+
+    pub fn set_sync_ms(&self, sync_ms: u64) {
+        self.0.lock().disk_delay.sync_ms = sync_ms;
     }
 
     /// Does the steps that are due, as long as `is_alive` holds.
