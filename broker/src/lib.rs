@@ -5,7 +5,9 @@ mod node;
 mod upkeep;
 
 pub use node::{BrokerNode, Visit};
-pub use ottla_broker_base::config::{BrokerConfig, ClientListener, LogFilter, Runtimes, ScrubPace};
+pub use ottla_broker_base::config::{
+    BrokerConfig, CertificateExpiries, ClientListener, LogFilter, Runtimes, ScrubPace,
+};
 pub use ottla_broker_base::sizing::Machine;
 pub use ottla_broker_base::{Fatal, LoginPolicy, TraceContext, identity, traces};
 pub use ottla_broker_grpc::ProbeIdentity;

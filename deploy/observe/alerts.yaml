@@ -175,3 +175,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has downloaded a corrupt object"
           runbook: docs/alerts.md#ottlatieredobjectcorrupt
+
+      - alert: OttlaCertificateExpiresSoon
+        expr: ottla_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.file }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook: docs/alerts.md#ottlacertificateexpiressoon

@@ -122,6 +122,10 @@ pub const H2_FRAME_SIZE: u32 = 256 * 1024;
 /// this setting, a node tells the connections that carry records from those of the controllers.
 pub const H2_INTERNAL_FRAME_SIZE: u32 = 1024 * 1024 + 64 * 1024;
 
+/// How long before a certificate expires the log and the cluster's health warn of it.
+pub const CERTIFICATE_EXPIRY_NOTICE: std::time::Duration =
+    std::time::Duration::from_secs(14 * 86_400);
+
 const _: () = assert!(
     METADATA_RECORDS_PER_REQUEST_MAX * (REPLICATION_FACTOR_MAX * 6 + 4) <= ADMIN_MESSAGE_BYTES_MAX
 );

@@ -1,6 +1,7 @@
 //! A running node: its data directory, ports and threads, and the broker and the controller that
 //! use them. The only file that knows the parts of both.
 
+mod certificates;
 pub mod directory;
 mod faults;
 mod files;
@@ -196,7 +197,11 @@ impl Node {
         let internal = node.with_http(internal, site);
         node.serve_internal(internal, faults);
         node.serve_clients(clients, &state, &config);
+        certificates::export(&node.metrics, security.expiries.clone());
         security.warn();
+        if let Some(warning) = config.client_port_warning() {
+            tracing::warn!("{warning}");
+        }
         Ok(node)
     }
 
@@ -271,6 +276,7 @@ impl Node {
             static_configs: config.cluster.clone(),
             described_listeners: listeners::described(config),
             log_filter: self.hooks.log_filter.clone(),
+            certificates: security.expiries.clone(),
         };
         let fatal = Arc::new(self.fatal());
         Ok(BrokerNode::start(broker, runtimes, &self.metrics, fatal))
@@ -472,14 +478,18 @@ impl Node {
 
 /// Reads certificates and keys as the start of a node does, and starts nothing. `warn` is told if
 /// only the console would not work.
-pub fn check_files(config: &NodeConfig, warn: impl FnOnce(String)) -> Result<(), NodeError> {
+pub fn check_files(config: &NodeConfig, warn: impl FnMut(String)) -> Result<(), NodeError> {
     let security = Security::load(config).map_err(NodeError)?;
     if let Some(error) = security.certificate_error() {
         return Err(NodeError(error));
     }
-    if let Some(error) = security.console_error() {
-        warn(error);
-    }
+    let warnings = [security.console_error(), config.client_port_warning()];
+    let expiring = certificates::warnings(&security.expiries);
+    warnings
+        .into_iter()
+        .flatten()
+        .chain(expiring)
+        .for_each(warn);
     object_store::open(config)?;
     collector_tls(config).map(drop).map_err(NodeError)
 }

@@ -24,8 +24,8 @@ GROUP = "billing"
 FASTER = [(r"for: \d+\w", "for: 0s"), (r"lag_seconds\) > 300", "lag_seconds) > 5"),
           (r"silence_seconds\) > 60", "silence_seconds) > 5"), (r"\[15m\]", "[20s]"),
           (r"< 3600", "< 20"), (r"sync_seconds_bucket\[5m\]", "sync_seconds_bucket[10s]")]
-# What no story can cause in a short time is tried on invented values: a disk that is slow, and one
-# that fills up.
+# What no story can cause in a short time is tried on invented values: a disk that is slow, one
+# that fills up, and a certificate that is renewed.
 INVENTED = """
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
@@ -42,7 +42,14 @@ tests:
         values: '0+100x50'
       - series: 'ottla_journal_sync_seconds_bucket{instance="a",le="+Inf"}'
         values: '0+100x50'
+      - series: 'ottla_certificate_expiry_timestamp_seconds{instance="a",file="node.crt"}'
+        values: '1209900x30 9000000x10'
     promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="OttlaCertificateExpiresSoon",alertstate="firing"})', eval_time: 12m}
+      - expr: 'count(ALERTS{alertname="OttlaCertificateExpiresSoon",alertstate="firing"})'
+        eval_time: 25m
+        exp_samples: [{value: 1}]
+      - {expr: 'count(ALERTS{alertname="OttlaCertificateExpiresSoon",alertstate="firing"})', eval_time: 35m}
       - {expr: 'count(ALERTS{alertname="OttlaDiskFillsUp",alertstate="firing"})', eval_time: 5m}
       - expr: 'count(ALERTS{alertname="OttlaDiskFillsUp",alertstate="firing"})'
         eval_time: 25m

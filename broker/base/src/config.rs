@@ -84,7 +84,11 @@ pub struct BrokerConfig {
     /// Kafka's settings that describe the listeners, for DescribeConfigs.
     pub described_listeners: Vec<(&'static str, String)>,
     pub log_filter: Option<Arc<dyn LogFilter>>,
+    pub certificates: CertificateExpiries,
 }
+
+/// When the certificates in use expire, in seconds since 1970, by their files.
+pub type CertificateExpiries = tokio::sync::watch::Sender<BTreeMap<PathBuf, i64>>;
 
 /// Where a broker's own tasks run.
 #[derive(Debug, Clone)]

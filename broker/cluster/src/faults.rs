@@ -23,6 +23,8 @@ use tonic::{Response, Status};
 use super::controllers::Controllers;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// A busy node may miss a timeout, above all with a new TLS connection.
+const PROBE_ATTEMPTS: usize = 3;
 
 fn node_state(wire: v1::DescribeFaultsResponse) -> NodeState {
     NodeState {
@@ -58,8 +60,12 @@ pub async fn probe_all(
 }
 
 async fn probe(node: NodeId, endpoint: &Endpoint, dialer: &Dialer) -> Result<Probed, ApiError> {
-    let mut client = FaultServiceClient::new(control_channel(node, endpoint, dialer));
-    let state = response(client.describe_faults(v1::DescribeFaultsRequest {})).await;
+    let client = FaultServiceClient::new(control_channel(node, endpoint, dialer));
+    let describe = || {
+        let mut client = client.clone();
+        async move { client.describe_faults(v1::DescribeFaultsRequest {}).await }
+    };
+    let state = first_response(describe).await;
     let reason = match state {
         Ok(state) if state.node_id == node.0 => {
             let state = node_state(state);
@@ -90,6 +96,19 @@ impl Probed {
     }
 }
 
+/// Repeats a call that changes nothing, until it succeeds or has failed too often.
+async fn first_response<T, F>(call: impl Fn() -> F) -> Result<T, String>
+where
+    F: Future<Output = Result<Response<T>, Status>>,
+{
+    for _ in 1..PROBE_ATTEMPTS {
+        if let Ok(response) = response(call()).await {
+            return Ok(response);
+        }
+    }
+    response(call()).await
+}
+
 async fn response<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, String> {
     match timeout(TIMEOUT, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
@@ -98,5 +117,29 @@ async fn response<T>(call: impl Future<Output = Result<Response<T>, Status>>) ->
                 .map_or_else(|| "it cannot be reached".to_owned(), |it| it.message))
         }
         Err(_) => Err("it does not respond".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    async fn probe_slow_for(attempts: usize) -> Result<(), String> {
+        let calls = Cell::new(0);
+        first_response(|| async {
+            if calls.replace(calls.get() + 1) < attempts {
+                tokio::time::sleep(2 * TIMEOUT).await;
+            }
+            Ok(Response::new(()))
+        })
+        .await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_probe_is_repeated_and_a_silent_node_is_reported() {
+        assert_eq!(probe_slow_for(2).await, Ok(()));
+        assert_eq!(probe_slow_for(3).await.unwrap_err(), "it does not respond");
     }
 }

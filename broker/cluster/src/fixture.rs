@@ -77,6 +77,7 @@ pub fn config(dir: &Path, identity: BrokerIdentity, controller: SocketAddr) -> B
         listeners: Default::default(),
         static_configs: Default::default(),
         described_listeners: Vec::new(),
+        certificates: Default::default(),
         log_filter: None,
     }
 }

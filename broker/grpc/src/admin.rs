@@ -439,7 +439,13 @@ fn describe_broker(
     });
     let image = broker.image.current();
     let throughput = broker.measures.throughput.now();
+    let certificates = broker.config.certificates.borrow().clone().into_iter();
+    let certificates = certificates.map(|(file, at)| v1::CertificateView {
+        file: file.display().to_string(),
+        expires_ms: at.saturating_mul(1_000),
+    });
     v1::DescribeBrokerResponse {
+        certificates: certificates.collect(),
         tiered_storage_problems: ottla_broker_admin::storage_health::problems(broker),
         broker: brokers::itself(broker, &image)
             .as_ref()

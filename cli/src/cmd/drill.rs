@@ -278,7 +278,25 @@ async fn run_deployed(drill: DeployedDrill, is_confirmed: bool) -> CommandResult
     }
 }
 
+/// The verdict on a scratch cluster must not be mistaken for one on the configured cluster.
+fn refuse_other_cluster(args: &DrillArgs) -> CommandResult {
+    let (Some(file), None) = (&args.client_config, &args.data_dir) else {
+        return Ok(());
+    };
+    let brokers = session::client_settings(file)?.bootstrap.join(",");
+    if brokers.is_empty() {
+        return Ok(());
+    }
+    Err(CommandError::usage(format!(
+        "the client configuration {} names a cluster, but without --bootstrap the drill starts a \
+         scratch cluster. To drill that cluster, add --bootstrap {brokers}. For a scratch cluster, \
+         omit --client-config and unset OTTLA_CLIENT_CONFIG",
+        file.display()
+    )))
+}
+
 async fn run_locally(target: Target, args: &DrillArgs) -> CommandResult<Report> {
+    refuse_other_cluster(args)?;
     let shape = if args.combined {
         Shape::Combined { nodes: 3 }
     } else {

@@ -1,6 +1,7 @@
 //! Decides whether a cluster is healthy and describes what is wrong. Pure: a view of the cluster
 //! in, a verdict out.
 
+mod certificates;
 mod clocks;
 mod internal_topics;
 
@@ -9,7 +10,7 @@ use std::fmt;
 
 use ottla_model::config::ClusterConfig;
 use ottla_proto::convert::endpoint_text;
-use ottla_proto::v1::{ClusterView, PartitionView};
+use ottla_proto::v1::{CertificateView, ClusterView, PartitionView};
 use serde::Serialize;
 
 use crate::text::counted;
@@ -34,6 +35,9 @@ pub struct Observed {
     pub offline_log_dirs: BTreeSet<i32>,
     /// What is wrong with each broker's tiered storage.
     pub tiered_storage: BTreeMap<i32, Vec<String>>,
+    /// The certificates of each broker, and the time of this machine.
+    pub certificates: BTreeMap<i32, Vec<CertificateView>>,
+    pub now_ms: i64,
     /// Controllers that do not answer the active one.
     pub silent_controllers: BTreeSet<i32>,
     /// Controllers without a vote: they are catching up, or the active one has not admitted them.
@@ -83,6 +87,8 @@ pub enum FindingKind {
     LowReplicationFactor,
     /// The object store fails or is too slow. Only a warning: it must not hold up a restart.
     TieredStorage,
+    /// A certificate expires within two weeks. Only a warning.
+    CertificateExpiry,
 }
 
 impl FindingKind {
@@ -225,6 +231,10 @@ pub fn verdict(view: &ClusterView, observed: &Observed) -> Verdict {
 
 fn warnings(view: &ClusterView, observed: &Observed) -> Vec<Finding> {
     let mut warnings = internal_topics::warnings(view, &observed.config);
+    warnings.extend(certificates::warnings(
+        &observed.certificates,
+        observed.now_ms,
+    ));
     for (broker, problems) in &observed.tiered_storage {
         warnings.extend(problems.iter().map(|problem| Finding {
             kind: FindingKind::TieredStorage,

@@ -48,11 +48,27 @@ pub async fn view(client: &Client) -> Result<ClusterView, ClientError> {
 /// Asks a broker for the cluster, then every broker and the quorum, and returns the verdict. Fails
 /// for a user who may not know the state of the cluster.
 pub async fn look(client: &Client, expected: Expected) -> Result<Look, ClientError> {
+    look_at(client, expected, true).await
+}
+
+/// Like [`look`], but the verdict has no warnings. They need the cluster's settings, and a user
+/// without DescribeConfigs would leave a denial in the audit log.
+pub async fn look_without_warnings(client: &Client) -> Result<Look, ClientError> {
+    let mut look = look_at(client, Expected::default(), false).await?;
+    look.verdict.warnings.clear();
+    Ok(look)
+}
+
+async fn look_at(
+    client: &Client,
+    expected: Expected,
+    reads_config: bool,
+) -> Result<Look, ClientError> {
     let mut view = self::view(client).await?;
     let (brokers, quorum, config) = tokio::join!(
         brokers::ask(client, &view),
         ask_quorum(client),
-        cluster_config(client, &view)
+        cluster_config(client, &view, reads_config)
     );
     let quorum = quorum?;
     let is_confirmed = |view: &ClusterView| {
@@ -80,6 +96,10 @@ pub async fn look(client: &Client, expected: Expected) -> Result<Look, ClientErr
             .iter()
             .map(|(id, it)| (*id, it.tiered_storage_problems.clone()))
             .collect(),
+        certificates: (brokers.iter())
+            .map(|(id, it)| (*id, it.certificates.clone()))
+            .collect(),
+        now_ms: crate::clock::now_ms(),
         offline_log_dirs: brokers::with_offline_log_dirs(&brokers),
         answered_by_others: brokers::answered_by_others(&brokers),
         not_led_yet: not_led_yet.still(&view),
@@ -100,8 +120,14 @@ pub async fn look(client: &Client, expected: Expected) -> Result<Look, ClientErr
 }
 
 /// The settings of the cluster, if the verdict needs them and the user may read them.
-async fn cluster_config(client: &Client, view: &ClusterView) -> Option<ClusterConfig> {
-    view.topics.iter().find(|topic| topic.internal)?;
+async fn cluster_config(
+    client: &Client,
+    view: &ClusterView,
+    is_wanted: bool,
+) -> Option<ClusterConfig> {
+    view.topics
+        .iter()
+        .find(|topic| is_wanted && topic.internal)?;
     let configs = timeout(BROKER_PATIENCE, client.admin().cluster_configs()).await;
     let configs = configs.ok()?.ok()?;
     let pairs = configs.iter().map(|it| (&*it.name, &*it.value));

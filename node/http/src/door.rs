@@ -88,7 +88,7 @@ pub struct Site {
     pub(crate) node: Arc<dyn Node>,
     /// `None` on a port without the console.
     pub(crate) consoles: Option<Consoles>,
-    /// `None` on a cluster that does not allow drills.
+    /// `None` on a cluster whose console runs no drills.
     pub(crate) drills: Option<Arc<dyn Drills>>,
     pub(crate) hosts: Hosts,
     /// Whether requests may change something.

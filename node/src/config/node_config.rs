@@ -160,3 +160,26 @@ pub struct TraceSettings {
     pub tls: Option<Files>,
     pub headers: Vec<(AsciiMetadataKey, AsciiMetadataValue)>,
 }
+
+impl NodeConfig {
+    /// Names an entry of `[[controllers]]` that has a client port in place of an internal port.
+    /// Such a cluster never forms.
+    pub fn client_port_warning(&self) -> Option<String> {
+        let internal = [self.listen.internal.port(), self.advertise.internal.port()];
+        let is_client_port = |voter: &&Voter| {
+            let port = voter.address.port();
+            self.listeners.iter().any(|it| {
+                let ports = [it.listen.port(), it.advertise.port()];
+                let is_own = voter.id == self.id && ports.contains(&port);
+                (is_own || voter.address == it.advertise) && !internal.contains(&port)
+            })
+        };
+        let voter = self.controllers.iter().find(is_client_port);
+        let Voter { id, address } = voter.filter(|_| self.roles.broker)?;
+        Some(format!(
+            "[[controllers]] names controller {id} at {address}, which is this node's client port; \
+             name the internal port of each controller (here {})",
+            self.advertise.internal
+        ))
+    }
+}

@@ -242,3 +242,24 @@ fn listeners_and_settings_of_the_cluster_are_checked() {
         assert!(refused.contains(hint), "{refused}");
     }
 }
+
+#[test]
+fn a_controller_at_the_client_port_is_named() {
+    let warning = |port: u16| {
+        let text = format!(
+            "node = {{ id = 1, data_dir = \"data\" }}\n\
+             listen = {{ client = \"127.0.0.1:9092\", internal = \"127.0.0.1:9093\" }}\n\
+             controllers = [{{ id = 1, address = \"node-1:{port}\" }}]\n"
+        );
+        let config = NodeConfig::parse("ottla.toml".as_ref(), &text, Overrides::default());
+        config.unwrap().client_port_warning()
+    };
+    assert!(
+        warning(9092)
+            .unwrap()
+            .contains("controller 1 at node-1:9092")
+    );
+    assert_eq!(warning(9093), None);
+    // A port that is forwarded to the internal one.
+    assert_eq!(warning(19093), None);
+}

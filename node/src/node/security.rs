@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use ottla_access::Policy;
 use ottla_auth::TokenRules;
-use ottla_broker::LoginPolicy;
+use ottla_broker::{CertificateExpiries, LoginPolicy};
 use ottla_model::NodeId;
 use ottla_shell::Dialer;
 use ottla_shell::env::spawn_blocking;
@@ -16,13 +16,11 @@ use ottla_tls::{ClientCertificates, Files, NodeRef, NodeTls, ServerOptions, Serv
 use tokio::time::sleep;
 
 use super::listeners::Protection;
-use super::{Port, tokens};
+use super::{Port, certificates, tokens};
 use crate::config::{ClientTlsMode, NodeConfig, SecurityMode, SecuritySettings, TokensSection};
 
 /// How often the files are compared with those in use.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
-/// How long before its certificate expires a node begins to warn.
-const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 86_400);
 /// The warnings come in each so many of these rounds.
 const EXPIRY_ROUNDS: u64 = 3_600 / 5;
 
@@ -36,6 +34,7 @@ pub struct Security {
     pub login: LoginPolicy,
     /// In the order of the configuration's listeners.
     pub listeners: Vec<Protection>,
+    pub expiries: CertificateExpiries,
 }
 
 struct Closed {
@@ -78,6 +77,7 @@ impl Security {
             .iter()
             .map(|it| Protection::of(config, it, &usual));
         security.listeners = listeners.collect::<Result<_, _>>()?;
+        security.note_expiries();
         Ok(security)
     }
 
@@ -116,6 +116,7 @@ impl Security {
                 ..LoginPolicy::default()
             },
             listeners: Vec::new(),
+            expiries: CertificateExpiries::default(),
             closed: Some(Closed {
                 clients: Arc::new(clients),
                 nodes: Arc::new(nodes),
@@ -192,10 +193,18 @@ impl Security {
         let mut last = String::new();
         for round in 0_u64.. {
             if round.is_multiple_of(EXPIRY_ROUNDS) {
-                self.warn_of_expiry();
+                for warning in certificates::warnings(&self.expiries) {
+                    tracing::warn!("{warning}");
+                }
             }
             let here = Arc::clone(&self);
-            let reloading = spawn_blocking(move || here.reload());
+            let reloading = spawn_blocking(move || {
+                let reloaded = here.reload();
+                if reloaded != Ok(false) {
+                    here.note_expiries();
+                }
+                reloaded
+            });
             match reloading
                 .await
                 .unwrap_or_else(|error| Err(error.to_string()))
@@ -231,20 +240,15 @@ impl Security {
         }
     }
 
-    /// Warns of certificates that clients and other nodes will soon refuse.
-    fn warn_of_expiry(&self) {
-        let settings = self.closed.as_ref().map(|closed| &closed.settings);
-        let files = settings.map(|it| [&it.nodes.certificate, &it.clients.certificate]);
-        let mut files: Vec<_> = files.into_iter().flatten().flatten().collect();
-        files.dedup();
-        let now = ottla_shell::env::since_epoch().as_secs().cast_signed();
-        for file in files {
-            let left = ottla_tls::expires_at(file).map(|at| at - now);
-            if let Some(left) = left.filter(|left| *left < EXPIRY_NOTICE.as_secs().cast_signed()) {
-                let days = left.div_euclid(86_400);
-                tracing::warn!(file = %file.display(), days, "the certificate expires soon, or has expired; replace it");
-            }
-        }
+    fn note_expiries(&self) {
+        let of_listeners = self.listeners.iter().filter_map(|it| it.tls.as_ref());
+        let of_nodes = self.closed.iter().map(|it| &it.nodes);
+        let mut all: Vec<_> = (of_listeners.chain(of_nodes).flat_map(|it| it.expiries())).collect();
+        // Of several CAs in one file, the first that expires stays in the map.
+        all.sort_by_key(|(_, at)| std::cmp::Reverse(*at));
+        let mut by_file = std::collections::BTreeMap::new();
+        by_file.extend(all);
+        self.expiries.send_replace(by_file);
     }
 
     /// Compares all files with what is in use.

@@ -183,6 +183,8 @@ async fn the_page_of_metrics_names_what_a_node_exports() {
     let page = std::fs::read_to_string(path).unwrap();
     let on_page = page.lines().filter(|line| line.starts_with("| `ottla_"));
     let on_page: BTreeSet<&str> = on_page.collect();
+    let expiries = ottla_broker::CertificateExpiries::new([("node.crt".into(), 1)].into());
+    super::certificates::export(&node.metrics, expiries);
     let text = node.metrics.text();
     let mut rows = BTreeSet::new();
     for (name, (kind, labels, help)) in exported(&text) {

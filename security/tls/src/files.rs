@@ -144,6 +144,15 @@ impl Files {
         })
     }
 
+    /// The certificates of the trusted CAs, as far as they can be read.
+    pub(crate) fn authority_certificates(
+        &self,
+        contents: &Contents,
+    ) -> Vec<CertificateDer<'static>> {
+        let pem = contents.authorities.as_deref().unwrap_or_default();
+        CertificateDer::pem_slice_iter(pem).flatten().collect()
+    }
+
     /// The process's own certificate, if it has one.
     pub(crate) fn own(&self, contents: &Contents) -> Result<Option<Own>, TlsError> {
         let files = (self.certificate.as_ref(), self.key.as_ref());

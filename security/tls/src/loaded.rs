@@ -48,6 +48,10 @@ impl<T> Loaded<T> {
         self.made.load_full()
     }
 
+    pub(crate) fn expiries(&self) -> Vec<(PathBuf, i64)> {
+        crate::validity::expiries(&self.files, &self.contents.lock())
+    }
+
     /// Uses the files as they are now. Returns whether they changed. On an error, the certificates
     /// before stay in use.
     pub(crate) fn reload(&self) -> Result<bool, TlsError> {

@@ -1,5 +1,6 @@
 //! The server's side: its certificate, and which clients must have one.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::ServerConfig;
@@ -77,6 +78,11 @@ impl ServerTls {
     /// The settings for a new connection.
     pub fn config(&self) -> Arc<ServerConfig> {
         self.config.latest()
+    }
+
+    /// When the certificate in use and its CA expire, in seconds since 1970, by their files.
+    pub fn expiries(&self) -> Vec<(PathBuf, i64)> {
+        self.config.expiries()
     }
 
     /// Uses the files as they are now. Returns whether they changed. On an error, the certificates

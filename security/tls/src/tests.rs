@@ -213,3 +213,18 @@ fn what_is_wrong_with_a_certificate_is_named() {
     let encrypted = key.serialize_pem().replace("PRIVATE", "ENCRYPTED PRIVATE");
     refused(server.pem(), encrypted, "is encrypted");
 }
+
+#[test]
+fn of_several_cas_only_the_issuer_counts_for_the_expiry() {
+    let folder = tempfile::tempdir().unwrap();
+    let authority = authority();
+    let files = authority.issue(folder.path(), "x", None);
+    let mut expired = CertificateParams::default();
+    expired.not_after = rcgen::date_time_ymd(2001, 1, 1);
+    let expired = expired.self_signed(&KeyPair::generate().unwrap()).unwrap();
+    let (own, ca) = (folder.path().join("x.crt"), folder.path().join("ca.crt"));
+    std::fs::write(&ca, expired.pem() + &authority.pem).unwrap();
+    let server = ServerTls::load(files, ClientCertificates::Accepted).unwrap();
+    let usual = CertificateParams::default().not_after.unix_timestamp();
+    assert_eq!(server.expiries(), [(own, usual), (ca, usual)]);
+}

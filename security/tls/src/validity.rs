@@ -2,11 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, Error, KeyUsage};
+use x509_parser::certificate::X509Certificate;
 use x509_parser::parse_x509_certificate;
 
-use crate::files::{Files, TlsError, certificates_in, provider};
+use crate::files::{Contents, Files, TlsError, certificates_in, provider};
 
 /// When the first certificate in a file expires, in seconds since 1970. `None` if that cannot be
 /// read.
@@ -14,6 +15,28 @@ pub fn expires_at(file: &Path) -> Option<i64> {
     let certificate = certificates_in(file).ok()?.into_iter().next()?;
     let (_, certificate) = parse_x509_certificate(&certificate).ok()?;
     Some(certificate.validity().not_after.timestamp())
+}
+
+/// When the own certificate and its CA expire, in seconds since 1970, by their files. A chain
+/// expires with its first certificate that does. Other CAs in the file do not count, and neither
+/// does an old copy of a CA that was renewed.
+pub(crate) fn expiries(files: &Files, contents: &Contents) -> Vec<(PathBuf, i64)> {
+    let Ok(Some((chain, _))) = files.own(contents) else {
+        return Vec::new();
+    };
+    let authorities = files.authority_certificates(contents);
+    let (chain, authorities) = (parsed(&chain), parsed(&authorities));
+    let end = |it: &X509Certificate<'_>| it.validity().not_after.timestamp();
+    let issuer = chain.last().map(|it| it.issuer());
+    let issuers = authorities.iter().filter(|it| Some(it.subject()) == issuer);
+    let own = files.certificate.clone().zip(chain.iter().map(end).min());
+    let ca = files.authorities.clone().zip(issuers.map(end).max());
+    own.into_iter().chain(ca).collect()
+}
+
+fn parsed<'a>(all: &'a [CertificateDer<'static>]) -> Vec<X509Certificate<'a>> {
+    let all = all.iter().filter_map(|it| parse_x509_certificate(it).ok());
+    all.map(|(_, certificate)| certificate).collect()
 }
 
 /// Verifies a node's certificate as other nodes will: as a server's and as a client's.

@@ -77,6 +77,9 @@ def check_drill(cluster, drill, times, *options):
     [shop] = [it for it in report["clients"] if it["client_id"] == "shop"]
     assert shop["disconnects"] > 0 or drill not in ("broker", "rack")
     assert [it["group"] for it in report["groups"] if it["lag_peak"] is not None] == ["billing"]
+    assert 0 < report["achieved_rate"] <= 660
+    logs = [line for node in cluster.nodes for line in cluster.log(node).read_text().splitlines()]
+    assert not [line for line in logs if "denied" in line and "User:ops" in line and "describe-configs" in line]
     assert "Passed." in html.read_text() and not drill_topics(cluster)
     name = report["drill_id"]
     assert name in cluster.log(victims[0]).read_text(), "the victim's audit log names the drill"

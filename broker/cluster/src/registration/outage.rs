@@ -59,6 +59,9 @@ impl Outage {
 
 /// The innermost cause of a failed call.
 pub fn cause_of(status: &Status) -> String {
+    if status.code() == tonic::Code::Unimplemented {
+        return "it is no controller's internal port; is it a client port?".to_owned();
+    }
     let mut cause: Option<String> = None;
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
@@ -71,6 +74,11 @@ pub fn cause_of(status: &Status) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_port_without_the_controllers_service_is_named_as_such() {
+        assert!(cause_of(&Status::unimplemented("")).contains("client port"));
+    }
 
     #[tokio::test]
     async fn an_outage_is_told_after_a_few_seconds_and_then_less_and_less_often() {

@@ -23,8 +23,10 @@ pub struct Report {
     /// Records that the producer gave up; they were never acknowledged.
     pub given_up: u64,
     pub slo_ms: Option<u64>,
-    /// Whether the objective was met in every round; absent without one.
+    /// Whether the objective was met in every round; absent without an objective or a round.
     pub slo_met: Option<bool>,
+    /// The records per second that were acknowledged, on average.
+    pub achieved_rate: u64,
     pub latency: Option<Latency>,
     #[serde(flatten)]
     pub deployment: Option<Deployment>,
@@ -125,7 +127,8 @@ impl Report {
             target,
             summary: Summary::of(&rounds),
             slo_ms: slo.map(|slo| u64::try_from(slo.as_millis()).unwrap_or(u64::MAX)),
-            slo_met: slo.map(within),
+            slo_met: slo.filter(|_| !rounds.is_empty()).map(within),
+            achieved_rate: 0,
             rounds,
             audit,
             given_up,
@@ -139,7 +142,7 @@ impl Report {
     pub fn passed(&self) -> bool {
         // Nothing fails while nodes are restarted in order.
         let may_fail = self.target != Target::Rolling || self.errors() == 0;
-        let is_met = self.slo_met.unwrap_or(true);
+        let is_met = self.slo_ms.is_none() || self.slo_met == Some(true);
         self.audit.is_clean() && is_met && may_fail && self.stopped().is_none()
     }
 
@@ -232,8 +235,16 @@ impl Report {
         for example in &audit.examples {
             text.push_str(&format!("  {example}\n"));
         }
-        if let (Some(slo), Some(met)) = (self.slo_ms, self.slo_met) {
-            let verdict = if met { "met" } else { "EXCEEDED" };
+        text.push_str(&format!(
+            "load: {} records/s acknowledged\n",
+            self.achieved_rate
+        ));
+        if let Some(slo) = self.slo_ms {
+            let verdict = match self.slo_met {
+                Some(true) => "met",
+                Some(false) => "EXCEEDED",
+                None => "NOT MEASURED",
+            };
             text.push_str(&format!("objective: {slo} ms {verdict}\n"));
         }
         text.push_str(if self.passed() {
@@ -338,6 +349,24 @@ mod tests {
             ..AuditReport::default()
         };
         assert!(!report(vec![round(Some(1), 1)], lost, None).passed());
+    }
+
+    #[test]
+    fn no_objective_is_met_without_a_round() {
+        let report = report(Vec::new(), AuditReport::default(), Some(1_000));
+        assert_eq!((report.slo_met, report.passed()), (None, false));
+        assert!(report.text().contains("1000 ms NOT MEASURED"));
+        assert!(report.html().contains("1000 ms was not measured"));
+    }
+
+    #[test]
+    fn the_report_has_the_achieved_rate() {
+        let report = Report {
+            achieved_rate: 190,
+            ..report(vec![round(Some(250), 40)], AuditReport::default(), None)
+        };
+        assert!(report.text().contains("190 records/s acknowledged"));
+        assert!(report.html().contains("190 records/s acknowledged"));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! What runs beside the rounds of every drill: writers, readers and watchers of one topic. It ends
 //! with the audit.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use ottla_client::Client;
@@ -24,6 +24,7 @@ pub struct Workload {
     pub load: Load,
     pub scene: Scene,
     writers: Writers,
+    writing_since: Instant,
     readers: (Follower, Watchers, Option<Kafka>),
 }
 
@@ -44,6 +45,7 @@ impl Workload {
         let watchers = Watchers::start(brokers, client, &load.topic, &scene);
         let follower = Follower::start(client, kafka.as_ref(), &load, &scene).await?;
         let writers = Writers::start(client, kafka.as_ref(), &load, &scene);
+        let writing_since = Instant::now();
         let refusal = || scene.refusals().1;
         wait_until(HEALTHY_PATIENCE, || {
             scene.is_flowing() || refusal().is_some()
@@ -58,6 +60,7 @@ impl Workload {
             load,
             scene,
             writers,
+            writing_since,
             readers: (follower, watchers, kafka),
         })
     }
@@ -72,6 +75,7 @@ impl Workload {
     ) -> anyhow::Result<Report> {
         progress("reading all records back");
         self.writers.stop().await;
+        let writing_ms = u64::try_from(self.writing_since.elapsed().as_millis())?;
         let read = read_all(&self.client, &self.load).await;
         let (ledger, live) = self.scene.books();
         let (given_up, reason) = self.scene.refusals();
@@ -81,11 +85,13 @@ impl Workload {
         }
         let read = read?;
         let mut found = audit(&ledger, &read.load, &live);
+        let achieved_rate = found.acknowledged * 1_000 / writing_ms.max(1);
         let (ledger, live) = self.scene.direct_books();
         found.add(audit(&ledger, &read.direct, &live));
         drop(self.readers);
         clean_up(&self.client, &self.load.topic, &found, progress).await;
         Ok(Report {
+            achieved_rate,
             latency: Some(self.scene.latency()),
             ..Report::new(target, rounds, found, given_up, slo)
         })

@@ -32,6 +32,7 @@ pub struct Asked {
     throughput: Option<v1::Throughput>,
     has_offline_log_dir: bool,
     pub tiered_storage_problems: Vec<String>,
+    pub certificates: Vec<v1::CertificateView>,
 }
 
 /// What clients write to and read from all brokers, in a second.
@@ -106,6 +107,7 @@ impl Asked {
                 throughput: None,
                 has_offline_log_dir: false,
                 tiered_storage_problems: Vec::new(),
+                certificates: Vec::new(),
             };
         };
         let leads = answer.replicas.into_iter().filter(|replica| replica.leader);
@@ -126,6 +128,7 @@ impl Asked {
             leads: leads.collect(),
             throughput: answer.throughput,
             tiered_storage_problems: answer.tiered_storage_problems,
+            certificates: answer.certificates,
             has_offline_log_dir: answer.log_dirs.iter().any(|it| !it.error.is_empty()),
         }
     }

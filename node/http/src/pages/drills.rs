@@ -123,7 +123,9 @@ async fn start(drills: Option<&Arc<dyn Drills>>, form: &Fields) -> Result<u64, F
     let overview = load(drills).await?;
     let Some(drills) = drills.cloned().filter(|_| overview.allowed) else {
         return Err(Failure::conflict(
-            "this cluster does not allow drills; start one with: ottla dev --processes".to_owned(),
+            "the console runs drills only in clusters of `ottla dev`; drill this cluster with \
+             `ottla drill KIND --bootstrap HOST:PORT`"
+                .to_owned(),
         ));
     };
     if let Some(drill) = running(&overview.drills) {
@@ -178,8 +180,9 @@ impl Page for Overview {
             }
             @if !self.allowed {
                 p.verdict.info {
-                    "This cluster does not allow drills. Start a new one on your machine with "
-                    code { "ottla dev --processes" } ", and open its console."
+                    "The console runs drills only in a cluster of " code { "ottla dev --processes" }
+                    ". If the nodes of this cluster have " code { "drills.enabled" } ", run "
+                    code { "ottla drill controller --bootstrap HOST:PORT" } "."
                 }
             } @else {
                 div #order data-live { (self.form()) }

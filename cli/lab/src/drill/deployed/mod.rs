@@ -16,7 +16,7 @@ use ottla_proto::convert::endpoint_text;
 use ottla_proto::drill::millis;
 use ottla_views::clock::now_ms;
 use ottla_views::drills::Target;
-use ottla_views::observe::{self, Expected};
+use ottla_views::observe;
 use ottla_views::text::{counted, error_line};
 use serde::Serialize;
 
@@ -280,7 +280,7 @@ fn health_check() -> InjectFaultRequest {
 
 /// Adds what only clients can tell, such as an unreachable broker, to the controller's check.
 async fn healthy_view(client: &Client) -> anyhow::Result<ClusterView> {
-    let look = observe::look(client, Expected::default()).await?;
+    let look = observe::look_without_warnings(client).await?;
     let findings: Vec<&str> = look.verdict.findings.iter().map(|it| &*it.text).collect();
     ensure!(
         look.verdict.healthy,

@@ -68,8 +68,13 @@ fn verdict(report: &Report) -> Markup {
                 (counted(report.rounds.len(), "round")) "; "
                 (counted(report.audit.acknowledged, "acknowledged record")) ", "
                 (report.audit.lost) " lost."
-                @if let (Some(slo), Some(met)) = (report.slo_ms, report.slo_met) {
-                    " The objective of " (slo) " ms was " @if met { "met." } @else { "exceeded." }
+                @if let Some(slo) = report.slo_ms {
+                    " The objective of " (slo) " ms was "
+                    @match report.slo_met {
+                        Some(true) => "met.",
+                        Some(false) => "exceeded.",
+                        None => "not measured.",
+                    }
                 }
                 @if let Some(reason) = report.stopped() { " The drill was stopped in " (reason) "." }
             }
@@ -87,10 +92,15 @@ fn facts(report: &Report) -> Markup {
                 dt { "Time" }
                 dd { (timestamp::show(it.started_ms)) " to " (timestamp::show(it.ended_ms)) }
                 dt { "Fault" } dd { (it.plan.fault()) }
-                dt { "Load" }
-                dd { (it.plan.rate) " records/s in " (counted(it.plan.partitions, "partition")) }
             } @else {
                 dt { "Cluster" } dd { "a development cluster on one machine" }
+            }
+            dt { "Load" }
+            dd {
+                (report.achieved_rate) " records/s acknowledged"
+                @if let Some(it) = &report.deployment {
+                    ", of " (it.plan.rate) " planned, in " (counted(it.plan.partitions, "partition"))
+                }
             }
             dt { "Tool" } dd { "ottla " (env!("CARGO_PKG_VERSION")) }
         }
