@@ -1,5 +1,5 @@
-//! Runs the election timer: sends heartbeats, asks for pre-votes and starts elections. openraft's own
-//! timers are off, because their timeouts cannot change while it runs.
+//! Runs the election timer: sends heartbeats, asks for pre-votes and starts elections. openraft's
+//! own timers are off, because their timeouts cannot change while it runs.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -78,7 +78,7 @@ impl RaftHandler {
         if member.guard.is_barred() || status.is_leader || !same {
             return false;
         }
-        // Only the leader that this node follows is probed again, until its port opens.
+        // A node that follows no leader has no lease to give up.
         let is_dead = status.leader.is_none()
             || member.elections.is_known_dead(leader)
             || member.probe_leader(leader, status.term).await;

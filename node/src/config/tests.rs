@@ -263,3 +263,11 @@ fn a_controller_at_the_client_port_is_named() {
     // A port that is forwarded to the internal one.
     assert_eq!(warning(19093), None);
 }
+
+#[test]
+fn election_timeouts_adapt_unless_they_are_set() {
+    let adapts = |text: &str| parse(text).unwrap().controller.has_adaptive_timeouts;
+    assert!(adapts(MINIMAL));
+    let set = format!("{MINIMAL}[controller]\nelection_timeout_ms = [400, 600]\n");
+    assert!(!adapts(&set));
+}

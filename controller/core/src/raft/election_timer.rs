@@ -161,13 +161,7 @@ impl ElectionTimer {
         self.last_step = self.last_step.max(now);
         match input {
             Input::State(state) => self.on_state(now, state),
-            Input::LeaderHeard { leader, delays } => {
-                self.timeouts.on_leader_report(leader, delays);
-                // The response to a dead leader's last append may wait for a sync.
-                if self.dead_leader.is_none_or(|(dead, _)| dead != leader) {
-                    self.restart(now, LastEvent::Heartbeat);
-                }
-            }
+            Input::LeaderHeard { leader, delays } => self.on_leader_heard(now, leader, delays),
             Input::LeaderProbed {
                 leader,
                 term,
@@ -265,6 +259,18 @@ impl ElectionTimer {
         self.state = state;
         let followers = self.state.is_leader.then(|| self.other_voters());
         self.timeouts.set_followers(followers);
+    }
+
+    fn on_leader_heard(&mut self, now: Instant, leader: NodeId, delays: PeerDelays) {
+        self.timeouts.on_leader_report(leader, delays);
+        // The response to a dead leader's last append may wait for a sync. A later one shows that
+        // the leader runs, whatever its port did.
+        let lease = self.timeouts.lease(now);
+        let is_last_append = |(dead, since)| dead == leader && now < since + lease;
+        if !self.dead_leader.is_some_and(is_last_append) {
+            self.dead_leader = None;
+            self.restart(now, LastEvent::Heartbeat);
+        }
     }
 
     fn on_leader_probed(&mut self, now: Instant, leader: NodeId, term: u64, is_refused: bool) {

@@ -1,5 +1,5 @@
-//! When a controller sends heartbeats, starts an election, or grants a pre-vote. Raft itself decides
-//! who wins. No safety depends on these rules, because no read relies on a lease.
+//! When a controller sends heartbeats, starts an election, or grants a pre-vote. Raft decides who
+//! wins. No safety depends on these rules, because no read relies on a lease.
 
 mod election_timer;
 #[cfg(test)]

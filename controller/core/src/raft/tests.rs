@@ -155,6 +155,15 @@ fn a_leader_whose_port_opens_again_is_followed_again() {
 }
 
 #[test]
+fn a_leader_that_goes_on_sending_heartbeats_is_not_dead() {
+    let mut it = Controller::follower(1);
+    it.finds_port(true);
+    it.runs_for(600);
+    it.hears(PeerDelays::default());
+    assert!(!it.grants(2, Ordering::Equal));
+}
+
+#[test]
 fn no_second_election_begins_while_the_vote_is_synced() {
     let mut it = Controller::follower(1);
     it.finds_port(true);

@@ -62,6 +62,9 @@ fn defaults() -> BTreeMap<String, serde_json::Value> {
     file.traces.endpoint = Some("none".to_owned());
     file.limits.sasl_max_receive_bytes =
         Some(parse(MINIMAL).unwrap().limits.sasl_max_receive_bytes);
+    let election = parse(MINIMAL).unwrap().controller.election_timeout;
+    let bounds = [election.start(), election.end()];
+    file.controller.election_timeout_ms = Some(bounds.map(|it| it.as_millis() as u64));
     file.traces.ca = Some("the system's CAs".into());
     file.traces.certificate = Some("none".into());
     file.traces.key = Some("none".into());
