@@ -479,6 +479,14 @@ async fn topics_that_cannot_be_are_refused_and_nothing_is_decided() {
     harness.assert_unharmed_since(before).await;
 }
 
+fn append_request(envelope: Option<v1::RaftEnvelope>, body: Bytes) -> v1::AppendRequest {
+    v1::AppendRequest {
+        envelope,
+        body,
+        ..Default::default()
+    }
+}
+
 #[tokio::test]
 async fn strangers_on_the_internal_port_are_refused() {
     let mut harness = Harness::start().await;
@@ -540,11 +548,7 @@ async fn strangers_on_the_internal_port_are_refused() {
         };
         let status = raft.vote(vote).await.expect_err("a refusal");
         assert_eq!(status.code(), Code::InvalidArgument, "{status:?}");
-        let append = v1::AppendRequest {
-            envelope,
-            body,
-            ..Default::default()
-        };
+        let append = append_request(envelope, body);
         let stream = raft.append(futures::stream::iter([append])).await;
         let status = stream.expect_err("a refusal");
         assert_eq!(status.code(), Code::InvalidArgument, "{status:?}");
