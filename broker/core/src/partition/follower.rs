@@ -196,6 +196,10 @@ impl Partition {
                 return;
             }
             Fit::Nothing if data.from == self.log.end() => self.fits(),
+            // No sync follows, and a leader sends no more of a refill until it is acknowledged.
+            Fit::Nothing if !data.headers.is_empty() && data.to <= self.log.durable_end() => {
+                self.acknowledge(effects);
+            }
             Fit::Nothing => {}
             Fit::Skips => {
                 self.log.skip_to(data.to, effects);

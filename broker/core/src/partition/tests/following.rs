@@ -105,6 +105,18 @@ fn batches_that_are_in_the_log_already_are_passed_over() {
 }
 
 #[test]
+fn batches_that_the_leader_sends_again_are_acknowledged_again() {
+    let mut follower = Replica::follower(&[(1, 0)], 10);
+    let data = push(5, &[(10, 5, 3)], 0);
+    // The position crosses the push, so the leader starts again at offset 10.
+    follower.step(Input::LeaderConnected { leader: NodeId(2) });
+    follower.data(data.clone());
+    let acknowledgement = follower.flush(1);
+    assert!(matches!(acknowledgement[..], [Effect::SendAck { .. }]));
+    assert_eq!(follower.data(data), acknowledgement);
+}
+
+#[test]
 fn a_gap_makes_a_follower_state_itself_once() {
     let mut follower = Replica::follower(&[(1, 0)], 10);
     assert_eq!(
