@@ -4,6 +4,7 @@
 import argparse
 import os
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -22,6 +23,8 @@ Faults = dict[str, list[dict[str, str]]]
 
 def build(faults: Faults) -> None:
     """Builds one program with all faults. The environment chooses among them."""
+    if not COPY.exists() and (ROOT / "target/ci").exists():
+        shutil.copytree(ROOT / "target/ci", SIMULATION.parent)
     listed = subprocess.check_output(["git", "ls-files", "-z"], cwd=ROOT, text=True).split("\0")
     files = {name: (ROOT / name).read_bytes() for name in listed if (ROOT / name).is_file()}
     for fault, edits in faults.items():
@@ -38,7 +41,8 @@ def build(faults: Faults) -> None:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(content)
     cargo = ["cargo", "build", "--profile", "ci", "--locked", "--target-dir", "target", "--bin", "ottla-sim"]
-    subprocess.run([*cargo, "-p", "ottla-sim"], cwd=COPY, check=True)
+    # With the features of .ci/run, so that its libraries are not compiled again.
+    subprocess.run([*cargo, "--workspace", "--test", "seeds"], cwd=COPY, check=True)
 
 
 def simulate(fault: str, *arguments: str) -> str:
