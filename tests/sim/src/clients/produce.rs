@@ -104,12 +104,12 @@ impl Session {
             if batches.is_empty() {
                 return Ok(());
             }
+            client.doubt_leader(partition);
             let is_live = client.run.topics.borrow().is_live(partition)
                 || client.run.copies.borrow().contains_key(&partition);
             if os::now() > deadline || !is_live {
                 return Err(Failure::NoResponse);
             }
-            client.doubt_leader(partition);
             back_off().await;
         }
     }
