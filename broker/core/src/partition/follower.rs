@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_model::Backoff;
 use ottla_model::batch::BatchHeader;
-use ottla_model::{ErrorCode, Instant, LeaderEpoch, NodeId, Offset};
+use ottla_model::{Instant, LeaderEpoch, NodeId, Offset};
 
 use super::effect::{Effect, FollowerPosition};
 use super::input::LeaderData;
@@ -330,13 +330,9 @@ impl Partition {
         self.state_position(Phase::Stated, effects);
     }
 
-    pub(super) fn on_leader_refused(
-        &mut self,
-        now: Instant,
-        leader_epoch: LeaderEpoch,
-        error: ErrorCode,
-    ) {
-        let is_behind = leader_epoch > self.leader_epoch() || error == ErrorCode::FencedLeaderEpoch;
+    /// Only the epoch shows who is behind: the error may answer a position of an earlier epoch.
+    pub(super) fn on_leader_refused(&mut self, now: Instant, leader_epoch: LeaderEpoch) {
+        let is_behind = leader_epoch > self.leader_epoch();
         if let State::Following(following) = &mut self.state
             && following.is_listening()
         {

@@ -73,8 +73,13 @@ impl Partition {
             .into_iter()
             .map(|node| {
                 let mut progress = known.remove(&node).unwrap_or_default();
-                if assignment.isr.contains(&node) && !leading.isr.is_committed(node) {
-                    progress.joined(now);
+                match (
+                    leading.isr.is_committed(node),
+                    assignment.isr.contains(&node),
+                ) {
+                    (false, true) => progress.joined(now),
+                    (true, false) => progress.left(now),
+                    _ => {}
                 }
                 (node, progress)
             })

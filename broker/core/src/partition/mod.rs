@@ -148,10 +148,7 @@ impl Partition {
                 epoch,
                 end_offset,
             } => self.on_leader_diverged(now, leader_epoch, epoch, end_offset, effects),
-            Input::LeaderRefused {
-                leader_epoch,
-                error,
-            } => self.on_leader_refused(now, leader_epoch, error),
+            Input::LeaderRefused { leader_epoch, .. } => self.on_leader_refused(now, leader_epoch),
             Input::AlterPartitionResult {
                 partition_epoch,
                 result,

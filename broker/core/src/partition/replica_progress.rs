@@ -54,6 +54,13 @@ impl ReplicaProgress {
         self.last_caught_up = Some(now);
     }
 
+    /// The follower left the ISR, and catches up from now on. Its time in the ISR must not make
+    /// the high watermark wait longer for it.
+    pub(super) fn left(&mut self, now: Instant) {
+        self.matched_at = self.matched_at.map(|_| now);
+        self.joins_until = None;
+    }
+
     pub(super) fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.broker_epoch
     }

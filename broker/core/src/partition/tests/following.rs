@@ -309,6 +309,20 @@ fn a_refused_follower_states_itself_again_after_a_growing_pause() {
 }
 
 #[test]
+fn a_refusal_of_an_earlier_leader_epoch_does_not_stall_a_follower_that_has_the_current_one() {
+    let pause_after_refusal_in = |leader_epoch| {
+        let mut follower = Replica::follower(&[(1, 0)], 10);
+        follower.step(Input::LeaderRefused {
+            leader_epoch: LeaderEpoch(leader_epoch),
+            error: ErrorCode::FencedLeaderEpoch,
+        });
+        follower.core.next_deadline().unwrap().since(follower.now)
+    };
+    assert_eq!(pause_after_refusal_in(5), Duration::from_millis(10));
+    assert_eq!(pause_after_refusal_in(6), Duration::from_secs(1));
+}
+
+#[test]
 fn a_follower_without_stream_neither_takes_nor_acknowledges() {
     let mut follower = Replica::follower(&[(1, 0)], 10);
     follower.data(push(5, &[(10, 5, 1)], 0));

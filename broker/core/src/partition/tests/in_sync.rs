@@ -187,3 +187,21 @@ fn a_follower_that_joins_at_the_high_watermark_has_the_lag_time_to_reach_the_end
     assert_eq!(leader.step(joined), vec![]);
     assert_eq!(leader.tick_after(LAG_MAX), vec![alter(1, 2, &[1])]);
 }
+
+#[test]
+fn a_follower_that_left_the_isr_holds_no_write_back_however_long_it_had_followed() {
+    let mut leader = Replica::leader_with_followers();
+    leader.tick_after(Duration::from_secs(3_600));
+    leader.produce(Acks::All, 1);
+    leader.flush(1);
+    leader.ack(2, 1);
+    leader.tick_after(Duration::from_secs(10));
+    let (epoch, version) = (leader.core.leader_epoch(), leader.core.partition_epoch());
+    leader.step(Input::Assignment(assignment(
+        1,
+        epoch.0,
+        version.0 + 1,
+        &[1, 2],
+    )));
+    assert_eq!(leader.core.high_watermark(), Offset(1));
+}
