@@ -126,7 +126,7 @@ mod tests {
     fn the_version_of_a_new_directory_is_not_registered_for_the_lost_one() {
         let response = GreetResponse {
             directory_id: vec![2; 16].into(),
-            version: "0.3.0".to_owned(),
+            version: "0.4.0".to_owned(),
             ..GreetResponse::default()
         };
         let of = |byte| {
@@ -135,6 +135,6 @@ mod tests {
                 response.clone(),
             )
         };
-        assert_eq!((of(1), of(2)), (None, Some("0.3.0".to_owned())));
+        assert_eq!((of(1), of(2)), (None, Some("0.4.0".to_owned())));
     }
 }

@@ -16,8 +16,8 @@ pub use batch::MetadataBatch;
 pub use delta::{MetadataDelta, ReplayError};
 pub use image::{
     Activation, Activations, BrokerRegistration, ControllerRegistration, LEVEL_0_2, LEVEL_0_3,
-    LEVEL_FEATURE, LEVEL_NEWEST, LEVELS, Level, MetadataImage, MirrorImage, PartitionImage,
-    TopicImage, Topics, overrides, release,
+    LEVEL_0_4, LEVEL_FEATURE, LEVEL_NEWEST, LEVELS, Level, MetadataImage, MirrorImage,
+    PartitionImage, TopicImage, Topics, overrides, release,
 };
 pub use record::{
     AccessChanged, BackupChanged, BrokerChanged, BrokerRegistered, BrokerUnregistered, Cause,

@@ -32,6 +32,7 @@ pub struct IsrChange {
     /// The partition epoch that the change is based on.
     pub partition_epoch: PartitionEpoch,
     pub isr: Vec<(NodeId, BrokerEpoch)>,
+    pub completes_handover: bool,
 }
 
 /// The changes that wait to be sent. Bounded by the number of partitions.
@@ -146,6 +147,7 @@ async fn send(
             partition: id.partition.0,
             leader_epoch: change.leader_epoch.0,
             partition_epoch: change.partition_epoch.0,
+            completes_handover: change.completes_handover,
             isr: change
                 .isr
                 .iter()

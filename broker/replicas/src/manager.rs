@@ -463,6 +463,7 @@ fn assignment(
         partition_epoch: partition.partition_epoch,
         replicas: partition.replicas.clone(),
         isr: partition.isr.clone(),
+        is_handing_over: partition.handover.is_some(),
         min_insync_replicas: image.min_insync_replicas(topic, partition),
         eligible: image.eligible_replicas(partition),
         // Coordinators bound their records themselves: a refused one would stop all their groups.

@@ -10,6 +10,7 @@ use ottla_model::{BrokerEpoch, ErrorCode, NodeId};
 use crate::broker::current_registration;
 use crate::draft::Draft;
 use crate::election::decide_partition;
+use crate::handover;
 use crate::partition_change::Wish;
 use crate::reassignment::complete;
 use crate::request::{AlterPartition, AlterPartitions, Reply};
@@ -53,6 +54,9 @@ fn alter(
     };
     if let Some(record) = decide_partition(draft.image(), gone, change.id, &wish, cause) {
         draft.push(record)?;
+    }
+    if change.completes_handover {
+        handover::complete(draft, gone, change.id)?;
     }
     complete(draft, gone, change.id)?;
     let leader = draft.image().partition(change.id).and_then(|p| p.leader);

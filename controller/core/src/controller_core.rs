@@ -16,7 +16,7 @@ use crate::contacts::Contact;
 use crate::damage::report_damage;
 use crate::draft::Draft;
 use crate::election::{elect_leaderless, elect_preferred};
-use crate::request::{RegisterBroker, Reply, Request};
+use crate::request::{AlterPartitions, RegisterBroker, Reply, Request};
 use crate::session::{GiveWay, Sessions, cut_off_after};
 use crate::{access, admin, drill, fencing, producer_ids, quorum, registration};
 
@@ -383,7 +383,7 @@ impl Active {
                 access::note_author(draft, principal)?;
                 Ok(answer)
             }
-            Request::AlterPartitions(request) => plain(alter_partitions(draft, gone, &request)),
+            Request::AlterPartitions(request) => self.alter_partitions(gone, &request, draft),
             Request::ReportDamage(request) => plain(report_damage(draft, gone, &request)),
             Request::ChangeQuorum(change) => plain(quorum::change(draft, change)),
             Request::AllocateProducerIds {
@@ -391,6 +391,22 @@ impl Active {
                 broker_epoch,
             } => producer_ids::allocate(draft, broker, broker_epoch).map(Answer::from),
         }
+    }
+
+    fn alter_partitions(
+        &self,
+        gone: &BTreeSet<NodeId>,
+        request: &AlterPartitions,
+        draft: &mut Draft,
+    ) -> Result<Answer, ApiError> {
+        let reply = alter_partitions(draft, gone, request)?;
+        // A broker may stop only when the others know the leaders that its handovers elected.
+        let broker = self.scratch.broker(request.broker);
+        let note = match broker.is_some_and(|it| it.in_controlled_shutdown) {
+            true => Note::ShuttingDown(request.broker),
+            false => Note::Nothing,
+        };
+        Ok(Answer { reply, note })
     }
 
     fn register(

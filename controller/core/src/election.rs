@@ -9,6 +9,7 @@ use ottla_model::limits::METADATA_RECORDS_PER_REQUEST_MAX;
 use ottla_model::{ErrorCode, NodeId, TopicIdPartition};
 
 use crate::draft::Draft;
+use crate::handover::push_planned;
 use crate::partition_change::{Surroundings, Wish, decide};
 
 /// The record that makes a requested change to a partition. `gone` are brokers that are about to be
@@ -75,22 +76,34 @@ pub(crate) fn elect_preferred(
     count: usize,
     cause: Cause,
 ) -> Result<usize, ApiError> {
-    let wish = Wish {
-        preferred: true,
-        ..Wish::default()
-    };
     let mut moved = 0;
     for id in candidates {
         if moved == count {
             break;
         }
-        let change = decide_partition(draft.image(), gone, *id, &wish, cause);
-        if let Some(change) = change.filter(|change| change.leader.is_some()) {
-            draft.push(change)?;
+        let partition = draft.image().partition(*id);
+        if partition.is_some_and(|it| it.handover.is_none())
+            && let Some(change) = preferred_change(draft.image(), gone, *id, cause)
+        {
+            push_planned(draft, change)?;
             moved += 1;
         }
     }
     Ok(moved)
+}
+
+/// The record that elects the preferred replica, if it can lead and does not yet.
+pub(crate) fn preferred_change(
+    image: &MetadataImage,
+    gone: &BTreeSet<NodeId>,
+    id: TopicIdPartition,
+    cause: Cause,
+) -> Option<PartitionChanged> {
+    let wish = Wish {
+        preferred: true,
+        ..Wish::default()
+    };
+    decide_partition(image, gone, id, &wish, cause).filter(|change| change.leader.is_some())
 }
 
 /// Answers `AdminRequest::ElectLeaders`.
@@ -169,7 +182,7 @@ fn elect_one(
     let change = decide_partition(draft.image(), gone, id, &wish, Cause::Requested);
     let elects = |change: &PartitionChanged| change.leader.is_some_and(|it| it.leader().is_some());
     match change.filter(elects) {
-        Some(change) => draft.push(change).map(Ok),
+        Some(change) => push_planned(draft, change).map(Ok),
         None if unclean => refuse(
             ErrorCode::EligibleLeadersNotAvailable,
             "no broker with a replica is up",

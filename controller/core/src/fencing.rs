@@ -5,13 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::{BrokerChanged, Cause, MetadataImage};
+use ottla_metadata::{BrokerChanged, Cause, MetadataImage, PartitionChanged};
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, NodeId, TopicIdPartition};
 
 use crate::broker::current_registration;
 use crate::draft::Draft;
 use crate::election::{decide_partition, elect_leaderless};
+use crate::handover::push_planned;
 use crate::partition_change::Wish;
 
 /// Fences a broker: removes it from every ISR that has another member, and from all leaderships.
@@ -98,17 +99,26 @@ pub(crate) fn begin_controlled_shutdown(
             cause,
         })?;
     }
-    let wish = leaving(broker);
     let partitions: Vec<_> = draft.image().partitions_in_isr_of(broker).collect();
     for id in partitions {
-        if !can_leave(draft.image(), gone, broker, id) {
-            continue;
-        }
-        if let Some(change) = decide_partition(draft.image(), gone, id, &wish, cause) {
-            draft.push(change)?;
+        if let Some(change) = shutdown_change(draft.image(), gone, broker, id) {
+            push_planned(draft, change)?;
         }
     }
     Ok(())
+}
+
+/// The record that takes a broker out of a partition, if it shuts down and can be replaced.
+pub(crate) fn shutdown_change(
+    image: &MetadataImage,
+    gone: &BTreeSet<NodeId>,
+    broker: NodeId,
+    id: TopicIdPartition,
+) -> Option<PartitionChanged> {
+    if !image.broker(broker)?.in_controlled_shutdown || !can_leave(image, gone, broker, id) {
+        return None;
+    }
+    decide_partition(image, gone, id, &leaving(broker), Cause::ControlledShutdown)
 }
 
 /// Whether this broker leads a partition that another replica could take over.

@@ -195,6 +195,25 @@ impl Fixture {
                 .iter()
                 .map(|id| (NodeId(*id), self.epoch(*id)))
                 .collect(),
+            completes_handover: false,
+        }
+    }
+
+    /// Each leader with a handover reports that its in-sync replicas have caught up.
+    pub fn complete_handovers(&mut self) {
+        let image = self.image().clone();
+        let partitions = image.topics.iter().flat_map(|topic| topic.iter());
+        for (id, partition) in partitions.filter(|(_, it)| it.handover.is_some()) {
+            let isr = partition.isr.iter();
+            let change = AlterPartition {
+                id,
+                leader_epoch: partition.leader_epoch,
+                partition_epoch: partition.partition_epoch,
+                isr: isr.map(|node| (*node, self.epoch(node.0))).collect(),
+                completes_handover: true,
+            };
+            let result = self.propose(partition.leader.unwrap().0, change);
+            assert!(matches!(result, Ok(()) | Err(ErrorCode::NewLeaderElected)));
         }
     }
 
@@ -234,7 +253,7 @@ pub(crate) fn registration(broker: i32, incarnation: u8) -> RegisterBroker {
         static_configs: Default::default(),
         internal_endpoint: Endpoint::new(format!("broker{broker}"), 9093),
         rack: None,
-        version: "0.3.0".to_owned(),
+        version: "0.4.0".to_owned(),
         previous_broker_epoch: None,
         last_broker_epoch: None,
     }

@@ -22,6 +22,7 @@ pub mod drill;
 mod election;
 mod fencing;
 mod group_config;
+pub mod handover;
 mod internal_topic;
 mod mirror;
 mod partition_change;

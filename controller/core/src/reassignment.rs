@@ -16,6 +16,7 @@ use ottla_model::{ErrorCode, NodeId, TopicIdPartition};
 
 use crate::draft::Draft;
 use crate::election::decide_state;
+use crate::handover::push_planned;
 use crate::partition_change::Wish;
 use crate::release::check_level;
 use crate::topic::assignment_fault;
@@ -98,8 +99,18 @@ fn cancel(
         return Err(ApiError::new(ErrorCode::NoReassignmentInProgress, message));
     }
     let had = without(&partition.replicas, &partition.adding);
-    if settle(draft, gone, id, had)? {
-        return Ok(());
+    let is_led_by_new = partition.leader.is_some_and(|it| !had.contains(&it));
+    if is_led_by_new && had.iter().all(|node| partition.isr.contains(node)) {
+        // As a reassignment back to the former replicas, the leader move gets its handover.
+        draft.push(PartitionChanged {
+            adding: Some(Vec::new()),
+            removing: Some(partition.adding.clone()),
+            ..PartitionChanged::new(id, Cause::Reassignment)
+        })?;
+        return complete(draft, gone, id);
+    }
+    if let Some(change) = settle(draft.image(), gone, id, had) {
+        return draft.push(change);
     }
     let message = "none of the replicas that the partition had before can lead it";
     Err(ApiError::new(
@@ -114,24 +125,32 @@ pub(crate) fn complete(
     gone: &BTreeSet<NodeId>,
     id: TopicIdPartition,
 ) -> Result<(), ApiError> {
-    let partition = partition_of(draft.image(), id)?;
-    let wanted = without(&partition.replicas, &partition.removing);
-    let is_whole = wanted.iter().all(|node| partition.isr.contains(node));
-    if partition.is_reassigning() && is_whole {
-        settle(draft, gone, id, wanted)?;
+    match completion(draft.image(), gone, id) {
+        Some(change) => push_planned(draft, change),
+        None => Ok(()),
     }
-    Ok(())
 }
 
-/// Leaves a partition with these of its replicas. Returns false, and changes nothing, if none of
-/// them can lead.
+/// The record that ends a reassignment, if all wanted replicas are in sync.
+pub(crate) fn completion(
+    image: &MetadataImage,
+    gone: &BTreeSet<NodeId>,
+    id: TopicIdPartition,
+) -> Option<PartitionChanged> {
+    let partition = image.partition(id).filter(|it| it.is_reassigning())?;
+    let wanted = without(&partition.replicas, &partition.removing);
+    let is_whole = wanted.iter().all(|node| partition.isr.contains(node));
+    is_whole.then(|| settle(image, gone, id, wanted))?
+}
+
+/// The record that leaves a partition with these of its replicas; `None` if none of them can lead.
 fn settle(
-    draft: &mut Draft,
+    image: &MetadataImage,
     gone: &BTreeSet<NodeId>,
     id: TopicIdPartition,
     replicas: Vec<NodeId>,
-) -> Result<bool, ApiError> {
-    let partition = partition_of(draft.image(), id)?;
+) -> Option<PartitionChanged> {
+    let partition = image.partition(id)?;
     let within = |nodes: &[NodeId]| -> Vec<NodeId> {
         let nodes = nodes.iter().copied();
         nodes.filter(|node| replicas.contains(node)).collect()
@@ -146,7 +165,7 @@ fn settle(
         ..partition.clone()
     };
     let cause = Cause::Reassignment;
-    let decided = decide_state(draft.image(), gone, id, &left, &Wish::default(), cause);
+    let decided = decide_state(image, gone, id, &left, &Wish::default(), cause);
     let decided = decided.unwrap_or_else(|| PartitionChanged::new(id, cause));
     let leader = match decided.leader {
         Some(change) => change.leader(),
@@ -154,19 +173,15 @@ fn settle(
     };
     // A replica that is dropped must not be counted by the leader any more. A new leader epoch
     // makes the leader begin again with those that are left.
-    let Some(leader) = leader else {
-        return Ok(false);
-    };
-    draft.push(PartitionChanged {
+    Some(PartitionChanged {
         isr: Some(decided.isr.unwrap_or(left.isr)),
         elr: Some(decided.elr.unwrap_or(left.elr)),
-        leader: Some(LeaderChange::To(leader)),
+        leader: Some(LeaderChange::To(leader?)),
         replicas: Some(left.replicas),
         adding: Some(Vec::new()),
         removing: Some(Vec::new()),
         ..decided
-    })?;
-    Ok(true)
+    })
 }
 
 /// The nodes that are not among the others, in order.
@@ -218,7 +233,10 @@ mod tests {
         assert_eq!(fixture.state(topic), "isr [1, 2] elr [] leader 1");
         fixture.alter(topic, &[1, 2, 3]).unwrap();
         assert_eq!(places(&fixture, topic), "[3, 4, 1, 2] +[3, 4] -[1, 2]");
-        let moved = fixture.alter(topic, &[1, 2, 3, 4]);
+        fixture.alter(topic, &[1, 2, 3, 4]).unwrap();
+        let mut report = fixture.proposal(topic, &[1, 2, 3, 4]);
+        report.completes_handover = true;
+        let moved = fixture.propose(1, report);
         assert_eq!(moved, Err(ErrorCode::NewLeaderElected));
         assert_eq!(places(&fixture, topic), "[3, 4] +[] -[]");
         assert_eq!(fixture.state(topic), "isr [3, 4] elr [] leader 3");

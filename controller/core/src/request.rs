@@ -128,6 +128,8 @@ pub struct AlterPartition {
     pub partition_epoch: PartitionEpoch,
     /// The replicas to be in sync, each with the broker epoch the leader knows it by.
     pub isr: Vec<(NodeId, BrokerEpoch)>,
+    /// The in-sync replicas have every record that the leader has acknowledged.
+    pub completes_handover: bool,
 }
 
 /// The reply to a request. It holds once the records of the decision are committed.

@@ -317,6 +317,7 @@ impl World {
         self.holders.get_mut(&id).unwrap().extend(&isr);
         let epoch = |node: NodeId| self.committed.broker(node).unwrap().epoch;
         let change = AlterPartition {
+            completes_handover: partition.handover.is_some(),
             id,
             leader_epoch: partition.leader_epoch,
             partition_epoch: partition.partition_epoch,

@@ -55,6 +55,8 @@ pub fn events_of(
             MetadataRecord::ChangeAuthored(_)
             | MetadataRecord::TierChanged(_)
             | MetadataRecord::TierPurged(_) => continue,
+            // The election that ends a handover is the event.
+            MetadataRecord::PartitionChanged(it) if it.handover.is_some() => continue,
             MetadataRecord::BackupChanged(it) if it.0.restore == before.backup.restore => continue,
             _ => {}
         }

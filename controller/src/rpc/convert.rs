@@ -137,6 +137,7 @@ pub fn alter_partitions(wire: v1::AlterPartitionsRequest) -> Converted<Request> 
             leader_epoch,
             partition_epoch,
             isr,
+            completes_handover,
         } = wire;
         let isr = isr
             .into_iter()
@@ -146,6 +147,7 @@ pub fn alter_partitions(wire: v1::AlterPartitionsRequest) -> Converted<Request> 
             leader_epoch: LeaderEpoch(leader_epoch),
             partition_epoch: PartitionEpoch(partition_epoch),
             isr: isr.collect(),
+            completes_handover,
         })
     };
     let changes = partitions.into_iter().map(change);

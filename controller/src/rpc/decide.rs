@@ -4,15 +4,16 @@
 
 use std::time::Duration;
 
-use ottla_controller_core::Request;
+use ottla_controller_core::{Reply, Request, handover};
 use ottla_model::ErrorCode;
 use ottla_model::admin::AdminRequest;
 use ottla_model::error::ApiError;
 use ottla_proto::v1::decide_response::Response as Answer;
 use ottla_proto::{admin, v1};
+use tokio::time::{Instant, timeout_at};
 
 use super::{ControllerHandler, DECISION_TIMEOUT, convert, operations};
-use crate::active::not_active;
+use crate::active::{Decided, not_active};
 
 pub async fn serve(
     handler: &ControllerHandler,
@@ -45,7 +46,10 @@ pub async fn serve(
                 change: Box::new(request),
             },
         };
-        let decided = handler.decide_by(request, timeout).await?;
+        // The response must reach the caller within its timeout.
+        let deadline = Instant::now() + timeout * 3 / 4;
+        let mut decided = handler.decide_by(request, timeout).await?;
+        await_handovers(handler, &asked, &mut decided, deadline).await;
         let answer = convert::admin_answer(&asked, &decided.reply)?;
         Ok::<_, ApiError>((answer, decided.offset))
     };
@@ -62,6 +66,25 @@ pub async fn serve(
             recognizes_repeats: true,
         }),
     }
+}
+
+/// Waits until the leaders have moved that the request replaces.
+async fn await_handovers(
+    handler: &ControllerHandler,
+    request: &AdminRequest,
+    decided: &mut Decided,
+    deadline: Instant,
+) {
+    let Reply::Admin(reply) = &mut decided.reply else {
+        return;
+    };
+    let mut feed = handler.feed.subscribe();
+    let ended = feed.wait_for(|it| !handover::is_awaited(&it.image, request, reply));
+    // After a timeout the reply names the handovers that are left.
+    drop(timeout_at(deadline, ended).await);
+    let image = handler.feed.current().image;
+    handover::correct_reply(&image, request, reply);
+    decided.offset = image.offset;
 }
 
 /// Whether an error speaks of this controller rather than of the request.

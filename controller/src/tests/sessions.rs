@@ -44,7 +44,7 @@ impl FakeBroker {
             static_configs: Default::default(),
             internal_endpoint: endpoint(internal),
             rack: String::new(),
-            version: "0.3.0".to_owned(),
+            version: "0.4.0".to_owned(),
             previous_broker_epoch: None,
             last_broker_epoch: None,
         };
@@ -276,6 +276,7 @@ fn a_proposed_isr_is_judged_partition_by_partition() {
     let image = cluster.running[&active].node().feed().current().image;
     let topic = image.topics.iter().next().unwrap();
     let change = |topic_id: Vec<u8>| v1::AlterPartition {
+        completes_handover: false,
         topic_id: topic_id.into(),
         partition: 0,
         leader_epoch: 0,

@@ -80,6 +80,7 @@ impl MetadataDelta {
             removing: Vec::new(),
             catching_up: Vec::new(),
             leader: Some(record.leader),
+            handover: None,
             leader_epoch,
             partition_epoch: PartitionEpoch(0),
         };
@@ -111,6 +112,10 @@ impl MetadataDelta {
         if let Some(change) = record.leader {
             state.leader = change.leader();
             state.leader_epoch = state.leader_epoch.next();
+            state.handover = None;
+        }
+        if let Some(begins) = record.handover {
+            state.handover = begins.then_some(record.cause);
         }
         state.partition_epoch = state.partition_epoch.next();
         let added = (state.replicas.iter()).filter(|node| !old.replicas.contains(node));

@@ -13,8 +13,10 @@ const LEVEL_FIRST: u16 = 1;
 pub const LEVEL_0_2: u16 = 2;
 /// The level of version 0.3.
 pub const LEVEL_0_3: u16 = 3;
+/// The level of version 0.4.
+pub const LEVEL_0_4: u16 = 4;
 /// The newest level that this version knows. A feature names the level that brought it instead.
-pub const LEVEL_NEWEST: u16 = LEVEL_0_3;
+pub const LEVEL_NEWEST: u16 = LEVEL_0_4;
 
 /// What comes with a level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,6 +60,11 @@ pub const LEVELS: &[Level] = &[
             "share groups and streams groups",
             "the schema registry",
         ],
+    },
+    Level {
+        number: LEVEL_0_4,
+        since: (0, 4),
+        gains: &["planned leader moves keep the records of `acks=1`"],
     },
 ];
 

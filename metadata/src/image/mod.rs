@@ -26,7 +26,7 @@ use ottla_model::{TopicId, TopicIdPartition};
 pub use activations::{Activation, Activations};
 pub use broker::{BrokerRegistration, ControllerRegistration, release};
 pub(crate) use index::PartitionIndexes;
-pub use level::{LEVEL_0_2, LEVEL_0_3, LEVEL_FEATURE, LEVEL_NEWEST, LEVELS, Level};
+pub use level::{LEVEL_0_2, LEVEL_0_3, LEVEL_0_4, LEVEL_FEATURE, LEVEL_NEWEST, LEVELS, Level};
 pub use mirror::MirrorImage;
 pub use partition::PartitionImage;
 pub use topic::TopicImage;

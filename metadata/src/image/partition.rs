@@ -3,6 +3,8 @@
 use ottla_model::replicas::is_under_replicated;
 use ottla_model::{LeaderEpoch, NodeId, PartitionEpoch};
 
+use crate::record::Cause;
+
 /// The replicas, ISR and leader of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionImage {
@@ -21,6 +23,9 @@ pub struct PartitionImage {
     /// that added it. No committed record depends on their logs.
     pub catching_up: Vec<(NodeId, PartitionEpoch)>,
     pub leader: Option<NodeId>,
+    /// Why the leader is about to be replaced, during a planned move. The leader then acknowledges
+    /// only what all in-sync replicas have, and tells the controller when they have caught up.
+    pub handover: Option<Cause>,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: PartitionEpoch,
 }

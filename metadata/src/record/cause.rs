@@ -4,7 +4,7 @@ use std::fmt;
 
 macro_rules! causes {
     ($($(#[$doc:meta])* $name:ident = $number:literal, $text:literal;)*) => {
-        /// Why a broker or a partition changed. Informational: no decision depends on it.
+        /// Why a broker or a partition changed. Only the end of a handover depends on it.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         #[repr(i32)]
         pub enum Cause {

@@ -17,6 +17,8 @@ pub struct PartitionChanged {
     pub adding: Option<Vec<NodeId>>,
     pub removing: Option<Vec<NodeId>>,
     pub elr: Option<Vec<NodeId>>,
+    /// Begins or cancels a handover, from feature level 4. A new leader epoch also ends it.
+    pub handover: Option<bool>,
     pub cause: Cause,
 }
 
@@ -51,6 +53,7 @@ impl PartitionChanged {
             adding: None,
             removing: None,
             elr: None,
+            handover: None,
             cause,
         }
     }
@@ -81,6 +84,8 @@ pub(crate) struct Wire {
     elr: Option<NodeList>,
     #[prost(int32, tag = "9")]
     cause: i32,
+    #[prost(bool, optional, tag = "10")]
+    handover: Option<bool>,
 }
 
 impl WireRecord for PartitionChanged {
@@ -101,6 +106,7 @@ impl WireRecord for PartitionChanged {
             removing: node_list(&self.removing),
             elr: node_list(&self.elr),
             cause: self.cause.number(),
+            handover: self.handover,
         }
     }
 
@@ -117,6 +123,7 @@ impl WireRecord for PartitionChanged {
             adding: nodes_of(wire.adding),
             removing: nodes_of(wire.removing),
             elr: nodes_of(wire.elr),
+            handover: wire.handover,
             cause: Cause::from_number(wire.cause),
         })
     }

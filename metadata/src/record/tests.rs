@@ -294,6 +294,7 @@ fn topic_samples() -> Vec<MetadataRecord> {
             adding: Some(nodes(&[3])),
             removing: Some(Vec::new()),
             elr: Some(nodes(&[3])),
+            handover: None,
             cause: Cause::SessionTimeout,
         }
         .into(),

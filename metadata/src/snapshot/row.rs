@@ -20,7 +20,7 @@ use crate::image::{
 };
 use crate::record::wire::{WireRecord, nodes, numbers};
 use crate::record::{
-    AccessChanged, BackupChanged, BrokerRegistered, ControllerRegistered, DrillChanged,
+    AccessChanged, BackupChanged, BrokerRegistered, Cause, ControllerRegistered, DrillChanged,
     MirrorTopicChanged, QuorumChanged, RecordError, TierChanged, TierPurged,
 };
 
@@ -172,6 +172,9 @@ struct PartitionRow {
     /// Versions before 0.3 skip it.
     #[prost(message, repeated, tag = "9")]
     catching_up: Vec<CatchingUpRow>,
+    /// The cause of a handover.
+    #[prost(int32, optional, tag = "10")]
+    handover: Option<i32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -318,6 +321,7 @@ fn partition_row(partition: &PartitionImage) -> Kind {
         adding: numbers(&partition.adding),
         removing: numbers(&partition.removing),
         leader: partition.leader.map(|leader| leader.0),
+        handover: partition.handover.map(Cause::number),
         leader_epoch: partition.leader_epoch.0,
         partition_epoch: partition.partition_epoch.0,
         catching_up: (partition.catching_up.iter())
@@ -528,6 +532,7 @@ impl Restore {
                 .map(|it| (NodeId(it.node), PartitionEpoch(it.partition_epoch)))
                 .collect(),
             leader: row.leader.map(NodeId),
+            handover: row.handover.map(Cause::from_number),
             leader_epoch: LeaderEpoch(row.leader_epoch),
             partition_epoch: PartitionEpoch(row.partition_epoch),
         };

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use ottla_metadata::LEVEL_NEWEST;
+use ottla_metadata::LEVEL_0_2;
 use ottla_node::config::{NodeConfig, Overrides};
 
 use crate::check::TopicKind;
@@ -42,7 +42,7 @@ pub enum Workload {
     /// Moves replicas between the log directories of the unreliable machine.
     LogDirMoves,
     QuorumChanges,
-    /// The cluster begins one feature level below the newest.
+    /// The cluster begins at feature level 2, and is raised to the newest.
     Upgrade,
     /// Nodes crash or go silent by themselves, on top of all other faults.
     Drills,
@@ -278,7 +278,7 @@ impl Plan {
             config.log.dirs = dirs.map(Into::into).collect();
         }
         if self.has(Workload::Upgrade) && !is_of_mirror {
-            config.controller.initial_level = LEVEL_NEWEST - 1;
+            config.controller.initial_level = LEVEL_0_2;
             // That level refuses a broker that has settings of the cluster.
             config.cluster.clear();
         }

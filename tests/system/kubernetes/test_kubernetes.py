@@ -51,12 +51,12 @@ class Story(contextlib.ExitStack):
         self.directory, self.releases = directory, releases
         self.plane = ControlPlane(directory, self.own)
         images = {}
-        for version in ("one", "two", "0.3.0"):
+        for version in ("one", "two", "0.4.0"):
             copy = directory / version / "ottla"
             copy.parent.mkdir()
             shutil.copy(ottla, copy)
             images[f"ottla:{version}"] = copy
-        images["ottla-operator:0.3.0"] = operator
+        images["ottla-operator:0.4.0"] = operator
         nodes = {"k1": "a", "k2": "b", "k3": "c"}
         self.kubelet = Kubelet(self.plane, directory, nodes, images)
         self.kubelet.start()

@@ -52,6 +52,8 @@ pub enum Effect {
         leader_epoch: LeaderEpoch,
         partition_epoch: PartitionEpoch,
         isr: Vec<(NodeId, BrokerEpoch)>,
+        /// The in-sync replicas have every record that this leader has acknowledged.
+        completes_handover: bool,
     },
     /// The logs match up to `from`: push from there, or from the log's start if it is higher.
     StartFollower { follower: NodeId, from: Offset },

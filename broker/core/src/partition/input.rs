@@ -117,6 +117,8 @@ pub struct Assignment {
     /// In assignment order, the preferred leader first.
     pub replicas: Vec<NodeId>,
     pub isr: Vec<NodeId>,
+    /// The leader is about to be replaced by a planned move.
+    pub is_handing_over: bool,
     /// `min.insync.replicas`, at most the number of replicas.
     pub min_insync_replicas: usize,
     /// The replicas that are neither fenced nor shutting down, each with its registration.

@@ -27,6 +27,7 @@ struct PendingChange {
     leader_epoch: LeaderEpoch,
     partition_epoch: PartitionEpoch,
     proposed: Vec<(NodeId, BrokerEpoch)>,
+    completes_handover: bool,
     progress: Progress,
 }
 
@@ -36,6 +37,7 @@ impl PendingChange {
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
             isr: self.proposed.clone(),
+            completes_handover: self.completes_handover,
         }
     }
 
@@ -98,6 +100,7 @@ impl Isr {
         leader_epoch: LeaderEpoch,
         partition_epoch: PartitionEpoch,
         proposed: Vec<(NodeId, BrokerEpoch)>,
+        completes_handover: bool,
         effects: &mut Vec<Effect>,
     ) {
         assert!(
@@ -109,6 +112,7 @@ impl Isr {
             leader_epoch,
             partition_epoch,
             proposed,
+            completes_handover,
             progress: Progress::InFlight,
         };
         effects.push(change.request());

@@ -294,7 +294,9 @@ impl Partition {
 
     /// Asks for a smaller ISR if a member lags, else for a larger one if a follower caught up.
     /// Shrinking goes first: it must not wait behind an expansion that the controller refuses.
+    /// The request that completes a handover adds no member.
     fn maybe_change_isr(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        let completes_handover = self.can_complete_handover();
         let (State::Leading(leading), Some(assignment)) = (&mut self.state, &self.assignment)
         else {
             return;
@@ -325,11 +327,11 @@ impl Partition {
             .copied()
             .filter(|node| !lags(node))
             .collect();
-        if proposed.len() == committed.len() {
+        if proposed.len() == committed.len() && !completes_handover {
             let outside = assignment.replicas.iter();
             proposed.extend(outside.filter(|node| !committed.contains(node) && joins(node)));
         }
-        if proposed.len() == committed.len() {
+        if proposed.len() == committed.len() && !completes_handover {
             return;
         }
         let with_epochs = proposed
@@ -340,6 +342,7 @@ impl Partition {
             assignment.leader_epoch,
             assignment.partition_epoch,
             with_epochs,
+            completes_handover,
             effects,
         );
     }

@@ -11,6 +11,7 @@
 mod describe;
 mod effect;
 mod follower;
+mod handover;
 mod high_watermark;
 mod input;
 mod isr;
@@ -94,6 +95,8 @@ pub struct Partition {
     setup: PartitionSetup,
     log: LocalLog,
     high_watermark: Offset,
+    /// The end of the last write that this replica has accepted with `acks=1`.
+    leader_acked_end: Offset,
     assignment: Option<Assignment>,
     state: State,
     /// The brokers to which a replication stream is open.
@@ -113,6 +116,7 @@ impl Partition {
         let partition = Partition {
             setup,
             high_watermark: log.log_start,
+            leader_acked_end: Offset::ZERO,
             log: LocalLog::new(log),
             assignment: None,
             state: State::Idle,

@@ -19,7 +19,13 @@ struct Accepted {
 }
 
 impl Partition {
-    pub(super) fn on_produce(&mut self, now: Instant, produce: Produce, effects: &mut Vec<Effect>) {
+    pub(super) fn on_produce(
+        &mut self,
+        now: Instant,
+        mut produce: Produce,
+        effects: &mut Vec<Effect>,
+    ) {
+        produce.acks = self.effective_acks(produce.acks);
         let (reply, acks, deadline) = (produce.reply, produce.acks, produce.deadline);
         match self.accept(now, produce, effects) {
             Err(fault) => {
@@ -113,6 +119,9 @@ impl Partition {
         accepted: &Accepted,
         effects: &mut Vec<Effect>,
     ) {
+        if acks == Acks::Leader {
+            self.leader_acked_end = self.leader_acked_end.max(accepted.end);
+        }
         let (condition, reached) = match acks {
             Acks::None => (None, accepted.end),
             Acks::Leader => (Some(WaitFor::LocalDisk), self.log.durable_end()),

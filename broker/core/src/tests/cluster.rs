@@ -279,6 +279,7 @@ impl Cluster {
             }
             Effect::HighWatermarkAdvanced { to } => self.on_high_watermark(id, to),
             Effect::AlterPartition {
+                completes_handover: _,
                 leader_epoch,
                 partition_epoch,
                 isr,

@@ -226,6 +226,7 @@ async fn an_isr_grows_only_when_the_metadata_is_saved_and_shrinks_regardless() {
     image.publish(applied);
     let mut is_sent = async |members| {
         let change = IsrChange {
+            completes_handover: false,
             leader_epoch: partition.leader_epoch,
             partition_epoch: partition.partition_epoch,
             isr: (1..=members)

@@ -77,12 +77,14 @@ impl Replica {
                     leader_epoch,
                     partition_epoch,
                     isr,
+                    completes_handover,
                 } => {
                     // The last request counts, so requests are queued in the core's order.
                     let change = IsrChange {
                         leader_epoch: *leader_epoch,
                         partition_epoch: *partition_epoch,
                         isr: std::mem::take(isr),
+                        completes_handover: *completes_handover,
                     };
                     self.context.isr.request(self.id, change);
                     Ok(())
@@ -90,8 +92,7 @@ impl Replica {
                 _ => Ok(()),
             };
             if let Err(error) = done {
-                self.storage_failed(inner, &error);
-                return;
+                return self.storage_failed(inner, &error);
             }
         }
         if reload {

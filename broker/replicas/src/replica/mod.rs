@@ -502,6 +502,7 @@ mod tests {
 
     fn led_by_1(epoch: i32, in_sync: NodeId) -> Assignment {
         Assignment {
+            is_handing_over: false,
             leader: Some(NodeId(1)),
             leader_epoch: LeaderEpoch(epoch),
             partition_epoch: PartitionEpoch(epoch),

@@ -481,6 +481,7 @@ fn a_beat_that_claims_what_was_never_decided_only_keeps_the_session_alive() {
     claim(&mut fixture, i64::MAX, false);
     let asked = fixture.beat_with(2, true);
     fixture.must(asked.needs_decision.expect("a hand-over"));
+    fixture.complete_handovers();
     assert_eq!(fixture.partition(topic).leader, Some(NodeId(1)));
     assert!(!fixture.beat_with(2, true).may_shut_down);
     fixture.beat(1);
@@ -513,6 +514,7 @@ fn a_stopping_broker_hands_over_and_stops_once_everyone_knows() {
     assert!(!asked.may_shut_down);
     let records = fixture.must(asked.needs_decision.unwrap());
     assert_eq!(kinds(&records), ["BrokerChanged", "PartitionChanged"]);
+    fixture.complete_handovers();
     assert_eq!(fixture.state(topic), "isr [2, 3] elr [] leader 2");
 
     assert!(!fixture.beat_with(1, true).may_shut_down);
@@ -544,6 +546,7 @@ fn what_becomes_movable_is_moved_before_the_broker_stops() {
     fixture.start(2, 3);
     let outcome = fixture.beat_with(1, true);
     fixture.must(outcome.needs_decision.unwrap());
+    fixture.complete_handovers();
     assert_eq!(fixture.state(topic), "isr [2] elr [1] leader 2");
 }
 
@@ -588,6 +591,7 @@ fn a_new_active_controller_finishes_a_shutdown_under_way() {
     shutdown(&mut fixture, 1);
     let image = Arc::new(fixture.image().clone());
     fixture.core.activate(fixture.now, image);
+    fixture.complete_handovers();
     assert!(!fixture.beat_with(1, true).may_shut_down);
     fixture.beat(2);
     assert!(fixture.beat_with(1, true).may_shut_down);
@@ -646,6 +650,7 @@ fn leadership_returns_after(meanwhile: impl FnOnce(&mut Fixture)) -> u64 {
         fixture.beat(1);
         fixture.beat(2);
         fixture.tick();
+        fixture.complete_handovers();
         assert!(fixture.now.since(restarted) < Duration::from_secs(60));
     }
     fixture.now.since(restarted).as_secs()
@@ -672,6 +677,7 @@ fn preferred_leaders_return_on_request() {
     fixture.alter(topic, &[1, 2]).unwrap();
     let named = || Some(vec![first(topic)]);
     assert_eq!(elect(&mut fixture, named(), false), [Ok(())]);
+    fixture.complete_handovers();
     assert_eq!(elect(&mut fixture, None, false), []);
     let not_needed = [Err(ErrorCode::ElectionNotNeeded)];
     assert_eq!(elect(&mut fixture, named(), false), not_needed);

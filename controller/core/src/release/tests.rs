@@ -65,7 +65,7 @@ fn every_node_must_know_the_level() {
     let mut fixture = Fixture::with_brokers(2);
     let refused = fixture.refused(Request::RegisterBroker(old));
     assert_eq!(refused.code, ErrorCode::UnsupportedVersion);
-    assert!(refused.message.contains("0.3 or later"), "{refused:?}");
+    assert!(refused.message.contains("0.4 or later"), "{refused:?}");
 }
 
 #[test]

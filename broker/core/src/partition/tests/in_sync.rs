@@ -36,6 +36,7 @@ fn a_member_that_did_not_state_itself_is_vouched_for_without_registration() {
     assert_eq!(
         effects[1],
         Effect::AlterPartition {
+            completes_handover: false,
             leader_epoch: LeaderEpoch(1),
             partition_epoch: PartitionEpoch(2),
             isr: vec![

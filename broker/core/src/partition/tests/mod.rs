@@ -4,6 +4,7 @@
 mod committing;
 mod compaction;
 mod following;
+mod handover;
 mod in_sync;
 mod leading;
 mod mirroring;
@@ -205,6 +206,7 @@ impl Replica {
 
 pub(super) fn assignment(leader: i32, epoch: i32, version: i32, isr: &[i32]) -> Assignment {
     Assignment {
+        is_handing_over: false,
         leader: (leader > 0).then_some(NodeId(leader)),
         leader_epoch: LeaderEpoch(epoch),
         partition_epoch: PartitionEpoch(version),
@@ -253,6 +255,7 @@ pub(super) fn failures(effects: &[Effect]) -> Vec<(u64, ErrorCode)> {
 /// A request for this ISR, each member under its current registration.
 pub(super) fn alter(epoch: i32, version: i32, isr: &[i32]) -> Effect {
     Effect::AlterPartition {
+        completes_handover: false,
         leader_epoch: LeaderEpoch(epoch),
         partition_epoch: PartitionEpoch(version),
         isr: isr
