@@ -8,7 +8,9 @@ pub use node::{BrokerNode, Visit};
 pub use ottla_broker_base::config::{
     BrokerConfig, CertificateExpiries, ClientListener, LogFilter, Runtimes, ScrubPace,
 };
+pub use ottla_broker_base::net::control_channel;
 pub use ottla_broker_base::sizing::Machine;
 pub use ottla_broker_base::{Fatal, LoginPolicy, TraceContext, identity, traces};
+pub use ottla_broker_cluster::controllers::endpoints as controller_endpoints;
 pub use ottla_broker_grpc::ProbeIdentity;
 pub use ottla_broker_kafka::kafka_apis;

@@ -2,6 +2,7 @@
 //! controller exports the state of the cluster, because each replays it; only `active` tells them
 //! apart.
 
+mod degraded;
 mod kafka;
 
 use std::sync::{Arc, Weak};
@@ -166,6 +167,7 @@ fn label(cause: Cause) -> &'static str {
         Cause::Reassignment => "reassignment",
         Cause::ReplicaDamaged => "replica_damaged",
         Cause::DirectoryOutdated => "directory_outdated",
+        Cause::Degraded => "degraded",
     }
 }
 
@@ -217,6 +219,8 @@ pub fn register(
     };
     let (own, for_kafka) = (state(), state());
     metrics.gather(move |sheet| own.gather(sheet));
+    let for_degraded = state();
+    metrics.gather(move |sheet| for_degraded.gather_degraded(sheet));
     let rates = kafka::Rates::default();
     metrics.gather_kafka(move |sheet| for_kafka.gather_kafka(&rates, sheet));
 }

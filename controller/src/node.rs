@@ -172,6 +172,11 @@ impl ControllerNode {
         self.handler.decisions.clone()
     }
 
+    /// Tells which write the Raft log waits for longest.
+    pub fn oldest_write(&self) -> Box<dyn Fn() -> Option<u64> + Send + Sync> {
+        Box::new(self.handler.quorum.oldest_write())
+    }
+
     /// The id of the node's directory.
     pub fn directory_id(&self) -> DirectoryId {
         self.identity.directory_id

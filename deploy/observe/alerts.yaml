@@ -117,6 +117,24 @@ groups:
           summary: "Writes to the journal of {{ $labels.instance }} take {{ $value | humanizeDuration }}"
           runbook: docs/alerts.md#ottladiskslow
 
+      - alert: OttlaDiskHung
+        expr: ottla_disk_wait_seconds > 10
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "A sync in {{ $labels.path }} of {{ $labels.instance }} has waited {{ $value | humanizeDuration }}"
+          runbook: docs/alerts.md#ottladiskhung
+
+      - alert: OttlaNodeDegraded
+        expr: max by (node_id, reason) (ottla_node_degraded) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node_id }} has stepped aside because of its {{ $labels.reason }}"
+          runbook: docs/alerts.md#ottlanodedegraded
+
       - alert: OttlaGroupBehind
         expr: max by (group, topic) (ottla_consumer_group_lag_seconds) > 300
         for: 5m

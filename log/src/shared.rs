@@ -187,6 +187,8 @@ pub(crate) struct Shared {
     pub awaits_checkpoint: AtomicBool,
     /// The journal is waiting until a lane takes from its queue.
     pub awaits_lane: AtomicBool,
+    /// Whether the journal has begun to write a group that is not synced yet.
+    pub is_committing: AtomicBool,
     pub cached_bytes: AtomicU64,
     /// How many reads from the disk for consumers have begun, and how many have ended.
     pub disk_reads: ReadCount,
@@ -268,6 +270,7 @@ impl Shared {
             trim_to: AtomicU64::new(0),
             awaits_checkpoint: AtomicBool::new(false),
             awaits_lane: AtomicBool::new(false),
+            is_committing: AtomicBool::new(false),
             cached_bytes: AtomicU64::new(0),
             disk_reads: ReadCount::default(),
             compaction_paid_at: Mutex::default(),

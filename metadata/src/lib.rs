@@ -22,9 +22,10 @@ pub use image::{
 pub use record::{
     AccessChanged, BackupChanged, BrokerChanged, BrokerRegistered, BrokerUnregistered, Cause,
     ChangeAuthored, ClusterCreated, ConfigChanged, ConfigResource, ControllerActivated,
-    ControllerRegistered, DrillChanged, DrillEvent, Endpoint, FeatureLevelChanged, LeaderChange,
-    MetadataRecord, MirrorAccessCopied, MirrorChanged, MirrorDefinition, MirrorTopicChanged,
-    PartitionChanged, PartitionCreated, PartitionRestored, Predecessor, ProducerIdsAllocated,
-    QuorumChanged, RecordError, TierChanged, TierPurged, TopicCreated, TopicDeleted,
+    ControllerRegistered, DegradationChanged, DrillChanged, DrillEvent, Endpoint,
+    FeatureLevelChanged, LeaderChange, MetadataRecord, MirrorAccessCopied, MirrorChanged,
+    MirrorDefinition, MirrorTopicChanged, PartitionChanged, PartitionCreated, PartitionRestored,
+    Predecessor, ProducerIdsAllocated, QuorumChanged, RecordError, TierChanged, TierPurged,
+    TopicCreated, TopicDeleted,
 };
 pub use snapshot::{decode_snapshot, encode_snapshot, snapshot_from_bytes, snapshot_to_bytes};

@@ -13,6 +13,7 @@ pub mod dead_letter;
 pub mod drill;
 pub mod error;
 pub mod ids;
+pub mod latency;
 pub mod limits;
 pub mod mirror;
 pub mod name;

@@ -5,6 +5,7 @@ mod certificates;
 pub mod directory;
 mod faults;
 mod files;
+mod latency;
 mod listeners;
 mod object_store;
 mod refusal;
@@ -198,10 +199,9 @@ impl Node {
         node.serve_internal(internal, faults);
         node.serve_clients(clients, &state, &config);
         certificates::export(&node.metrics, security.expiries.clone());
+        latency::start(&node, &config, &security.dialer);
         security.warn();
-        if let Some(warning) = config.client_port_warning() {
-            tracing::warn!("{warning}");
-        }
+        (config.client_port_warning()).inspect(|warning| tracing::warn!("{warning}"));
         Ok(node)
     }
 

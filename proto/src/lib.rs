@@ -7,6 +7,7 @@ pub mod admin;
 pub mod backup;
 pub mod convert;
 pub mod drill;
+pub mod latency;
 pub mod messages;
 pub mod mirror;
 mod rope;

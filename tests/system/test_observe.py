@@ -44,7 +44,21 @@ tests:
         values: '0+100x50'
       - series: 'ottla_certificate_expiry_timestamp_seconds{instance="a",file="node.crt"}'
         values: '1209900x30 9000000x10'
+      - series: 'ottla_node_degraded{instance="a",node_id="2",reason="disk"}'
+        values: '0x10 1x10 0x20'
+      - series: 'ottla_disk_wait_seconds{instance="a",path="/data"}'
+        values: '0x10 60+60x10 0x20'
     promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="OttlaNodeDegraded",alertstate="firing"})', eval_time: 8m}
+      - expr: 'count(ALERTS{alertname="OttlaNodeDegraded",alertstate="firing"})'
+        eval_time: 15m
+        exp_samples: [{value: 1}]
+      - {expr: 'count(ALERTS{alertname="OttlaNodeDegraded",alertstate="firing"})', eval_time: 25m}
+      - {expr: 'count(ALERTS{alertname="OttlaDiskHung",alertstate="firing"})', eval_time: 8m}
+      - expr: 'count(ALERTS{alertname="OttlaDiskHung",alertstate="firing"})'
+        eval_time: 15m
+        exp_samples: [{value: 1}]
+      - {expr: 'count(ALERTS{alertname="OttlaDiskHung",alertstate="firing"})', eval_time: 25m}
       - {expr: 'count(ALERTS{alertname="OttlaCertificateExpiresSoon",alertstate="firing"})', eval_time: 12m}
       - expr: 'count(ALERTS{alertname="OttlaCertificateExpiresSoon",alertstate="firing"})'
         eval_time: 25m

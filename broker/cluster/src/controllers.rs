@@ -188,7 +188,7 @@ impl Controllers {
 
 /// Where the controllers are: as they were added, else as configured, else as they registered.
 /// Those that were removed are left out.
-fn endpoints(
+pub fn endpoints(
     configured: &BTreeMap<NodeId, Endpoint>,
     image: &MetadataImage,
 ) -> BTreeMap<NodeId, Endpoint> {

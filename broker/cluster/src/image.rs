@@ -34,6 +34,8 @@ pub struct ImageStore {
     current: ArcSwap<MetadataImage>,
     changes: broadcast::Sender<ImageChange>,
     applied: watch::Sender<MetadataOffset>,
+    /// The end of the metadata on the active controller, as of the last heartbeat.
+    committed: watch::Sender<MetadataOffset>,
     active_controller: watch::Sender<Option<NodeId>>,
     likely_controller: Mutex<Option<NodeId>>,
     disk: Arc<dyn Disk>,
@@ -61,6 +63,7 @@ impl ImageStore {
             current: ArcSwap::from_pointee(image),
             changes: broadcast::channel(CHANGES_KEPT).0,
             applied: watch::channel(offset).0,
+            committed: watch::channel(offset).0,
             active_controller: watch::channel(None).0,
             likely_controller: Mutex::new(None),
             disk,
@@ -98,6 +101,18 @@ impl ImageStore {
         let mut applied = self.applied.subscribe();
         // The sender lives as long as this store.
         let _ = applied.wait_for(|at| *at >= offset).await;
+    }
+
+    pub fn set_committed(&self, offset: MetadataOffset) {
+        self.committed
+            .send_if_modified(|it| std::mem::replace(it, offset) != offset);
+    }
+
+    /// Waits until the active controller has committed more than the current image has.
+    pub async fn wait_until_behind(&self) {
+        let (own, mut committed) = (self.current().offset, self.committed.subscribe());
+        // The sender lives as long as this store.
+        let _ = committed.wait_for(|it| *it > own).await;
     }
 
     /// The controller with which this broker is registered now, which is the active one; `None`

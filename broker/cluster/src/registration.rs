@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use ottla_broker_base::config::BrokerConfig;
 use ottla_model::error::ApiError;
-use ottla_model::{BrokerEpoch, DirectoryId, ErrorCode, NodeId};
+use ottla_model::{BrokerEpoch, DirectoryId, ErrorCode, MetadataOffset, NodeId};
 use ottla_proto::v1;
 use ottla_proto::v1::control_request::Message as Say;
 use ottla_proto::v1::control_response::Message as Hear;
@@ -378,7 +378,7 @@ impl Registration {
                             } else if matches!(answer.message, Some(Hear::BeatReply(_))) {
                                 ahead_since = None;
                             }
-                            if let Some(ended) = self.hear(answer) {
+                            if let Some(ended) = self.hear(answer, image) {
                                 return ended;
                             }
                         }
@@ -413,9 +413,10 @@ impl Registration {
         }
     }
 
-    fn hear(&self, answer: v1::ControlResponse) -> Option<Ended> {
+    fn hear(&self, answer: v1::ControlResponse, image: &ImageStore) -> Option<Ended> {
         match answer.message {
             Some(Hear::BeatReply(reply)) => {
+                image.set_committed(MetadataOffset(reply.committed_offset));
                 self.standing.send_if_modified(|standing| {
                     let before = *standing;
                     standing.fenced = reply.fenced;

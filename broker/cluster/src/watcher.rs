@@ -20,6 +20,9 @@ use crate::registration::refusal::Refused;
 /// A controller sends something at least every second. After this long without a message, the
 /// broker watches another one.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
+/// How long a controller may keep back what the active controller has committed. Its disk may
+/// hang, or it may be cut off from the quorum.
+const LAG_MAX: Duration = Duration::from_millis(250);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// How often a changed image is written to disk.
@@ -87,15 +90,40 @@ impl Watcher {
             .await
             .map_err(|_| Status::deadline_exceeded("no answer"))??
             .into_inner();
-        self.follow(stream).await
+        self.follow(id, stream).await
     }
 
-    async fn follow(&self, mut stream: Streaming<v1::WatchMetadataResponse>) -> Result<(), Status> {
+    /// Ends when this controller lags behind the active one.
+    async fn lags(&self, controller: NodeId) {
+        loop {
+            self.image.wait_until_behind().await;
+            sleep(LAG_MAX).await;
+            if self
+                .image
+                .active_controller()
+                .is_some_and(|it| it != controller)
+            {
+                return;
+            }
+        }
+    }
+
+    async fn follow(
+        &self,
+        controller: NodeId,
+        mut stream: Streaming<v1::WatchMetadataResponse>,
+    ) -> Result<(), Status> {
         let mut snapshot: Vec<Bytes> = Vec::new();
         loop {
-            let message = timeout(SILENCE_MAX, stream.message())
-                .await
-                .map_err(|_| Status::deadline_exceeded("the controller is silent"))??;
+            let message = tokio::select! {
+                biased;
+                message = timeout(SILENCE_MAX, stream.message()) => message,
+                () = self.lags(controller), if snapshot.is_empty() => {
+                    return Err(Status::unavailable("the controller lags behind the active one"));
+                }
+            };
+            let message =
+                message.map_err(|_| Status::deadline_exceeded("the controller is silent"))??;
             let Some(message) = message else {
                 return Ok(());
             };

@@ -2,10 +2,16 @@
 //! are written: producers with acks=none, producers whose request timed out, and leaders that push
 //! to this broker do not. So every receiver of records waits here for room before it reads on, and
 //! the rest waits on the network.
+//!
+//! Nobody waits for a degraded disk, because a connection also carries the records of other disks.
+//! Its records are refused instead, while its journal has no room.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_log::LogStore;
+use ottla_model::ErrorCode;
+use ottla_model::error::ApiError;
 use tokio::sync::Notify;
 
 /// While this many bytes wait for the journal, no more records are accepted. It is several times
@@ -18,6 +24,7 @@ pub struct JournalRoom {
     store: Arc<LogStore>,
     bytes_max: usize,
     written: Notify,
+    is_degraded: AtomicBool,
 }
 
 impl JournalRoom {
@@ -25,6 +32,7 @@ impl JournalRoom {
         JournalRoom {
             store,
             bytes_max: QUEUED_BYTES_MAX,
+            is_degraded: AtomicBool::new(false),
             written: Notify::new(),
         }
     }
@@ -34,12 +42,30 @@ impl JournalRoom {
         self.written.notify_waiters();
     }
 
+    pub fn set_degraded(&self, is_degraded: bool) {
+        self.is_degraded.store(is_degraded, Ordering::Release);
+        self.written.notify_waiters();
+    }
+
+    pub fn is_degraded(&self) -> bool {
+        self.is_degraded.load(Ordering::Acquire)
+    }
+
+    /// Refuses the records for which [`JournalRoom::wait`] has not waited.
+    pub fn admit(&self) -> Result<(), ApiError> {
+        if self.is_degraded() && self.store.queued_bytes() >= self.bytes_max {
+            let message = "the replica's disk is degraded, and too many records wait for it";
+            return Err(ApiError::new(ErrorCode::StorageError, message));
+        }
+        Ok(())
+    }
+
     /// Waits until records may be accepted.
     pub async fn wait(&self) {
         loop {
             // Registered before the check, so that no notification in between is missed.
             let written = self.written.notified();
-            if self.store.queued_bytes() < self.bytes_max {
+            if self.store.queued_bytes() < self.bytes_max || self.is_degraded() {
                 return;
             }
             written.await;

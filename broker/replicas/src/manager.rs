@@ -1,5 +1,6 @@
 //! All replicas of this broker, and how metadata changes are applied to them.
 
+mod degraded;
 mod disposal;
 mod losses;
 
@@ -44,6 +45,8 @@ pub struct ReplicaManager {
     pub producer_latency: ProducerLatency,
     /// Locked while an image is applied, so that they are applied in order.
     applied: Mutex<Applied>,
+    /// Unassigned logs that are deleted when their disk has recovered.
+    deferred_deletions: Mutex<BTreeSet<TopicIdPartition>>,
 }
 
 /// Until this run is registered, an image may be older than the logs. So it deletes only those of
@@ -83,6 +86,7 @@ impl ReplicaManager {
             refill_limit: RefillLimit::default(),
             producer_latency: ProducerLatency::default(),
             applied: Mutex::default(),
+            deferred_deletions: Mutex::default(),
         }
     }
 
@@ -134,6 +138,7 @@ impl ReplicaManager {
             let dirs = self.dirs.opened().iter();
             dirs.for_each(|it| it.store.place_from(PLACE_FROM_BYTES));
         }
+        self.apply_degradations(image);
         match &change.delta {
             None => self.apply_all(&mut applied),
             Some(delta) => {
@@ -190,7 +195,7 @@ impl ReplicaManager {
     fn apply_unassigned(&self, applied: &mut Applied, id: TopicIdPartition) {
         match applied.image.partition(id) {
             Some(_) => self.apply_partition(applied, id),
-            None => self.remove(id),
+            None => self.remove_unassigned(id),
         }
     }
 
@@ -239,7 +244,7 @@ impl ReplicaManager {
 
     fn remove_topic(&self, topic: TopicId) {
         for id in self.local_partitions_of(topic) {
-            self.remove(id);
+            self.remove_unassigned(id);
         }
     }
 
@@ -297,7 +302,7 @@ impl ReplicaManager {
                 tracing::info!(partition = %id, "the replica was added again; deleting its log");
                 self.remove(id);
             }
-            Disposal::Delete => self.remove(id),
+            Disposal::Delete => self.remove_unassigned(id),
             Disposal::SetAside => {
                 let (home, kept) = (self.dirs.home(id), self.set_aside(id));
                 let what = format!("cannot set the old log of partition {id} aside");
@@ -465,7 +470,7 @@ fn assignment(
         isr: partition.isr.clone(),
         is_handing_over: partition.handover.is_some(),
         min_insync_replicas: image.min_insync_replicas(topic, partition),
-        eligible: image.eligible_replicas(partition),
+        eligible: image.eligible_replicas(id, partition),
         // Coordinators bound their records themselves: a refused one would stop all their groups.
         max_message_bytes: if topic.name.is_internal() {
             ottla_model::limits::ORDINARY_BATCH_BYTES_MAX

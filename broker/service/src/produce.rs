@@ -219,7 +219,7 @@ type Accepted = Result<(Arc<Replica>, BatchHeader), PartitionError>;
 /// Refuses a batch for which the directory of its replica has no space.
 fn with_room((part, accepted): (ProducePart<'_>, Accepted)) -> (ProducePart<'_>, Accepted) {
     let admitted = accepted.and_then(|(replica, header)| {
-        replica.dir().space.admit(part.batch.len())?;
+        replica.dir().admit(part.batch.len())?;
         Ok((replica, header))
     });
     (part, admitted)

@@ -13,11 +13,12 @@ use ottla_broker_base::{Caller, Fatal};
 use ottla_broker_grpc as grpc;
 use ottla_broker_grpc::Health;
 use ottla_broker_grpc::{ClientLayers, ProbeIdentity};
-use ottla_broker_replicas::dirs::LogDirs;
+use ottla_broker_replicas::dirs::{LogDir, LogDirs};
 use ottla_broker_replicas::recovery::{CLEAN_SHUTDOWN_FILE, Recovery};
 use ottla_broker_service::admin::change;
 use ottla_broker_service::schemas;
 use ottla_log::unit::Next;
+use ottla_metadata::MetadataImage;
 use ottla_model::admin::{AdminRequest, CreateTopic};
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, ClusterId, ErrorCode};
@@ -217,6 +218,16 @@ impl BrokerNode {
             (Some(_), true) => Err("the controllers do not count the broker as active".to_owned()),
             (Some(_), false) => Ok(()),
         }
+    }
+
+    /// The broker's metadata, once the logs are recovered.
+    pub fn image(&self) -> Option<Arc<MetadataImage>> {
+        self.cell.ready().map(|broker| broker.image.current())
+    }
+
+    /// The log directories that are online.
+    pub fn log_dirs(&self) -> impl Iterator<Item = &Arc<LogDir>> {
+        self.dirs.get().into_iter().flat_map(|dirs| dirs.online())
     }
 
     /// For drills: whether the broker's disk counts as full.

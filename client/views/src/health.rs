@@ -10,7 +10,7 @@ use std::fmt;
 
 use ottla_model::config::ClusterConfig;
 use ottla_proto::convert::endpoint_text;
-use ottla_proto::v1::{CertificateView, ClusterView, PartitionView};
+use ottla_proto::v1::{CertificateView, ClusterView, DegradedNode, PartitionView};
 use serde::Serialize;
 
 use crate::text::counted;
@@ -38,6 +38,8 @@ pub struct Observed {
     /// The certificates of each broker, and the time of this machine.
     pub certificates: BTreeMap<i32, Vec<CertificateView>>,
     pub now_ms: i64,
+    /// Nodes whose disk or link is degraded.
+    pub degraded_nodes: Vec<DegradedNode>,
     /// Controllers that do not answer the active one.
     pub silent_controllers: BTreeSet<i32>,
     /// Controllers without a vote: they are catching up, or the active one has not admitted them.
@@ -73,6 +75,8 @@ pub enum FindingKind {
     SharedAddress,
     FullBrokers,
     OfflineLogDirs,
+    /// A disk hangs, or a disk or link is far slower than those of the other nodes.
+    DegradedNode,
     ClockSkew,
     FencedBrokers,
     MissingBrokers,
@@ -252,6 +256,15 @@ fn active_controller(view: &ClusterView, observed: &Observed) -> Option<i32> {
 }
 
 fn node_findings(view: &ClusterView, observed: &Observed, findings: &mut Vec<Finding>) {
+    findings.extend(observed.degraded_nodes.iter().map(|it| Finding {
+        kind: FindingKind::DegradedNode,
+        count: 1,
+        text: format!(
+            "node {} is degraded: {}; the node returns once it has been fast for \
+             degraded.node.probation.ms",
+            it.node_id, it.reason
+        ),
+    }));
     if active_controller(view, observed).is_none() {
         findings.push(Finding {
             kind: FindingKind::NoActiveController,

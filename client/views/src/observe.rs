@@ -106,6 +106,7 @@ async fn look_at(
         clocks: brokers::clocks(&brokers),
         leader_unconfirmed: !is_confirmed(&view),
         silent_controllers: about_quorum(silent_voters),
+        degraded_nodes: Vec::from_iter(quorum.iter().flat_map(|it| it.degraded_nodes.clone())),
         voteless_controllers: about_quorum(voteless),
         expected_brokers: expected.brokers,
         expected_controllers: expected.controllers,

@@ -151,7 +151,9 @@ fn check_members(
     }
     for (member, epoch) in &change.isr {
         let joins = !partition.isr.contains(member);
-        if let Some(reason) = ineligibility(image, *member, *epoch, joins) {
+        let is_kept_out = image.is_kept_out_of_isr(*member, change.id);
+        let degraded = is_kept_out.then(|| "its disk or link is degraded".to_owned());
+        if let Some(reason) = ineligibility(image, *member, *epoch, joins).or(degraded) {
             let message = format!("broker {member} cannot be in the ISR of {place}: {reason}");
             return Err(ApiError::new(ErrorCode::IneligibleReplica, message).in_field("isr"));
         }

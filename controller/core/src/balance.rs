@@ -147,7 +147,7 @@ impl<'a> Plan<'a> {
             let site = Site {
                 rack: broker.rack.as_deref(),
                 leaves,
-                takes: !leaves && broker.is_eligible(),
+                takes: !leaves && broker.is_eligible() && !image.is_degraded_broker(broker.broker),
                 load: 0,
                 leaders: 0,
                 holds: BTreeSet::new(),

@@ -1,12 +1,13 @@
 //! The state of the active controller and its entry points: decisions, heartbeats and periodic
 //! work.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_metadata::{BrokerRegistration, Cause, MetadataImage, MetadataRecord};
 use ottla_model::admin::AdminRequest;
 use ottla_model::error::ApiError;
+use ottla_model::latency::{Degradation, Measurement};
 use ottla_model::{BrokerEpoch, ErrorCode, Instant, MetadataOffset, NodeId, TopicIdPartition};
 
 use crate::alter_partition::alter_partitions;
@@ -14,6 +15,7 @@ use crate::beat::{BeatOutcome, BeatState, judge};
 use crate::config::ControllerConfig;
 use crate::contacts::Contact;
 use crate::damage::report_damage;
+use crate::degraded::{DegradedNodes, LatencyReports};
 use crate::draft::Draft;
 use crate::election::{elect_leaderless, elect_preferred};
 use crate::request::{AlterPartitions, RegisterBroker, Reply, Request};
@@ -28,6 +30,7 @@ mod tests;
 pub struct ControllerCore {
     config: ControllerConfig,
     active: Option<Active>,
+    latencies: LatencyReports,
     /// The scratch image while not active.
     empty: MetadataImage,
 }
@@ -39,6 +42,7 @@ struct Active {
     /// Everything committed and proposed.
     scratch: Arc<MetadataImage>,
     sessions: Sessions,
+    degraded: DegradedNodes,
     /// The time of the next check for leaderless partitions and preferred leaders.
     next_pass: Instant,
     /// The latest time of any input.
@@ -56,6 +60,7 @@ impl ControllerCore {
         ControllerCore {
             config,
             active: None,
+            latencies: LatencyReports::default(),
             empty: MetadataImage::default(),
         }
     }
@@ -67,6 +72,7 @@ impl ControllerCore {
             sessions: Sessions::seeded(self.config.session_timeout, now, &image),
             scratch: Arc::clone(&image),
             committed: image,
+            degraded: DegradedNodes::default(),
             next_pass: now + self.config.preferred_leader_interval,
             latest: now,
             may_give_way: now + 2 * self.config.session_timeout,
@@ -223,8 +229,8 @@ impl ControllerCore {
     }
 
     /// Periodic work that is due: fences one broker whose session ended (the next deadline comes
-    /// at once if there are more), ends a drill whose lease expired, elects leaders where
-    /// there are none, and gives leadership back to preferred replicas.
+    /// at once if there are more), ends a drill whose lease expired, has degraded replicas step
+    /// aside, elects leaders where there are none, and gives leadership back to preferred replicas.
     pub fn on_tick(&mut self, now: Instant, out: &mut Vec<MetadataRecord>) {
         let Some(active) = &mut self.active else {
             return;
@@ -232,6 +238,7 @@ impl ControllerCore {
         active.latest = active.latest.max(now);
         active.fence_expired(now, out);
         active.expire_drill(now, out);
+        active.decide_degraded(now, out);
         if active.next_pass <= now {
             let more = active.pass(now, self.config.leader_changes_per_pass, out);
             active.next_pass = now
@@ -265,8 +272,42 @@ impl ControllerCore {
             return None;
         }
         let why = active.sessions.give_way(now, &active.scratch)?;
+        if why
+            .to
+            .is_some_and(|it| active.scratch.is_degraded_controller(it))
+        {
+            return None;
+        }
         active.may_give_way = now + cut_off_after(self.config.session_timeout);
         Some(why)
+    }
+
+    /// A registered node reports its latencies, also to a controller that is not active. Returns
+    /// whether a tick or a handover of the active role may be due.
+    pub fn on_latency(&mut self, now: Instant, node: NodeId, report: Vec<Measurement>) -> bool {
+        self.latencies.insert(now, node, report);
+        self.active.as_mut().is_some_and(|active| {
+            let image = &active.scratch;
+            active.degraded.review(now, image, &self.latencies, node);
+            active.degraded.is_due(image) || !image.degraded.is_empty()
+        })
+    }
+
+    /// The degraded nodes of this image, and the nodes whose disks hang.
+    pub fn degraded_nodes(
+        &self,
+        now: Instant,
+        image: &MetadataImage,
+    ) -> BTreeMap<NodeId, Vec<Degradation>> {
+        self.latencies.degraded(now, image)
+    }
+
+    /// The controller that should take over because this one is degraded. Limited in rate.
+    pub fn successor_if_degraded(&mut self, now: Instant, me: NodeId) -> Option<NodeId> {
+        let active = self.active.as_mut().filter(|it| it.may_give_way <= now)?;
+        let successor = (active.degraded).successor(now, &active.scratch, &self.latencies, me)?;
+        active.may_give_way = now + cut_off_after(self.config.session_timeout);
+        Some(successor)
     }
 
     /// When `on_tick` has work again; `None` while not active.
@@ -274,7 +315,8 @@ impl ControllerCore {
         let active = self.active.as_ref()?;
         let expiry = active.sessions.next_expiry(active.latest, &active.scratch);
         let lease = drill::expiry(&active.scratch, active.drill_renewed);
-        [expiry, lease, Some(active.next_pass)]
+        let degraded = (active.degraded.is_due(&active.scratch)).then_some(active.latest);
+        [expiry, lease, degraded, Some(active.next_pass)]
             .into_iter()
             .flatten()
             .min()
@@ -451,6 +493,15 @@ impl Active {
                     self.drill_renewed = now;
                 }
             }
+        }
+    }
+
+    fn decide_degraded(&mut self, now: Instant, out: &mut Vec<MetadataRecord>) {
+        if self.degraded.is_due(&self.scratch) {
+            let gone = self.sessions.expired(now, &self.scratch);
+            let mut draft = Draft::new(Arc::clone(&self.scratch));
+            let decided = self.degraded.decide(&mut draft, &gone);
+            self.adopt_if(draft, decided, out);
         }
     }
 

@@ -39,6 +39,7 @@ pub(crate) fn decide_state(
         min_insync_replicas: image.min_insync_replicas(topic, partition),
         unclean_allowed: wish.unclean || topic.config.unclean_leader_election,
         eligible: &|node| !gone.contains(&node) && image.is_eligible(node),
+        is_degraded: &|node| image.is_degraded_replica(node, id),
         may_stay: &|node| image.broker(node).is_some_and(|broker| !broker.fenced),
     };
     decide(id, partition, &around, wish, cause)
@@ -189,7 +190,7 @@ fn elect_one(
         ),
         None => refuse(
             ErrorCode::PreferredLeaderNotAvailable,
-            "the preferred replica is not in sync, or its broker is not up",
+            "the preferred replica is not in sync, or its broker is not up or is degraded",
         ),
     }
 }

@@ -16,6 +16,7 @@ mod config;
 mod contacts;
 mod controller_core;
 mod damage;
+mod degraded;
 mod draft;
 mod draining;
 pub mod drill;

@@ -7,6 +7,8 @@
 //!   order: the first eligible replica of the ISR, in assignment order; the first eligible replica
 //!   of the ELR, which becomes the only member of the ISR; if the topic allows unclean elections,
 //!   any eligible replica, which becomes the only member of the ISR; none.
+//! - A degraded replica is elected only if no other member of the ISR is eligible. It leaves the
+//!   ISR only while that has more than `min.insync.replicas` members.
 //! - The last in-sync replica stays in the ISR without leading, unless its data is lost.
 //! - A replica that leaves the ISR while the ISR is smaller than `min.insync.replicas` joins the
 //!   ELR: no record is committed without it from then on. Once the ISR is large enough, the ELR is
@@ -30,6 +32,8 @@ pub(crate) struct Surroundings<'a> {
     pub eligible: &'a dyn Fn(NodeId) -> bool,
     /// Whether a broker may keep a leadership it has: unfenced, even if shutting down.
     pub may_stay: &'a dyn Fn(NodeId) -> bool,
+    /// Whether a broker's replica depends on a degraded disk or link.
+    pub is_degraded: &'a dyn Fn(NodeId) -> bool,
 }
 
 /// The requested change.
@@ -45,6 +49,8 @@ pub(crate) struct Wish {
     pub preferred: bool,
     /// Whether any living replica may lead if none is in sync, whatever the topic's settings say.
     pub unclean: bool,
+    /// Whether degraded replicas give up the leadership and leave the ISR, as far as they can.
+    pub avoids_degraded: bool,
 }
 
 /// The record that makes the change; `None` if nothing changes.
@@ -82,11 +88,18 @@ struct Outcome {
 
 impl Outcome {
     fn of(partition: &PartitionImage, around: &Surroundings<'_>, wish: &Wish) -> Outcome {
-        let isr = wished_isr(partition, wish);
+        let mut isr = wished_isr(partition, wish);
         let usable = |node: NodeId| {
             wish.leaving != Some(node) && wish.lost != Some(node) && (around.eligible)(node)
         };
         if let Some(leader) = leader_within(partition, around, wish, &isr, &usable) {
+            let leaves = |node: &NodeId| *node != leader && (around.is_degraded)(*node);
+            while wish.avoids_degraded
+                && isr.len() > around.min_insync_replicas
+                && let Some(at) = isr.iter().position(leaves)
+            {
+                isr.remove(at);
+            }
             return Outcome::clean(partition, around, wish, isr, Some(leader));
         }
         let of_elr = |node: &NodeId| partition.elr.contains(node) && usable(*node);
@@ -151,16 +164,20 @@ fn leader_within(
     usable: &dyn Fn(NodeId) -> bool,
 ) -> Option<NodeId> {
     let preferred = partition.preferred_leader();
-    if wish.preferred && isr.contains(&preferred) && usable(preferred) {
+    let in_sync = |node: &NodeId| isr.contains(node) && usable(*node);
+    let is_fast = |node: &NodeId| in_sync(node) && !(around.is_degraded)(*node);
+    if wish.preferred && is_fast(&preferred) {
         return Some(preferred);
     }
     let stays = |node: &NodeId| {
         let wanted = wish.leaving != Some(*node) && wish.lost != Some(*node);
         wanted && isr.contains(node) && (around.may_stay)(*node)
     };
-    let in_sync = |node: &NodeId| isr.contains(node) && usable(*node);
-    let next = || partition.replicas.iter().copied().find(in_sync);
-    partition.leader.filter(stays).or_else(next)
+    let replicas = || partition.replicas.iter().copied();
+    match partition.leader.filter(stays) {
+        Some(leader) if !(wish.avoids_degraded && (around.is_degraded)(leader)) => Some(leader),
+        leader => (replicas().find(is_fast).or(leader)).or_else(|| replicas().find(in_sync)),
+    }
 }
 
 fn same_members(one: &[NodeId], other: &[NodeId]) -> bool {

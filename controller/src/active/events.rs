@@ -11,8 +11,16 @@ const ELECTIONS_MAX: usize = 5;
 /// Logs the events among the records of one entry. `image` holds them already.
 pub fn log(records: &[MetadataRecord], image: &MetadataImage) {
     for record in records {
-        if let MetadataRecord::BrokerChanged(change) = record {
-            log_broker(change);
+        match record {
+            MetadataRecord::BrokerChanged(change) => log_broker(change),
+            MetadataRecord::DegradationChanged(it) if it.degradations.is_empty() => {
+                tracing::info!(node = %it.node, "a degraded node returns");
+            }
+            MetadataRecord::DegradationChanged(it) => {
+                let reason = ottla_model::latency::reason(&it.degradations);
+                tracing::warn!(node = %it.node, reason, "a node is degraded, and steps aside");
+            }
+            _ => {}
         }
     }
     for line in elections(records, image) {

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_controller_core::{BeatOutcome, BeatState, Contact, ControllerCore, Reply, Request};
-use ottla_metadata::BrokerRegistration;
+use ottla_metadata::{BrokerRegistration, MetadataImage};
 use ottla_model::error::ApiError;
+use ottla_model::latency::{Degradation, Measurement};
 use ottla_model::limits::CONTROLLER_QUEUE_MAX;
 use ottla_model::{BrokerEpoch, ErrorCode, Instant, MetadataOffset, NodeId};
 use ottla_shell::Clock;
@@ -155,6 +156,20 @@ impl Decisions {
         core.on_contacts(asked_at, controller, contacts);
         drop(core);
         self.shared.poke.notify_one();
+    }
+
+    /// A registered node reports its latencies.
+    pub fn on_latency(&self, node: NodeId, report: Vec<Measurement>) {
+        let now = self.shared.clock.now();
+        if self.shared.core.lock().on_latency(now, node, report) {
+            self.shared.poke.notify_one();
+        }
+    }
+
+    /// The degraded nodes of this image, and the nodes whose disks hang.
+    pub fn degraded_nodes(&self, image: &MetadataImage) -> BTreeMap<NodeId, Vec<Degradation>> {
+        let now = self.shared.clock.now();
+        self.shared.core.lock().degraded_nodes(now, image)
     }
 
     /// The current leader, and changes.

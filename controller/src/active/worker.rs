@@ -12,7 +12,7 @@ use ottla_controller_core::{ControllerCore, GiveWay, RegisterController, Request
 use ottla_metadata::{MetadataBatch, Predecessor};
 use ottla_model::error::ApiError;
 use ottla_model::limits::{CONTROLLER_QUEUE_MAX, METADATA_RECORDS_PER_ENTRY_MAX};
-use ottla_model::{ClusterId, ErrorCode, Instant, MetadataOffset};
+use ottla_model::{ClusterId, ErrorCode, Instant, MetadataOffset, NodeId};
 use ottla_shell::Clock;
 use ottla_shell::env;
 use ottla_shell::tasks::Task;
@@ -239,6 +239,12 @@ impl Worker {
     /// Hands over, beside everything else, when another controller is better placed.
     fn give_way(&self) {
         let now = self.shared.clock.now();
+        let me = self.quorum.guard().identity().node_id;
+        let successor = self.shared.core.lock().successor_if_degraded(now, me);
+        if let Some(to) = successor {
+            tracing::warn!(%to, "this controller is degraded, so another one should be active");
+            return self.hand_over(Some(to));
+        }
         let Some(why) = self.shared.core.lock().should_give_way(now) else {
             return;
         };
@@ -257,6 +263,10 @@ impl Worker {
                  network between this controller and the brokers"
             ),
         }
+        self.hand_over(to);
+    }
+
+    fn hand_over(&self, to: Option<NodeId>) {
         let quorum = Arc::clone(&self.quorum);
         Task::finite(
             "controller-handover",

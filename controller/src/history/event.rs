@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use ottla_metadata::{
-    BrokerRegistration, Cause, ConfigChanged, ConfigResource, DrillChanged, Endpoint,
-    MetadataDelta, MetadataImage, MetadataRecord, PartitionImage, PartitionRestored, Predecessor,
-    QuorumChanged,
+    BrokerRegistration, Cause, ConfigChanged, ConfigResource, DegradationChanged, DrillChanged,
+    Endpoint, MetadataDelta, MetadataImage, MetadataRecord, PartitionImage, PartitionRestored,
+    Predecessor, QuorumChanged,
 };
 use ottla_model::backup::Restore;
 use ottla_model::{MetadataOffset, NodeId, PartitionIndex, TimestampMs, TopicId, TopicIdPartition};
@@ -121,6 +121,15 @@ fn event_of(change: &Change<'_>) -> v1::HistoryEvent {
     event
 }
 
+fn degraded_setting(record: &DegradationChanged) -> v1::SettingChange {
+    let reason = ottla_model::latency::reason(&record.degradations);
+    v1::SettingChange {
+        name: "degraded".to_owned(),
+        before: None,
+        after: Some(reason).filter(|it| !it.is_empty()),
+    }
+}
+
 fn drill_setting(record: &DrillChanged) -> v1::SettingChange {
     v1::SettingChange {
         name: format!("drill {:x}", record.drill),
@@ -169,6 +178,10 @@ fn object_of(change: &Change<'_>) -> v1::HistoryObject {
         | R::ChangeAuthored(_) => object::cluster(),
         R::BrokerRegistered(record) => object::broker(record.broker),
         R::BrokerChanged(record) => object::broker(record.broker),
+        R::DegradationChanged(record) => match change.after.broker(record.node) {
+            Some(_) => object::broker(record.node),
+            None => object::controller(record.node),
+        },
         R::BrokerUnregistered(record) => object::broker(record.broker),
         R::ProducerIdsAllocated(record) => object::broker(record.broker),
         R::ControllerRegistered(record) => object::controller(record.controller),
@@ -236,9 +249,8 @@ fn add_change(change: &Change<'_>, event: &mut v1::HistoryEvent) -> Option<Cause
         R::AccessChanged(record) => {
             event.setting = Some(access::setting(&change.before.access, &record.0));
         }
-        R::QuorumChanged(record) => {
-            event.setting = Some(quorum_setting(change.before, record));
-        }
+        R::QuorumChanged(it) => event.setting = Some(quorum_setting(change.before, it)),
+        R::DegradationChanged(record) => event.setting = Some(degraded_setting(record)),
         R::DrillChanged(record) => event.setting = Some(drill_setting(record)),
         R::BackupChanged(record) => event.setting = record.0.restore.map(restore_setting),
         R::MirrorChanged(record) => event.setting = Some(mirror::changed(change.before, record)),

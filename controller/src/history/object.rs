@@ -107,7 +107,7 @@ pub fn keys_of(event: &v1::HistoryEvent) -> Vec<ObjectKey> {
         }
         (CONTROLLER, _) => vec![ObjectKey::controller(node)],
         // Brokers get producer ids again and again, which tells nothing about them.
-        (BROKER, _) if event.setting.is_some() => Vec::new(),
+        (BROKER, _) if event.record == "ProducerIdsAllocated" => Vec::new(),
         (BROKER, _) => vec![ObjectKey::broker(node)],
         (TOPIC, _) => vec![topic()],
         (PARTITION, Some(partition)) => {

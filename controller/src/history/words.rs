@@ -23,6 +23,7 @@ pub fn is_about_a_broker(cause: Cause) -> bool {
         | Cause::Registration
         | Cause::DirectoryLost
         | Cause::DirectoryOutdated
+        | Cause::Degraded
         | Cause::ReplicaDamaged => true,
         Cause::Unknown
         | Cause::Unfenced
@@ -196,6 +197,7 @@ fn reason(cause: Cause, who: Who) -> String {
             format!("{} was replaced by an older copy", its("data directory"))
         }
         Cause::ReplicaDamaged => format!("{it} found its replica corrupt and quarantined it"),
+        Cause::Degraded => format!("{} was degraded", its("disk or link")),
         other => other.to_string(),
     }
 }
@@ -248,6 +250,12 @@ fn set(event: &v1::HistoryEvent, node: i32, setting: &v1::SettingChange) -> Stri
         before,
         after,
     } = setting;
+    if event.record == "DegradationChanged" {
+        return match after {
+            Some(reason) => format!("node {node} is degraded, and steps aside: {reason}"),
+            None => format!("node {node} is no longer degraded"),
+        };
+    }
     let (before, after) = (before.as_deref().map(short), after.as_deref().map(short));
     if event.record == "ProducerIdsAllocated" {
         let (from, to) = (before.unwrap_or_default(), after.unwrap_or_default());

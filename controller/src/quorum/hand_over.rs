@@ -8,6 +8,7 @@ use ottla_controller_core::raft::RaftTimeouts;
 use ottla_model::NodeId;
 use tokio::time::timeout;
 
+use super::QuorumStatus;
 use super::member::Member;
 use super::types::{node_id, raft_id};
 use crate::connection::is_refused;
@@ -31,20 +32,22 @@ impl Member {
             tracing::info!("no other controller can be reached to take over the active role");
             return;
         }
+        // A controller whose disk hangs learns of its successor, but stays in its own term.
+        let me = self.guard.identity().node_id;
+        let has_successor = |it: &QuorumStatus| it.leader.is_some_and(|leader| leader != me);
         for to in successors.repeat(ATTEMPTS) {
             tracing::info!(%to, "handing over the active role");
             let trigger = self.raft.trigger();
             if trigger.transfer_leader(raft_id(to)).await.is_err() {
                 return;
             }
-            let is_electing = status.wait_for(|status| status.term != began.term);
+            let is_electing = status.wait_for(|it| it.term != began.term || has_successor(it));
             let limit = self.elections.timeouts(RaftTimeouts::vote_timeout);
             if timeout(limit, is_electing).await.is_ok() {
                 break;
             }
         }
-        let me = self.guard.identity().node_id;
-        let moved = status.wait_for(|status| status.leader.is_some_and(|leader| leader != me));
+        let moved = status.wait_for(has_successor);
         let moved = timeout(self.elections.lease() * 2, moved).await;
         match moved.map(|status| status.map(|status| status.leader)) {
             Ok(Ok(Some(leader))) => tracing::info!(%leader, "another controller is active"),

@@ -26,6 +26,12 @@ impl LastLeader {
         self.0.lock().heard = Some((leader, term, Instant::now()));
     }
 
+    /// The last leader, if its term is later than this one.
+    pub fn after(&self, term: u64) -> Option<NodeId> {
+        let (leader, its_term, _) = self.0.lock().heard?;
+        (its_term > term).then_some(leader)
+    }
+
     /// A leader asked for another one.
     pub fn note_hand_over(&self, term: u64) {
         self.0.lock().handed_over_in = Some(term);

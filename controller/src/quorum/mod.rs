@@ -204,6 +204,16 @@ impl Quorum {
         }
     }
 
+    /// Tells which write the Raft log waits for longest, and does not keep the log open.
+    pub fn oldest_write(&self) -> impl Fn() -> Option<u64> + Send + Sync + use<> {
+        let elections = self.member.elections.clone();
+        move || {
+            elections
+                .timeouts(|it, _| it.oldest_write())
+                .map(|began| began.0)
+        }
+    }
+
     /// Where a controller is reached.
     pub fn endpoint(&self, id: NodeId) -> Option<Endpoint> {
         self.member.peers.endpoint(id)

@@ -108,21 +108,26 @@ impl Quorum {
             elections,
             status,
         };
+        let handler = RaftHandler::new(member.clone(), follower.last_leader.clone());
         let mut tasks = JoinSet::new();
         Task::lasting("raft-status", follower.run()).start_in(&mut tasks);
         Task::lasting("raft-snapshots", keeper.run()).start_in(&mut tasks);
         Task::lasting("raft-elections", member.clone().run_elections()).start_in(&mut tasks);
         Task::lasting("raft-leader-watch", member.clone().watch_leaders()).start_in(&mut tasks);
-        let founding = member.clone();
-        Task::finite("quorum-bootstrap", Founding { member: founding }.run()).start_in(&mut tasks);
-        let admission = Admission::new(&member, config.lost_after);
-        Task::lasting("quorum-membership", admission.run()).start_in(&mut tasks);
+        start_membership(&member, &config, &mut tasks);
         Ok(Quorum {
-            handler: RaftHandler::new(member.clone()),
+            handler,
             member,
             tasks: tasks.into(),
         })
     }
+}
+
+fn start_membership(member: &Member, config: &QuorumConfig, tasks: &mut JoinSet<()>) {
+    let founding = member.clone();
+    Task::finite("quorum-bootstrap", Founding { member: founding }.run()).start_in(tasks);
+    let admission = Admission::new(member, config.lost_after);
+    Task::lasting("quorum-membership", admission.run()).start_in(tasks);
 }
 
 /// A controller of a cluster has a log. Without it, it could vote again where it has voted, or

@@ -44,11 +44,11 @@ pub struct RaftHandler {
 
 impl RaftHandler {
     /// To be called on the consensus' own thread.
-    pub fn new(member: Member) -> RaftHandler {
+    pub fn new(member: Member, last_leader: LastLeader) -> RaftHandler {
         RaftHandler {
             member,
             runtime: tokio::runtime::Handle::current(),
-            last_leader: LastLeader::default(),
+            last_leader,
         }
     }
 

@@ -17,6 +17,7 @@ use super::QuorumStatus;
 use super::address_book::Listed;
 use super::elections::Elections;
 use super::guard::{Guard, Registered};
+use super::last_leader::LastLeader;
 use super::network::Peers;
 use super::types::{Raft, TypeConfig, node_id};
 use crate::error::FatalError;
@@ -33,6 +34,7 @@ pub struct StatusFollower {
     peers: Peers,
     feed: Arc<Feed>,
     elections: Elections,
+    pub(super) last_leader: LastLeader,
     sender: watch::Sender<QuorumStatus>,
 }
 
@@ -52,6 +54,7 @@ impl StatusFollower {
             peers,
             feed,
             elections: elections.clone(),
+            last_leader: LastLeader::default(),
             sender,
         };
         follower.note();
@@ -87,9 +90,12 @@ impl StatusFollower {
         // elected.
         let timeout = self.elections.timeouts(RaftTimeouts::step_down_timeout);
         let is_followed = is_followed(&metrics, timeout);
-        let leads = metrics.state == ServerState::Leader;
+        // Raft shows a later term only once the vote is synced, and this node's disk may hang.
+        let successor = self.last_leader.after(metrics.current_term);
+        let successor = successor.filter(|_| metrics.state == ServerState::Leader);
+        let leads = metrics.state == ServerState::Leader && successor.is_none();
         let is_running = metrics.running_state.is_ok();
-        let leader = metrics.current_leader.map(node_id);
+        let leader = successor.or(metrics.current_leader.map(node_id));
         let is_leader = is_running && leads && is_followed;
         let before = *self.sender.borrow();
         let since = before.leader_since;

@@ -253,6 +253,7 @@ async fn converse(
             fenced: outcome.fenced,
             may_shut_down: outcome.may_shut_down,
             ahead: outcome.ahead,
+            committed_offset: handler.feed.current().image.offset.0,
         };
         let reply = response(ToBroker::BeatReply(reply));
         if responses.send(Ok(reply)).await.is_err() {

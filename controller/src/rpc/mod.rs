@@ -18,7 +18,7 @@ use ottla_model::error::ApiError;
 use ottla_model::{IncarnationId, NodeId};
 use ottla_proto::handlers::ControllerService;
 use ottla_proto::status::to_status;
-use ottla_proto::v1;
+use ottla_proto::{latency, v1};
 use ottla_shell::Peer;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -181,6 +181,23 @@ impl ControllerService for ControllerHandler {
         let request = request.into_inner();
         self.note_contact(request.broker_id, &request.incarnation_id);
         Ok(Response::new(v1::ReportContactResponse {}))
+    }
+
+    async fn report_latency(
+        &self,
+        request: Request<v1::ReportLatencyRequest>,
+    ) -> Result<Response<v1::ReportLatencyResponse>, Status> {
+        let node = NodeId(request.get_ref().node_id);
+        Peer::of(&request).check(node)?;
+        let (request, image) = (request.into_inner(), self.feed.current().image);
+        if image.has_node(node)
+            && image.cluster_id.map(|it| it.to_string()) == Some(request.cluster_id)
+        {
+            let report = request.measurements.into_iter().map(latency::decode);
+            let report = report.collect::<Result<_, _>>().map_err(refuse)?;
+            self.decisions.on_latency(node, report);
+        }
+        Ok(Response::new(v1::ReportLatencyResponse {}))
     }
 
     async fn list_contacts(

@@ -163,6 +163,7 @@ impl Journal {
         let payloads = self.encode(&items, &placed);
         let parts: Vec<&[Bytes]> = payloads.iter().map(Vec::as_slice).collect();
         let reads = self.shared.disk_reads.look();
+        self.shared.is_committing.store(true, Ordering::Relaxed);
         let mut position = self.noted(wal.append(&parts))?;
         let ops = items.into_iter().zip(&payloads).map(|(item, payload)| {
             position = Wal::position_after(position, payload.iter().map(Bytes::len).sum());
@@ -185,6 +186,7 @@ impl Journal {
 
     fn sync(&mut self, wal: &mut Wal, group: Unsynced) -> Result<Next, LogError> {
         self.noted(wal.sync())?;
+        self.shared.is_committing.store(false, Ordering::Relaxed);
         let Unsynced {
             ops,
             placed,

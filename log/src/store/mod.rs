@@ -280,6 +280,13 @@ impl LogStore {
         self.shared.journal.bytes()
     }
 
+    /// The number of the journal's commit that waits for the disk, unless the disk is full.
+    pub fn pending_commit(&self) -> Option<u64> {
+        let shared = &self.shared;
+        let waits = shared.is_committing.load(Ordering::Relaxed) && !shared.room.is_awaited();
+        waits.then(|| shared.counters.syncs.load(Ordering::Relaxed))
+    }
+
     /// From now on, `observer` learns how long each group of changes took to be written to the
     /// journal and synced. It runs on the journal's thread. Only the first observer counts.
     pub fn observe_commits(&self, observer: impl Fn(Duration) + Send + Sync + 'static) {

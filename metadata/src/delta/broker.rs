@@ -8,8 +8,8 @@ use super::{MetadataDelta, ReplayError};
 use crate::image::{Activation, BrokerRegistration, ControllerRegistration};
 use crate::record::{
     AccessChanged, BrokerChanged, BrokerRegistered, BrokerUnregistered, ClusterCreated,
-    ControllerActivated, ControllerRegistered, FeatureLevelChanged, ProducerIdsAllocated,
-    QuorumChanged,
+    ControllerActivated, ControllerRegistered, DegradationChanged, FeatureLevelChanged,
+    ProducerIdsAllocated, QuorumChanged,
 };
 
 impl MetadataDelta {
@@ -63,6 +63,13 @@ impl MetadataDelta {
         }
         self.changed_brokers.insert(record.broker);
         Ok(())
+    }
+
+    pub(super) fn degradation_changed(&mut self, record: &DegradationChanged) {
+        self.image.put_degradations(record);
+        if self.image.broker(record.node).is_some() {
+            self.changed_brokers.insert(record.node);
+        }
     }
 
     pub(super) fn broker_unregistered(

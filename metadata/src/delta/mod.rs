@@ -88,6 +88,7 @@ impl MetadataDelta {
             R::ControllerActivated(record) => self.controller_activated(record),
             R::AccessChanged(record) => self.access_changed(record),
             R::QuorumChanged(record) => self.quorum_changed(record),
+            R::DegradationChanged(record) => self.degradation_changed(record),
             R::DrillChanged(record) => {
                 self.image.drill = record.is_running().then(|| Arc::new(record.clone()));
             }

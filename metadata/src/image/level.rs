@@ -64,7 +64,10 @@ pub const LEVELS: &[Level] = &[
     Level {
         number: LEVEL_0_4,
         since: (0, 4),
-        gains: &["planned leader moves keep the records of `acks=1`"],
+        gains: &[
+            "planned leader moves keep the records of `acks=1`",
+            "a node with a slow disk or link steps aside, and drills for that",
+        ],
     },
 ];
 

@@ -5,6 +5,7 @@
 
 mod activations;
 mod broker;
+mod degraded;
 mod index;
 mod level;
 mod mirror;
@@ -19,6 +20,7 @@ use imbl::OrdMap;
 use ottla_access::Access;
 use ottla_model::backup::{Backup, PointId};
 use ottla_model::config::{ClusterConfig, GroupConfig, Overrides, TopicConfig};
+use ottla_model::latency::Degradation;
 use ottla_model::tier::Tier;
 use ottla_model::{BrokerEpoch, ClusterId, IncarnationId, MetadataOffset, NodeId, ProducerId};
 use ottla_model::{TopicId, TopicIdPartition};
@@ -44,6 +46,8 @@ pub struct MetadataImage {
     /// The controllers that were added to the quorum, with their endpoint, or removed from it. For
     /// all others, the nodes' configuration counts.
     pub quorum_changes: OrdMap<NodeId, Option<crate::Endpoint>>,
+    /// The nodes with a degraded disk or link. A restart does not end that.
+    pub degraded: OrdMap<NodeId, Arc<[Degradation]>>,
     pub topics: Topics,
     /// The settings that are set for the whole cluster.
     pub configs: OrdMap<String, String>,
@@ -85,6 +89,7 @@ impl Default for MetadataImage {
             brokers: OrdMap::new(),
             controllers: OrdMap::new(),
             quorum_changes: OrdMap::new(),
+            degraded: OrdMap::new(),
             topics: Topics::default(),
             configs: OrdMap::new(),
             static_configs: OrdMap::new(),
@@ -212,11 +217,16 @@ impl MetadataImage {
     }
 
     /// The partition's replicas that may lead or join its ISR, with their current broker epochs:
-    /// those on brokers that are unfenced and not shutting down (KIP-841).
-    pub fn eligible_replicas(&self, partition: &PartitionImage) -> BTreeMap<NodeId, BrokerEpoch> {
+    /// those on brokers that are unfenced and not shutting down (KIP-841), unless they are
+    /// degraded.
+    pub fn eligible_replicas(
+        &self,
+        id: TopicIdPartition,
+        partition: &PartitionImage,
+    ) -> BTreeMap<NodeId, BrokerEpoch> {
         let brokers = partition.replicas.iter().filter_map(|id| self.broker(*id));
         brokers
-            .filter(|broker| broker.is_eligible())
+            .filter(|broker| broker.is_eligible() && !self.is_kept_out_of_isr(broker.broker, id))
             .map(|broker| (broker.broker, broker.epoch))
             .collect()
     }

@@ -71,6 +71,7 @@ causes! {
     ReplicaDamaged = 14, "the broker found its replica corrupt and quarantined it";
     /// The broker served under a later epoch than the last one recorded in its directory.
     DirectoryOutdated = 15, "the broker's data directory was replaced by an older copy";
+    Degraded = 16, "the broker's disk or link was degraded";
 }
 
 impl fmt::Display for Cause {

@@ -15,6 +15,7 @@ mod cluster_created;
 mod config_changed;
 mod controller_activated;
 mod controller_registered;
+mod degradation_changed;
 mod drill_changed;
 mod endpoint;
 mod error;
@@ -49,6 +50,7 @@ pub use cluster_created::ClusterCreated;
 pub use config_changed::{ConfigChanged, ConfigResource};
 pub use controller_activated::{ControllerActivated, Predecessor};
 pub use controller_registered::ControllerRegistered;
+pub use degradation_changed::DegradationChanged;
 pub use drill_changed::{DrillChanged, DrillEvent};
 pub use endpoint::Endpoint;
 pub use error::RecordError;
@@ -138,4 +140,5 @@ records! {
     TierPurged,
     BackupChanged,
     PartitionRestored,
+    DegradationChanged,
 }

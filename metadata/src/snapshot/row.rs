@@ -20,15 +20,16 @@ use crate::image::{
 };
 use crate::record::wire::{WireRecord, nodes, numbers};
 use crate::record::{
-    AccessChanged, BackupChanged, BrokerRegistered, Cause, ControllerRegistered, DrillChanged,
-    MirrorTopicChanged, QuorumChanged, RecordError, TierChanged, TierPurged,
+    AccessChanged, BackupChanged, BrokerRegistered, Cause, ControllerRegistered,
+    DegradationChanged, DrillChanged, MirrorTopicChanged, QuorumChanged, RecordError, TierChanged,
+    TierPurged,
 };
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Row {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18"
     )]
     kind: Option<Kind>,
 }
@@ -73,6 +74,8 @@ enum Kind {
     DroppedTier(<TierPurged as WireRecord>::Wire),
     #[prost(message, tag = "17")]
     Backup(<BackupChanged as WireRecord>::Wire),
+    #[prost(message, tag = "18")]
+    Degraded(<DegradationChanged as WireRecord>::Wire),
 }
 
 /// The settings of a group.
@@ -211,6 +214,10 @@ pub(super) fn rows_of(image: &MetadataImage) -> Vec<Row> {
             endpoint: endpoint.clone(),
         };
         Kind::Quorum(changed.to_wire())
+    }));
+    kinds.extend(image.degraded.iter().map(|(&node, all)| {
+        let degradations = all.to_vec();
+        Kind::Degraded(DegradationChanged { node, degradations }.to_wire())
     }));
     kinds.extend(image.drill.iter().map(|it| Kind::Drill(it.to_wire())));
     kinds.extend(pairs(&image.configs).map(Kind::Config));
@@ -391,18 +398,14 @@ impl Restore {
                 let put = self.image.put_mirrored(it.topic, &it.mirrored);
                 put.ok_or_else(|| damaged("a mirrored topic has no topic or no mirror"))
             }
+            Kind::Degraded(wire) => self.degraded(wire),
             Kind::Tier(wire) => self.tier(wire),
             Kind::DroppedTier(wire) => self.dropped_tier(wire),
             Kind::Backup(wire) => {
                 self.image.backup = *BackupChanged::from_wire(BackupChanged::VERSION, wire)?.0;
                 Ok(())
             }
-            Kind::Quorum(wire) => {
-                let changed = QuorumChanged::from_wire(QuorumChanged::VERSION, wire)?;
-                let changes = &mut self.image.quorum_changes;
-                changes.insert(changed.controller, changed.endpoint);
-                Ok(())
-            }
+            Kind::Quorum(wire) => self.quorum(wire),
         }
     }
 
@@ -473,6 +476,21 @@ impl Restore {
         self.image
             .controllers
             .insert(registered.controller, registration);
+        Ok(())
+    }
+
+    fn quorum(&mut self, wire: <QuorumChanged as WireRecord>::Wire) -> Result<(), RecordError> {
+        let it = QuorumChanged::from_wire(QuorumChanged::VERSION, wire)?;
+        self.image.quorum_changes.insert(it.controller, it.endpoint);
+        Ok(())
+    }
+
+    fn degraded(
+        &mut self,
+        wire: <DegradationChanged as WireRecord>::Wire,
+    ) -> Result<(), RecordError> {
+        let it = DegradationChanged::from_wire(DegradationChanged::VERSION, wire)?;
+        self.image.put_degradations(&it);
         Ok(())
     }
 

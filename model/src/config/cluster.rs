@@ -69,6 +69,28 @@ registry! {
             .by_default("min(3, brokers)")
             .at_any_level();
 
+        degraded_disk_latency: Duration = millis,
+        key("degraded.disk.latency.ms", "100", int_from(10),
+            "A disk is degraded if its syncs take this long, and five times as long as on most \
+             other nodes. Kafka has no such setting.");
+
+        degraded_link_latency: Duration = millis,
+        key("degraded.link.latency.ms", "400", int_from(10),
+            "A node's link is degraded if its round trips take this long, and five times as long \
+             as those of most other nodes. Keep it above the round trip to the farthest node. \
+             Kafka has no such setting.");
+
+        detects_degraded_nodes: bool = flag,
+        key("degraded.node.detection.enable", "true", Kind::Boolean,
+            "Whether nodes measure their disks and links, so that a degraded node gives up its \
+             leaderships and leaves the ISRs. Has an effect from feature level 4. Kafka has no \
+             such setting.");
+
+        degraded_probation: Duration = millis,
+        key("degraded.node.probation.ms", "30000", int_from(1_000),
+            "How long a degraded disk or link must be fast until its node returns; twice as long \
+             if the node had returned within the ten minutes before. Kafka has no such setting.");
+
         deletes_topics: bool = flag,
         key("delete.topic.enable", "true", Kind::Boolean, "Whether topics can be deleted.");
 

@@ -76,6 +76,7 @@ fake! {
     change_quorum: ChangeQuorumRequest -> ChangeQuorumResponse;
     inspect_quorum: InspectQuorumRequest -> InspectQuorumResponse;
     report_contact: ReportContactRequest -> ReportContactResponse;
+    report_latency: ReportLatencyRequest -> ReportLatencyResponse;
     list_contacts: ListContactsRequest -> ListContactsResponse;
 }
 

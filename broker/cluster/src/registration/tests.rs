@@ -108,6 +108,7 @@ not_part_of_the_fake! {
     change_quorum: ChangeQuorumRequest -> ChangeQuorumResponse;
     inspect_quorum: InspectQuorumRequest -> InspectQuorumResponse;
     report_contact: ReportContactRequest -> ReportContactResponse;
+    report_latency: ReportLatencyRequest -> ReportLatencyResponse;
     list_contacts: ListContactsRequest -> ListContactsResponse;
     read_history: ReadHistoryRequest -> ReadHistoryResponse;
     read_metadata_at: ReadMetadataAtRequest -> ReadMetadataAtResponse;

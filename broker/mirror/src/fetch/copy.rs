@@ -122,7 +122,7 @@ impl Copy {
     /// Returns false if the log has refused the batches.
     pub fn append(&self, state: &mut State, now: Instant, mirrored: Mirrored) -> bool {
         let from = mirrored.headers.first().map(|it| it.base_offset);
-        let admitted = self.replica.dir().space.admit(mirrored.batches.len());
+        let admitted = self.replica.dir().admit(mirrored.batches.len());
         let appended = admitted.map_err(|error| error.message).and_then(|()| {
             let appended = self.replica.append_mirrored(mirrored);
             appended.map_err(|fault| fault.to_string())

@@ -6,6 +6,8 @@ use std::sync::{Arc, OnceLock};
 use ottla_broker_base::Fatal;
 use ottla_log::{LogError, LogStore};
 use ottla_model::DirectoryId;
+use ottla_model::error::ApiError;
+use ottla_model::latency::{Resource, ResourceKind};
 use ottla_shell::error_chain;
 
 use crate::DamageFound;
@@ -67,6 +69,22 @@ impl LogDir {
     /// Why it is offline, if it is.
     pub fn why_offline(&self) -> Option<&str> {
         self.failure.reason.get().map(String::as_str)
+    }
+
+    /// Refuses a leader's batches if the disk is full, or is degraded and far behind.
+    pub fn admit(&self, bytes: usize) -> Result<(), ApiError> {
+        self.journal_room.admit()?;
+        self.space.admit(bytes)
+    }
+
+    /// The name of its disk in reports of latency.
+    pub fn resource(&self) -> Resource {
+        let kind = match self.failure.then {
+            OnFailure::Stop(_) => ResourceKind::DataDir,
+            OnFailure::Report(_) => ResourceKind::LogDir,
+        };
+        let path = self.path.display().to_string();
+        Resource { kind, path }
     }
 
     pub fn is_online(&self) -> bool {

@@ -87,7 +87,7 @@ impl LogDirs {
     }
 
     /// The log of a replica. A new one goes to the directory with the fewest, if possible to one
-    /// that is not full. `None` if its directory has failed.
+    /// that is neither full nor degraded. `None` if its directory has failed.
     pub fn get_or_create(
         &self,
         id: TopicIdPartition,
@@ -97,7 +97,13 @@ impl LogDirs {
             Some(home) => home,
             None => {
                 let open = self.online().filter(|it| it.takes_replicas);
-                let dir = open.min_by_key(|it| (it.space.is_short(), it.store.count()))?;
+                let dir = open.min_by_key(|it| {
+                    (
+                        it.space.is_short(),
+                        it.journal_room.is_degraded(),
+                        it.store.count(),
+                    )
+                })?;
                 self.delete_spare_copy(id, dir).then_some(dir)?
             }
         };

@@ -369,6 +369,14 @@ impl LeaderLink {
             });
             return;
         }
+        if let Err(refused) = replica.dir().journal_room.admit() {
+            // The replica reports its position again after a pause, and gets the batches then.
+            let error = refused.code;
+            return replica.step(Input::LeaderRefused {
+                leader_epoch,
+                error,
+            });
+        }
         match headers_of(&data.batches) {
             Ok(headers) => replica.step(Input::LeaderData(LeaderData {
                 leader_epoch,

@@ -49,6 +49,7 @@ impl Case {
             min_insync_replicas: 2,
             unclean_allowed: self.unclean,
             eligible: &|node| self.alive.contains(&node) && !self.stopping.contains(&node),
+            is_degraded: &|_| false,
             may_stay: &|node| self.alive.contains(&node),
         };
         let id = TopicIdPartition::new(TopicId::ZERO, PartitionIndex(0));

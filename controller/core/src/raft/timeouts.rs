@@ -157,6 +157,11 @@ impl RaftTimeouts {
         }
     }
 
+    /// When the oldest write began that is not synced yet.
+    pub fn oldest_write(&self) -> Option<Instant> {
+        self.writes.front().copied()
+    }
+
     pub(super) fn is_writing(&self) -> bool {
         !self.writes.is_empty()
     }
