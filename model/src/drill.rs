@@ -11,6 +11,8 @@ use crate::units::show_duration;
 pub const LEASE: Duration = Duration::from_secs(20);
 /// The time between a node's consent and its fault, in which the response reaches the client.
 pub const COUNTDOWN: Duration = Duration::from_millis(500);
+/// What a slow disk adds to each sync, and a slow link to each round trip.
+pub const DELAY: Duration = Duration::from_millis(500);
 /// The longest that a node stays silent. It is above the longest session timeout.
 pub const SILENCE_MAX: Duration = Duration::from_secs(15 * 60);
 
@@ -28,6 +30,25 @@ pub enum FaultKind {
     Pause,
     /// The same on connections with other nodes. Clients still reach it.
     Isolate,
+    /// Each sync of its disks takes [`DELAY`] longer.
+    SlowDisk,
+    /// No sync of its disks returns.
+    HungDisk,
+    /// What other nodes send to it arrives [`DELAY`] later.
+    SlowLink,
+}
+
+impl FaultKind {
+    /// The faults after which a node is found degraded. They need feature level 4.
+    pub const DEGRADING: [FaultKind; 3] = [
+        FaultKind::SlowDisk,
+        FaultKind::HungDisk,
+        FaultKind::SlowLink,
+    ];
+
+    pub fn degrades(self) -> bool {
+        FaultKind::DEGRADING.contains(&self)
+    }
 }
 
 /// A fault of one node, or of several at once.
@@ -75,6 +96,9 @@ impl fmt::Display for Fault {
             FaultKind::Crash => write!(f, "crash of {nodes}"),
             FaultKind::Pause => write!(f, "pause of {nodes} for {duration}"),
             FaultKind::Isolate => write!(f, "isolation of {nodes} for {duration}"),
+            FaultKind::SlowDisk => write!(f, "slow disk of {nodes} for {duration}"),
+            FaultKind::HungDisk => write!(f, "hung disk of {nodes} for {duration}"),
+            FaultKind::SlowLink => write!(f, "slow link of {nodes} for {duration}"),
         }
     }
 }

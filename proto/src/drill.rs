@@ -23,6 +23,9 @@ pub fn fault_kind(wire: i32) -> Result<FaultKind, ApiError> {
         Ok(v1::FaultKind::Crash) => Ok(FaultKind::Crash),
         Ok(v1::FaultKind::Pause) => Ok(FaultKind::Pause),
         Ok(v1::FaultKind::Isolate) => Ok(FaultKind::Isolate),
+        Ok(v1::FaultKind::SlowDisk) => Ok(FaultKind::SlowDisk),
+        Ok(v1::FaultKind::HungDisk) => Ok(FaultKind::HungDisk),
+        Ok(v1::FaultKind::SlowLink) => Ok(FaultKind::SlowLink),
         Ok(v1::FaultKind::Unspecified) | Err(_) => Err(invalid("kind")),
     }
 }
@@ -32,6 +35,9 @@ pub fn fault_kind_wire(kind: FaultKind) -> i32 {
         FaultKind::Crash => v1::FaultKind::Crash,
         FaultKind::Pause => v1::FaultKind::Pause,
         FaultKind::Isolate => v1::FaultKind::Isolate,
+        FaultKind::SlowDisk => v1::FaultKind::SlowDisk,
+        FaultKind::HungDisk => v1::FaultKind::HungDisk,
+        FaultKind::SlowLink => v1::FaultKind::SlowLink,
     })
 }
 

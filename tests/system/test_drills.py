@@ -20,3 +20,9 @@ def test_drill_with_the_code_for_macos(ottla, drill):
 @pytest.mark.parametrize("drill", ["controller --times 3", "broker --times 3", "controller --combined --times 2"])
 def test_timed_drill(ottla, drill):
     print(run(ottla, "drill", *drill.split()))
+
+
+@pytest.mark.long("lasting-faults")
+@pytest.mark.parametrize("drill", ["slow-disk", "hung-disk --combined", "slow-link --combined"])
+def test_drill_with_the_default_probation(ottla, drill):
+    print(run(ottla, "drill", *drill.split(), "--times", 1))

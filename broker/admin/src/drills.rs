@@ -78,6 +78,7 @@ impl<'a> Drill<'a> {
         // The controller has the better reason for a node that would not respond.
         self.step(DrillStep::Check(Vec::new())).await?;
         let (broker, image) = (self.broker, self.broker.image.current());
+        image.check_fault(request.kind)?;
         let probed = probe_all(&image, &broker.controllers, &broker.config.dialer).await?;
         let nodes: Vec<NodeState> = probed.iter().map(|it| it.state.clone()).collect();
         let fault = Fault {

@@ -10,6 +10,9 @@ use ottla_model::{ErrorCode, NodeId};
 /// By how much a silence exceeds the session timeout: at least, and by default.
 const BEYOND_SESSION_MIN: Duration = Duration::from_secs(1);
 const BEYOND_SESSION: Duration = Duration::from_secs(2);
+/// How long a slow disk or link lasts: at least, and by default. The node must be found degraded.
+const DEGRADED_MIN: Duration = Duration::from_secs(8);
+const DEGRADED: Duration = Duration::from_secs(15);
 
 /// The fault that a caller asks for.
 #[derive(Debug)]
@@ -100,16 +103,23 @@ pub fn duration(
         .map(|it| it.session_timeout)
         .max()
         .unwrap_or_default();
-    let least = session + BEYOND_SESSION_MIN;
+    let (least, usual, why) = match kind.degrades() {
+        true => (DEGRADED_MIN, DEGRADED, "in which a node is found degraded"),
+        false => (
+            session + BEYOND_SESSION_MIN,
+            session + BEYOND_SESSION,
+            "a second above the session timeout",
+        ),
+    };
     match (kind, requested.is_zero()) {
         (FaultKind::Crash, true) => Ok(Duration::ZERO),
         (FaultKind::Crash, false) => Err(invalid("duration_ms", "a crash has no duration")),
-        (_, true) => Ok(session + BEYOND_SESSION),
+        (_, true) => Ok(usual),
         _ if (least..=SILENCE_MAX).contains(&requested) => Ok(requested),
         _ => Err(invalid(
             "duration_ms",
             format!(
-                "the duration must be from {}, a second above the session timeout, to {}",
+                "the duration must be from {}, {why}, to {}",
                 show_duration(least),
                 show_duration(SILENCE_MAX)
             ),

@@ -86,6 +86,7 @@ impl DevArgs {
             processes: self.processes,
             secure: self.secure,
             relays: BTreeMap::new(),
+            allows_drills: false,
             hooks: super::server::hooks(),
             callbacks: super::LAB,
         }

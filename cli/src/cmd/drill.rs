@@ -52,6 +52,13 @@ pub enum FaultCommand {
     /// Without --bootstrap the drill starts a cluster of its own, because it forwards the
     /// connections between the nodes
     Isolate(DrillArgs),
+    /// Add 500 ms to each disk sync of a broker, which must step aside and return
+    SlowDisk(DrillArgs),
+    /// Let the disk syncs of a broker hang; the broker must step aside and return
+    HungDisk(DrillArgs),
+    /// Add 500 ms to the round trips between a broker and the other nodes; the broker must step
+    /// aside and return
+    SlowLink(DrillArgs),
     /// Crash all brokers and controllers of a rack at once; needs --bootstrap
     Rack(DrillArgs),
     /// Let the disk of a broker count as full
@@ -74,6 +81,9 @@ impl FaultCommand {
             FaultCommand::Broker(args) => (Target::Broker, args),
             FaultCommand::Pause(args) => (Target::Pause, args),
             FaultCommand::Isolate(args) => (Target::Isolate, args),
+            FaultCommand::SlowDisk(args) => (Target::SlowDisk, args),
+            FaultCommand::HungDisk(args) => (Target::HungDisk, args),
+            FaultCommand::SlowLink(args) => (Target::SlowLink, args),
             FaultCommand::Rack(args) => (Target::Rack, args),
             FaultCommand::FullDisk(args) => (Target::FullDisk, args),
             FaultCommand::Rolling(args) => (Target::Rolling, args),
@@ -134,15 +144,15 @@ struct DeployedArgs {
         conflicts_with_all = ["data_dir", "combined"]
     )]
     bootstrap: Vec<String>,
-    /// For broker, pause and isolate: the broker that fails in every round, instead
+    /// For a fault of one broker: the broker that fails in every round, instead
     /// of the one that leads the most partitions
     #[arg(long, value_name = "ID", requires = "bootstrap")]
     node: Option<i32>,
     /// For rack: the one that fails in every round, instead of that which leads the most partitions
     #[arg(long, value_name = "NAME", requires = "bootstrap")]
     rack: Option<String>,
-    /// How long a pause or an isolation lasts; by default 2 s more than the session timeout; a
-    /// bare number means seconds
+    /// How long the fault lasts. By default, a pause or an isolation lasts 2 s more than the
+    /// session timeout, and a fault of a disk or link 15 s; a bare number means seconds
     #[arg(long, value_parser = duration::parse, requires = "bootstrap")]
     duration: Option<Duration>,
     /// How long the cluster may take to be healthy after each fault; a bare number means seconds
@@ -158,15 +168,14 @@ struct DeployedArgs {
 
 impl DeployedArgs {
     fn named(&self, target: Target) -> CommandResult<Option<Choice>> {
-        let is_silence = matches!(target, Target::Pause | Target::Isolate);
         let flags = [
             (
                 "--node",
                 self.node.is_some(),
-                is_silence || target == Target::Broker,
+                target.has_duration() || target == Target::Broker,
             ),
             ("--rack", self.rack.is_some(), target == Target::Rack),
-            ("--duration", self.duration.is_some(), is_silence),
+            ("--duration", self.duration.is_some(), target.has_duration()),
         ];
         if let Some((flag, ..)) = flags
             .iter()

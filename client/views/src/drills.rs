@@ -27,10 +27,16 @@ pub enum Target {
     AllNodes,
     /// Crashes all nodes of a rack at once.
     Rack,
+    /// Delays each sync of a broker's node.
+    SlowDisk,
+    /// Lets no sync of a broker's node return.
+    HungDisk,
+    /// Delays what other nodes send to a broker's node.
+    SlowLink,
 }
 
 impl Target {
-    pub const ALL: [Target; 8] = [
+    pub const ALL: [Target; 11] = [
         Target::Controller,
         Target::Broker,
         Target::Pause,
@@ -39,6 +45,9 @@ impl Target {
         Target::Rolling,
         Target::AllNodes,
         Target::Rack,
+        Target::SlowDisk,
+        Target::HungDisk,
+        Target::SlowLink,
     ];
 
     pub fn name(self) -> &'static str {
@@ -51,6 +60,9 @@ impl Target {
             Target::Rolling => "rolling",
             Target::AllNodes => "all-nodes",
             Target::Rack => "rack",
+            Target::SlowDisk => "slow-disk",
+            Target::HungDisk => "hung-disk",
+            Target::SlowLink => "slow-link",
         }
     }
 
@@ -59,15 +71,25 @@ impl Target {
         matches!(self, Target::Controller | Target::Broker)
     }
 
-    /// Whether other nodes take over from the victim.
-    pub fn has_successor(self) -> bool {
-        self.kills_one() || matches!(self, Target::Pause | Target::Isolate | Target::Rack)
+    /// Whether the victim is found degraded, and steps aside.
+    pub fn degrades(self) -> bool {
+        matches!(self, Target::SlowDisk | Target::HungDisk | Target::SlowLink)
     }
 
-    /// Whether it works on a running cluster of `ottla dev`, whose nodes have no racks and reach
-    /// each other directly.
+    /// Whether the fault lasts for a set time, in which the victim runs and others replace it.
+    pub fn has_duration(self) -> bool {
+        self.degrades() || matches!(self, Target::Pause | Target::Isolate)
+    }
+
+    /// Whether other nodes take over from the victim.
+    pub fn has_successor(self) -> bool {
+        self.kills_one() || self.has_duration() || self == Target::Rack
+    }
+
+    /// Whether it works on a running cluster of `ottla dev`, whose nodes have no racks, reach
+    /// each other directly, and inflict no faults on themselves.
     pub fn works_on_running(self) -> bool {
-        !matches!(self, Target::Isolate | Target::Rack)
+        !matches!(self, Target::Isolate | Target::Rack) && !self.degrades()
     }
 }
 

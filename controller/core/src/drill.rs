@@ -48,6 +48,7 @@ pub(crate) fn decide(
             return Err(ApiError::new(ErrorCode::ResourceNotFound, message).in_field("drill_id"));
         }
         (DrillStep::Inject(fault), Some(last)) if last.fault() != Some(&fault) => {
+            image.check_fault(fault.kind)?;
             Some(DrillEvent::Injected(fault))
         }
         (DrillStep::End, Some(_)) => Some(DrillEvent::Ended),
@@ -114,6 +115,9 @@ pub fn check_quorum(
 }
 
 fn check_brokers(image: &MetadataImage, gone: &BTreeSet<NodeId>) -> Result<(), ApiError> {
+    if let Some(node) = image.degraded.keys().next() {
+        return degraded(format_args!("node {node} has a slow disk or link"));
+    }
     let mut brokers = image.brokers.values();
     match brokers.find(|it| !it.is_eligible() || gone.contains(&it.broker)) {
         Some(down) => degraded(format_args!(

@@ -1,7 +1,9 @@
 //! Which nodes and replicas are degraded, and what follows from that for the ISR.
 
-use ottla_model::latency::Degradation;
-use ottla_model::{NodeId, TopicIdPartition};
+use ottla_model::drill::{DELAY, FaultKind};
+use ottla_model::error::ApiError;
+use ottla_model::latency::{Degradation, ResourceKind};
+use ottla_model::{ErrorCode, NodeId, TopicIdPartition};
 
 use super::{LEVEL_0_4, MetadataImage};
 use crate::record::DegradationChanged;
@@ -10,6 +12,25 @@ impl MetadataImage {
     /// Whether nodes measure their latencies, and the active controller compares them.
     pub fn detects_degraded_nodes(&self) -> bool {
         self.level() >= LEVEL_0_4 && self.cluster_config().detects_degraded_nodes
+    }
+
+    /// Refuses the fault of a drill if no node would step aside for it.
+    pub fn check_fault(&self, kind: FaultKind) -> Result<(), ApiError> {
+        let (resource, setting) = match kind {
+            FaultKind::SlowLink => (ResourceKind::Link, "degraded.link.latency.ms"),
+            _ => (ResourceKind::DataDir, "degraded.disk.latency.ms"),
+        };
+        let need = match () {
+            () if !kind.degrades() => return Ok(()),
+            () if self.level() < LEVEL_0_4 => "feature level 4; run `ottla cluster upgrade`".into(),
+            () if !self.detects_degraded_nodes() => "degraded.node.detection.enable=true".into(),
+            () if kind != FaultKind::HungDisk && resource.limit(self.cluster_config()) > DELAY => {
+                format!("a {setting} of at most {}", DELAY.as_millis())
+            }
+            () => return Ok(()),
+        };
+        let message = format!("no node would step aside: this drill needs {need}");
+        Err(ApiError::new(ErrorCode::PolicyViolation, message))
     }
 
     /// Whether a broker or a controller is registered with this id.

@@ -65,6 +65,9 @@ impl WireRecord for DrillChanged {
                 FaultKind::Crash => 4,
                 FaultKind::Pause => 5,
                 FaultKind::Isolate => 6,
+                FaultKind::SlowDisk => 7,
+                FaultKind::HungDisk => 8,
+                FaultKind::SlowLink => 9,
             },
         };
         let fault = self.fault();
@@ -94,6 +97,9 @@ impl WireRecord for DrillChanged {
             4 => injected(FaultKind::Crash),
             5 => injected(FaultKind::Pause),
             6 => injected(FaultKind::Isolate),
+            7 => injected(FaultKind::SlowDisk),
+            8 => injected(FaultKind::HungDisk),
+            9 => injected(FaultKind::SlowLink),
             _ => return Err(bad(Self::ID, "event")),
         };
         let drill = wire.drill;

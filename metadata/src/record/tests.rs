@@ -19,7 +19,34 @@ fn samples() -> Vec<MetadataRecord> {
     samples.extend(drill_samples());
     samples.extend(mirror_samples());
     samples.extend(tier_samples());
+    samples.extend(level_4_samples());
     samples
+}
+
+fn level_4_samples() -> Vec<MetadataRecord> {
+    use ottla_model::latency::{Degradation, Resource, ResourceKind};
+    let id = ottla_model::TopicIdPartition::new(TOPIC, PartitionIndex(5));
+    let handover = PartitionChanged {
+        handover: Some(true),
+        ..PartitionChanged::new(id, Cause::Requested)
+    };
+    let (kind, path) = (ResourceKind::LogDir, "/d".to_owned());
+    let degraded = DegradationChanged {
+        node: NodeId(2),
+        degradations: vec![Degradation {
+            resource: Resource { kind, path },
+            latency: std::time::Duration::from_millis(100),
+            partitions: [id].into(),
+        }],
+    };
+    let drills = FaultKind::DEGRADING.map(|kind| {
+        DrillChanged {
+            drill: 1,
+            event: injected(kind),
+        }
+        .into()
+    });
+    [vec![handover.into(), degraded.into()], drills.into()].concat()
 }
 
 fn tier_samples() -> [MetadataRecord; 4] {
@@ -125,15 +152,16 @@ fn mirror_samples() -> Vec<MetadataRecord> {
     others.into_iter().chain(topics).collect()
 }
 
+fn injected(kind: FaultKind) -> DrillEvent {
+    DrillEvent::Injected(Fault {
+        id: 2,
+        kind,
+        nodes: vec![NodeId(3)],
+        duration: std::time::Duration::from_millis(4),
+    })
+}
+
 fn drill_samples() -> Vec<MetadataRecord> {
-    let injected = |kind| {
-        DrillEvent::Injected(Fault {
-            id: 2,
-            kind,
-            nodes: vec![NodeId(3)],
-            duration: std::time::Duration::from_millis(4),
-        })
-    };
     let faults = [FaultKind::Crash, FaultKind::Pause, FaultKind::Isolate].map(injected);
     let events = [DrillEvent::Began, DrillEvent::Ended, DrillEvent::Expired];
     let record = |event| DrillChanged { drill: 1, event }.into();
@@ -372,6 +400,11 @@ const GOLDEN: &[&str] = &[
     "17000a1a414141414141414151414341414141414141414141512f332d32121a414141414141414151414341414141414141414141512f342d321a1a414141414141414151414341414141414141414141512f352d32221a414141414141414151414341414141414141414141512f362d3228073001",
     "18000a1c0a100707070707070707070707070707070710011a0101220101280110081a450a1007070707070707070707070707070707100118022003280430053a27080611070000000000000018082009280a32100000000000004000800000000000000c380b4001",
     "16000a10070707070707070707070707070707071001",
+    "08000a10070707070707070707070707070707071005480c5001",
+    "19000802121e080412022f64186422140a10070707070707070707070707070707071005",
+    "110009010000000000000010071902000000000000002201032804",
+    "110009010000000000000010081902000000000000002201032804",
+    "110009010000000000000010091902000000000000002201032804",
 ];
 
 #[test]

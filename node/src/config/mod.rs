@@ -22,8 +22,8 @@ pub use data_dir::renamed as with_data_dir;
 pub use endpoint::Endpoint;
 pub use error::ConfigError;
 pub use file::{
-    ClientTlsMode, ConfigFile, ControllerEntry, MirrorsSection, NodeSection, RoleName,
-    SecurityMode, SecuritySection, TieredStorageSection, TokensSection,
+    ClientTlsMode, ConfigFile, ControllerEntry, DrillsSection, MirrorsSection, NodeSection,
+    RoleName, SecurityMode, SecuritySection, TieredStorageSection, TokensSection,
 };
 pub use kafka::{FromKafka, Outcome, Sources};
 pub use listener::{ClientAuth, Listener, ListenerSecurity, Protocol};

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ottla_model::ErrorCode;
-use ottla_model::drill::{COUNTDOWN, Fault, FaultKind, SILENCE_MAX};
+use ottla_model::drill::{COUNTDOWN, DELAY, Fault, FaultKind, SILENCE_MAX};
 use ottla_model::error::ApiError;
 use ottla_model::limits::SMALL_MESSAGE_BYTES_MAX;
 use ottla_proto::drill::{fault_kind, fault_kind_wire, millis};
@@ -14,9 +14,9 @@ use ottla_proto::handlers::FaultService;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
 use ottla_proto::v1::fault_service_server::FaultServiceServer;
-use ottla_shell::env::{self, Env, Links, Silencer};
+use ottla_shell::env::{self, Env, Links, Silencer, SlowDisk};
 use ottla_shell::tasks::Task;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tonic::service::RoutesBuilder;
 use tonic::{Request, Response, Status};
 
@@ -28,13 +28,14 @@ use crate::hooks::{Crash, Hooks};
 pub struct Faults {
     state: v1::DescribeFaultsResponse,
     has_fault: Arc<AtomicBool>,
-    /// Both are absent unless the configuration allows drills.
+    /// These are absent unless the configuration allows drills.
     silencer: Option<Arc<Silencer>>,
+    disk: Option<Arc<SlowDisk>>,
     crash: Option<Crash>,
 }
 
 impl Faults {
-    /// If the node allows drills, gives the environment a network that can go silent.
+    /// If the node allows drills, gives the environment a network and a disk that can fail.
     pub fn install(env: &mut Env, config: &NodeConfig, hooks: &Hooks) -> Faults {
         let silencer = config.allows_drills.then(|| {
             let network = Arc::clone(&env.network);
@@ -42,9 +43,17 @@ impl Faults {
         });
         let crash = hooks.crash.clone().filter(|_| config.allows_drills);
         let mut allowed = Vec::from_iter(crash.as_ref().map(|_| FaultKind::Crash));
-        if let Some(silencer) = &silencer {
+        let disk = config.allows_drills.then(|| {
+            Arc::new(SlowDisk::new(
+                Arc::clone(&env.disk),
+                env.spawner.scheduler(),
+            ))
+        });
+        if let (Some(silencer), Some(disk)) = (&silencer, &disk) {
+            env.disk = disk.clone();
             env.network = silencer.clone();
             allowed.extend([FaultKind::Pause, FaultKind::Isolate]);
+            allowed.extend(FaultKind::DEGRADING);
         }
         let session = config.roles.controller;
         let session = session.then_some(config.controller.session_timeout);
@@ -60,6 +69,7 @@ impl Faults {
             state,
             has_fault: Arc::default(),
             silencer,
+            disk,
             crash,
         }
     }
@@ -100,13 +110,20 @@ impl Faults {
 
     async fn inflict(self, fault: Fault, begins: Instant) {
         sleep_until(begins).await;
-        let links = match fault.kind {
-            FaultKind::Crash => return self.crash.iter().for_each(|Crash(crash)| crash()),
-            FaultKind::Pause => Links::All,
-            FaultKind::Isolate => Links::Internal,
+        let (Some(silencer), Some(disk)) = (&self.silencer, &self.disk) else {
+            return;
         };
-        if let Some(silencer) = &self.silencer {
-            silencer.silence(links, fault.duration).await;
+        let delay_syncs = |delay| {
+            disk.delay_syncs(delay, fault.duration);
+            sleep(fault.duration)
+        };
+        match fault.kind {
+            FaultKind::Crash => return self.crash.iter().for_each(|Crash(crash)| crash()),
+            FaultKind::Pause => silencer.silence(Links::All, fault.duration).await,
+            FaultKind::Isolate => silencer.silence(Links::Internal, fault.duration).await,
+            FaultKind::SlowDisk => delay_syncs(DELAY).await,
+            FaultKind::HungDisk => delay_syncs(fault.duration).await,
+            FaultKind::SlowLink => silencer.slow_down(DELAY, fault.duration).await,
         }
         self.has_fault.store(false, Ordering::Relaxed);
         tracing::info!(%fault, "the drill's fault has ended");

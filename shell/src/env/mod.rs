@@ -4,9 +4,11 @@
 //! one, as tasks run in a tokio runtime. The functions of this module use the current environment;
 //! outside of any, that is the operating system's. The disk is always passed explicitly.
 
+mod delay_line;
 mod network;
 mod object_store;
 mod silence;
+mod slow_disk;
 mod spawner;
 
 use std::cell::RefCell;
@@ -26,6 +28,7 @@ use crate::tasks::Supervisor;
 pub use network::{Acceptor, Detached, Network, Socket, Tcp};
 pub use object_store::{ObjectStore, StoreFuture};
 pub use silence::{Links, Silencer};
+pub use slow_disk::SlowDisk;
 pub use spawner::{
     Blocking, BlockingError, Runtime, Spawner, scheduler, spawn_blocking, start_runtime,
 };

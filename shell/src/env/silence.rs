@@ -1,5 +1,5 @@
-//! A network on which a node can go silent for a drill. No byte is lost: reads and writes wait, as
-//! they do in a paused process, and the operating system keeps the connections open.
+//! A network on which a node can go silent or slow for a drill. No byte is lost: reads and writes
+//! wait, as they do in a paused process, and the operating system keeps the connections open.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::delay_line::DelayLine;
 use super::{Acceptor, Detached, Network, Socket};
 
 /// The connections that go silent.
@@ -44,6 +45,14 @@ impl Silencer {
         }
     }
 
+    /// Delays what arrives on [`Links::Internal`] for a while.
+    pub async fn slow_down(&self, delay: Duration, duration: Duration) {
+        let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+        self.internal.delay_ms.store(delay_ms, Ordering::Relaxed);
+        tokio::time::sleep(duration).await;
+        self.internal.delay_ms.store(0, Ordering::Relaxed);
+    }
+
     /// Keeps connections silent for a while, or until the future is dropped.
     pub async fn silence(&self, links: Links, duration: Duration) {
         let _internal = self.internal.block();
@@ -55,6 +64,7 @@ impl Silencer {
 #[derive(Debug, Default)]
 struct Gate {
     is_blocked: AtomicBool,
+    delay_ms: AtomicU64,
     /// At most two for each connection. None is accepted while the gate is blocked.
     waiting: Mutex<BTreeMap<(u64, Direction), Waker>>,
     next_id: AtomicU64,
@@ -91,12 +101,14 @@ impl Drop for Blocked<'_> {
 struct Pass {
     gate: Arc<Gate>,
     id: u64,
+    received: DelayLine,
 }
 
 impl Pass {
     fn new(gate: &Arc<Gate>) -> Pass {
         Pass {
             gate: Arc::clone(gate),
+            received: DelayLine::default(),
             id: gate.next_id.fetch_add(1, Ordering::Relaxed),
         }
     }
@@ -205,7 +217,9 @@ impl AsyncRead for Gated<dyn Socket> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         ready!(self.pass.poll_open(Direction::Read, context));
-        Pin::new(&mut self.inner).poll_read(context, buffer)
+        let Gated { pass, inner } = &mut *self;
+        let delay = Duration::from_millis(pass.gate.delay_ms.load(Ordering::Relaxed));
+        (pass.received).poll_read(Pin::new(inner), delay, context, buffer)
     }
 }
 

@@ -13,7 +13,8 @@ from plugin import kept_on_failure
 
 # A drill stops when a node fails, as one does on a machine that is overloaded.
 pytestmark = pytest.mark.alone
-DRILLS = ["controller", "broker", "pause", "isolate", "rack"]
+DEGRADING = ["slow-disk", "hung-disk", "slow-link"]
+DRILLS = ["controller", "broker", "pause", "isolate", "rack", *DEGRADING]
 CRASH = 75
 FAST = ("--yes", "--rate", 600)
 
@@ -22,6 +23,7 @@ FAST = ("--yes", "--rate", 600)
 def deployment(request, ottla):
     with kept_on_failure(request) as directory, Deployment() as it:
         it.start(ottla, directory)
+        it.run("cluster", "alter", "--config", "degraded.node.probation.ms=1000")
         it.run("topic", "create", "orders", "--partitions", 6)
         it.run("acl", "add", "--allow", "User:app", "--operation", "all", "--topic", "orders", "--group", "billing")
         # As in docs/drills.md.
@@ -67,12 +69,12 @@ def check_drill(cluster, drill, times, *options):
     assert audit["lost"] == 0 < audit["acknowledged"] <= audit["read"]
     assert (len(rounds), report["stopped"], report["user"]) == (times, None, f"User:{user}")
     victims = sorted(node for it in rounds for node in it["victims"])
-    assert crashes(cluster) == ([] if drill in ("pause", "isolate") else victims)
+    assert crashes(cluster) == ([] if drill in ("pause", "isolate", *DEGRADING) else victims)
     for it in rounds:
         assert it["detected_ms"] <= it["elected_ms"] <= it["healthy_ms"]
         assert (it["affected_partitions"] > 0) == (drill != "controller")
         assert [RACKS[node] for node in it["victims"]] == [RACKS[it["victims"][0]]] * (2 if drill == "rack" else 1)
-        assert ("direct_writes" in it) == (drill in ("pause", "isolate"))
+        assert ("direct_writes" in it) == (drill in ("pause", "isolate", *DEGRADING))
     assert all(any(report["latency"][protocol]) for protocol in ("grpc", "kafka"))
     [shop] = [it for it in report["clients"] if it["client_id"] == "shop"]
     assert shop["disconnects"] > 0 or drill not in ("broker", "rack")
@@ -89,7 +91,7 @@ def check_drill(cluster, drill, times, *options):
 
 @pytest.mark.parametrize("drill", DRILLS)
 def test_drill(cluster, drill):
-    check_drill(cluster, drill, 2 if drill == "broker" else 1)
+    check_drill(cluster, drill, 2 if drill == "broker" else 1, *["--duration", 10] * (drill in DEGRADING))
 
 
 @pytest.mark.long("drills")

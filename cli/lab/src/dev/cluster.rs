@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use futures::future::{BoxFuture, FutureExt as _, join_all, select_all};
 use ottla_client::ClientConfig;
-use ottla_node::config::TieredStorageSection;
+use ottla_node::config::{DrillsSection, TieredStorageSection};
 use ottla_node::config::{Endpoint, NodeConfig, Overrides};
 use ottla_node::{Departure, Hooks, Node, directory};
 use ottla_views::observe::Expected;
@@ -40,6 +40,8 @@ pub struct DevOptions {
     /// The addresses at which the nodes of a new cluster reach each other, by node id, if these are
     /// not the ones on which they listen.
     pub relays: BTreeMap<i32, Endpoint>,
+    /// Whether new nodes get `drills.enabled`.
+    pub allows_drills: bool,
     /// The object store of a new cluster, instead of a folder in its directory.
     pub store: Option<TieredStorageSection>,
     /// For nodes that run in this process.
@@ -343,6 +345,9 @@ fn prepare(options: &DevOptions, directory: &Path) -> anyhow::Result<(Manifest, 
         let home = node.config.parent().unwrap_or(directory);
         let mut file = config_file(&manifest, node);
         file.tiered_storage = options.store.clone().or(file.tiered_storage);
+        file.drills = options
+            .allows_drills
+            .then_some(DrillsSection { enabled: true });
         let text = toml::to_string(&file).context("cannot write TOML")?;
         directory::make_private(&home.join(DATA))
             .and_then(|()| fs::write(&node.config, text))
@@ -421,6 +426,7 @@ mod tests {
             processes: false,
             secure: false,
             relays: BTreeMap::new(),
+            allows_drills: false,
             hooks: Hooks::default(),
             callbacks: Callbacks::default(),
         }

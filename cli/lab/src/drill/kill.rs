@@ -11,6 +11,7 @@ use ottla_client::{Client, ClientConfig};
 use ottla_node::Hooks;
 use ottla_node::config::{NodeConfig, Overrides};
 use ottla_node::directory::holder;
+use ottla_views::drills::Target;
 use ottla_views::observe::{self, Expected};
 use ottla_views::text::joined;
 use rustix::process::Signal;
@@ -101,11 +102,11 @@ impl Victims {
     /// Starts a cluster for the drill, with relays between its nodes if one is to be cut off.
     pub async fn own(
         shape: Shape,
-        has_relays: bool,
+        target: Target,
         callbacks: Callbacks,
     ) -> anyhow::Result<Victims> {
         let mut relays = None;
-        if has_relays {
+        if target == Target::Isolate {
             let ids = shape.nodes().into_iter().map(|(id, _)| id);
             relays = Some(Relays::open(ids).await.context("cannot open relays")?);
         }
@@ -117,6 +118,7 @@ impl Victims {
             processes: true,
             secure: false,
             store: None,
+            allows_drills: target.degrades(),
             relays: addresses.context("cannot open relays")?.unwrap_or_default(),
             hooks: Hooks::default(),
             callbacks,

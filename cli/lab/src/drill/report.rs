@@ -274,7 +274,7 @@ fn columns(target: Target) -> Vec<Column> {
     if target != Target::Rolling {
         columns.push(("LED", |it| it.affected_partitions.to_string()));
     }
-    if matches!(target, Target::Pause | Target::Isolate | Target::FullDisk) {
+    if target.has_duration() || target == Target::FullDisk {
         columns.push(("FAULT", |it| time(it.fault)));
     }
     if target.has_successor() {

@@ -43,6 +43,7 @@ pub struct Report {
 /// Dropping the future kills the scratch cluster, and removes its files.
 pub async fn run(options: Options) -> anyhow::Result<Report> {
     let scratch = DevOptions {
+        allows_drills: false,
         shape: Some(Shape::Combined { nodes: 1 }),
         base_port: None,
         place: Place::Temporary,

@@ -212,6 +212,9 @@ fn happened(target: Target) -> &'static str {
         Target::Controller | Target::Broker | Target::AllNodes | Target::Rack => "killed",
         Target::Pause => "paused",
         Target::Isolate => "cut off",
+        Target::SlowDisk => "slow disk",
+        Target::HungDisk => "hung disk",
+        Target::SlowLink => "slow link",
         Target::FullDisk => "out of disk space",
         Target::Rolling => "restarted",
     }

@@ -1,6 +1,7 @@
 //! A drill on a cluster of this machine: write and read, go through the rounds, then audit.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
@@ -8,6 +9,7 @@ use ottla_client::{Client, ClientConfig, NewTopic};
 use ottla_model::drill::topic_name;
 use ottla_views::drills::Target;
 
+use super::deployed::{DeployedDrill, DeployedOptions};
 use super::journal::{Journal, abandoned_topics};
 use super::kill::Victims;
 use super::load::Load;
@@ -19,6 +21,8 @@ use crate::error::usage;
 use crate::{Callbacks, Progress};
 
 pub const PARTITIONS: usize = 12;
+/// How long a degraded node may take to return after its fault.
+const PROBATION_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The options of a drill.
 #[derive(Debug, Clone)]
@@ -44,15 +48,20 @@ pub async fn run(options: &DrillOptions) -> anyhow::Result<Report> {
                 "a rack drill needs a deployed cluster; name it with --bootstrap",
             ));
         }
-        Some(_) if !target.works_on_running() => return Err(cannot_be_cut()),
+        Some(_) if target == Target::Isolate => return Err(cannot_be_cut()),
         Some(directory) => {
             Victims::running(directory, options.client_config.as_deref(), callbacks)?
         }
         None => {
             (callbacks.progress)("starting a cluster for the drill");
-            Victims::own(options.shape, target == Target::Isolate, callbacks).await?
+            Victims::own(options.shape, target, callbacks).await?
         }
     };
+    if target.degrades() {
+        let report = drill_under_lease(options, &victims).await;
+        victims.release().await;
+        return report;
+    }
     let directory = victims.directory();
     let journal = Journal::begin(directory, target, options.times, options.slo).await;
     let report = match journal {
@@ -65,6 +74,28 @@ pub async fn run(options: &DrillOptions) -> anyhow::Result<Report> {
     };
     victims.release().await;
     report
+}
+
+/// Only a node itself can slow its disk or its link down, so these drills run as on a deployed
+/// cluster.
+async fn drill_under_lease(options: &DrillOptions, victims: &Victims) -> anyhow::Result<Report> {
+    victims.wait_ready().await?;
+    let options = DeployedOptions {
+        target: options.target,
+        times: options.times,
+        slo: options.slo,
+        rate: options.rate,
+        named: None,
+        duration: None,
+        healthy_timeout: PROBATION_TIMEOUT,
+        progress: options.callbacks.progress,
+    };
+    let drill = DeployedDrill::plan(victims.client()?, options).await?;
+    let mut report = drill.run(&AtomicBool::new(false)).await?;
+    match report.deployment.take().and_then(|it| it.stopped) {
+        Some(reason) => Err(anyhow::anyhow!(reason)),
+        None => Ok(report),
+    }
 }
 
 fn cannot_be_cut() -> anyhow::Error {

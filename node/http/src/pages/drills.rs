@@ -265,6 +265,9 @@ fn failure(target: Target) -> &'static str {
         Target::Rolling => "All nodes are restarted in order",
         Target::AllNodes => "All nodes die at once",
         Target::Rack => "All nodes of a rack die at once",
+        Target::SlowDisk => "The broker that leads the most partitions has a slow disk",
+        Target::HungDisk => "The broker that leads the most partitions has a hung disk",
+        Target::SlowLink => "The broker that leads the most partitions has a slow link",
     }
 }
 

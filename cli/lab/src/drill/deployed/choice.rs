@@ -25,6 +25,9 @@ impl Choice {
         let kind = match target {
             Target::Pause => FaultKind::Pause,
             Target::Isolate => FaultKind::Isolate,
+            Target::SlowDisk => FaultKind::SlowDisk,
+            Target::HungDisk => FaultKind::HungDisk,
+            Target::SlowLink => FaultKind::SlowLink,
             _ => FaultKind::Crash,
         };
         let (node_ids, rack) = match self {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use ottla_client::v1::{ClusterView, InjectFaultRequest, InjectFaultResponse};
 use ottla_client::{Client, ClientConfig, Drill, ErrorCode, NewTopic, NodeId};
-use ottla_model::drill::{LEASE, named, topic_name};
+use ottla_model::drill::{DELAY, LEASE, named, topic_name};
 use ottla_model::units::show_duration;
 use ottla_proto::convert::endpoint_text;
 use ottla_proto::drill::millis;
@@ -37,7 +37,7 @@ pub struct DeployedOptions {
     pub rate: u32,
     /// What fails in every round, if the rounds are not to choose.
     pub named: Option<Choice>,
-    /// Of a pause or an isolation.
+    /// Of a fault other than a crash.
     pub duration: Option<Duration>,
     /// How long the cluster may take to be healthy after a fault.
     pub healthy_timeout: Duration,
@@ -66,7 +66,7 @@ pub struct DrillPlan {
     pub first_victims: Vec<i32>,
     /// All nodes that may fail in some round.
     pub possible_victims: Vec<i32>,
-    /// Of a pause or an isolation.
+    /// Of a fault other than a crash.
     pub duration_ms: Option<u32>,
     pub topic: String,
     pub partitions: usize,
@@ -77,10 +77,13 @@ impl DrillPlan {
     /// What happens in each round.
     pub fn fault(&self) -> String {
         let lasts = Duration::from_millis(self.duration_ms.unwrap_or(0).into());
-        let lasts = show_duration(lasts);
+        let (lasts, delay) = (show_duration(lasts), show_duration(DELAY));
         match self.target {
             Target::Pause => format!("a broker is silent towards nodes and clients for {lasts}"),
             Target::Isolate => format!("a broker is cut off from the other nodes for {lasts}"),
+            Target::SlowDisk => format!("each sync of a broker takes {delay} longer for {lasts}"),
+            Target::HungDisk => format!("no sync of a broker returns for {lasts}"),
+            Target::SlowLink => format!("a broker hears the other nodes {delay} late for {lasts}"),
             Target::Controller => "the active controller exits; its supervisor restarts it".into(),
             Target::Rack => "all nodes of a rack exit; their supervisors restart them".into(),
             _ => "a broker exits; its supervisor restarts it".into(),

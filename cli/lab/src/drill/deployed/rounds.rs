@@ -8,7 +8,7 @@ use anyhow::{Context as _, anyhow, bail};
 use ottla_client::v1::{ClusterView, DrillNode, InjectFaultRequest};
 use ottla_client::{Drill, PartitionIndex};
 use ottla_model::units::show_duration;
-use ottla_views::drills::{Round, Target};
+use ottla_views::drills::Round;
 use ottla_views::observe;
 use ottla_views::text::error_line;
 use tokio::time::{Instant, sleep, timeout};
@@ -131,7 +131,7 @@ impl Rounds<'_> {
         victim: Option<&(i32, String)>,
         partitions: &BTreeSet<usize>,
     ) -> anyhow::Result<Option<DirectWriters>> {
-        let goes_on = matches!(self.options.target, Target::Pause | Target::Isolate);
+        let goes_on = self.options.target.has_duration();
         let Some((_, address)) = victim.filter(|_| goes_on && !partitions.is_empty()) else {
             return Ok(None);
         };
