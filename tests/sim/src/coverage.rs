@@ -5,7 +5,7 @@ use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 74] = [
+const RARE_PATHS: [&str; 81] = [
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",
@@ -18,6 +18,13 @@ const RARE_PATHS: [&str; 74] = [
     "node crashed by a drill",
     "drill: Pause",
     "drill: Isolate",
+    "drill: SlowDisk",
+    "drill: HungDisk",
+    "drill: SlowLink",
+    "log: a node is degraded",
+    "log: a degraded node returns",
+    "log: this controller is degraded",
+    "acknowledged with acks=1 during planned moves",
     "drill: another was refused",
     "drill: lease abandoned",
     "mirror: power lost in a switch, then mirroring",

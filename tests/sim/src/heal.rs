@@ -71,7 +71,8 @@ pub async fn check(run: &Rc<Run>) {
         until("I9", async || is_healed(&mut client).await).await;
     }
     for turn in 0..REPLICAS {
-        until("I9", async || lead_by_turn(&mut client, turn).await).await;
+        let moving = until("I9", async || lead_by_turn(&mut client, turn).await);
+        with_acks_1(run, moving).await;
         for partition in &partitions {
             until("I9", async || read_whole(&mut client, *partition).await).await;
         }
@@ -228,6 +229,32 @@ pub async fn takes_records(client: &mut Client, partition: Partition) -> Check {
     appended
         .await
         .map_err(|failure| format!("{partition:?} takes no records: {failure:?}"))
+}
+
+/// Writes with `acks=1` during planned leader moves. From feature level 4 they lose no record (I1).
+async fn with_acks_1(run: &Rc<Run>, moving: impl Future<Output = ()>) {
+    let partition = run.topics.borrow().pick(|kind| kind == TopicKind::Plain);
+    let Some(partition) = partition.filter(|_| !run.plan.has(Workload::Upgrade)) else {
+        return moving.await;
+    };
+    let (mut client, has_moved) = (Client::new(run), std::cell::Cell::new(false));
+    let writing = async {
+        let mut session = produce::begin(&mut client).await?;
+        session.acks = 1;
+        while !has_moved.get() {
+            session.append(&mut client, partition, None, || &[]).await?;
+            trace::count("acknowledged with acks=1 during planned moves");
+            sleep_ms(20).await;
+        }
+        Ok::<_, crate::clients::Failure>(())
+    };
+    let moving = async {
+        moving.await;
+        has_moved.set(true);
+    };
+    let _ = futures::join!(writing, moving);
+    // Commits the records before it, so that the next read must find them.
+    until("I9", async || takes_records(&mut client, partition).await).await;
 }
 
 /// Makes the replica with this rank among the broker ids the leader of each partition, so that in

@@ -9,6 +9,7 @@ use crate::check::Partition;
 use crate::clients::commits::{Committer, is_consumed};
 use crate::clients::{Client, metadata};
 use crate::heal::{self, Check};
+use crate::plan::Workload;
 use crate::run::Run;
 use crate::world::dice::{self, pick};
 use crate::world::net::{Host, Impairment};
@@ -20,6 +21,7 @@ const STABLE_MS: u64 = 5_000;
 /// The most terms that a failover may take.
 const TERMS_MAX: u64 = 3;
 const POLL_MS: u64 = 100;
+const SLOW_ROUND_TRIP_MS: u64 = 800;
 
 /// What every machine has during this phase.
 #[derive(Debug, Clone, Copy)]
@@ -41,6 +43,11 @@ impl Hardware {
         }
     }
 
+    /// One sync, with the rare delays of the seed.
+    fn worst_sync_ms(self, run: &Run) -> u64 {
+        self.sync_ms + run.plan.timing.disk.rare + run.plan.timing.thread.rare
+    }
+
     /// One round trip and one sync, with the usual delays of the seed.
     fn step_ms(self, run: &Run) -> u64 {
         let (timing, latency) = (run.plan.timing, run.plan.latency);
@@ -55,15 +62,35 @@ pub enum LastingFault {
     PowerLoss,
     Pause,
     Isolation,
+    SlowDisk,
+    HungDisk,
+    SlowLink,
 }
 
 impl LastingFault {
-    pub const ALL: [LastingFault; 4] = [
+    pub const ALL: [LastingFault; 7] = [
         LastingFault::Kill,
         LastingFault::PowerLoss,
         LastingFault::Pause,
         LastingFault::Isolation,
+        LastingFault::SlowDisk,
+        LastingFault::HungDisk,
+        LastingFault::SlowLink,
     ];
+
+    fn degrades(self) -> bool {
+        matches!(self, Self::SlowDisk | Self::HungDisk | Self::SlowLink)
+    }
+
+    /// A slow link must be far slower than the others, and still fit into the session timeout.
+    fn draw(run: &Run, hardware: Hardware) -> LastingFault {
+        let fits = hardware.round_trip_ms <= 20 && run.plan.settings.session_timeout_ms >= 3_000;
+        let mut all = LastingFault::ALL.to_vec();
+        all.retain(|it| *it != LastingFault::SlowLink || fits);
+        // The cluster may still be below feature level 4.
+        all.retain(|it| !it.degrades() || !run.plan.has(Workload::Upgrade));
+        pick(&all)
+    }
 }
 
 /// Runs the phase in a healthy cluster. Its faults have ended when this returns.
@@ -90,13 +117,17 @@ pub async fn check(run: &Rc<Run>) {
         "on {hardware:?} the active controller and its term changed from {before:?} to {after:?}"
     );
     if let Some(victim) = choose_victim(run, after.0).await {
-        let fault = pick(&LastingFault::ALL);
-        impairments.extend(inflict(run, fault, victim));
+        let fault = LastingFault::draw(run, hardware);
+        impairments.extend(inflict(run, hardware, fault, victim));
         let others: Vec<Host> = nodes.iter().copied().filter(|it| *it != victim).collect();
+        if fault.degrades() {
+            steps_aside(run, &others, hardware, victim).await;
+        }
         fails_over(run, &others, hardware, fault, after.1).await;
         makes_progress(run, &others, hardware).await;
         let mut machine = run.world.machine(victim);
         (machine.down_until, machine.paused_until) = (0, 0);
+        machine.set_disk_hung(false);
     }
     for number in impairments {
         run.world.net.lock().repair(number);
@@ -135,7 +166,7 @@ async fn choose_victim(run: &Rc<Run>, active: Host) -> Option<Host> {
 }
 
 /// Returns the number of the impairment, if the fault is one.
-fn inflict(run: &Run, fault: LastingFault, victim: Host) -> Option<u64> {
+fn inflict(run: &Run, hardware: Hardware, fault: LastingFault, victim: Host) -> Option<u64> {
     trace::count(&format!("lasting fault: {fault:?}"));
     trace::note(format_args!("{fault:?} of node {victim}, for good"));
     let mut machine = run.world.machine(victim);
@@ -143,17 +174,45 @@ fn inflict(run: &Run, fault: LastingFault, victim: Host) -> Option<u64> {
         LastingFault::Kill => machine.kill(),
         LastingFault::PowerLoss => machine.cut_power(),
         LastingFault::Pause => machine.paused_until = u64::MAX,
-        LastingFault::Isolation => {
-            let cut = Impairment {
-                is_cut: true,
+        LastingFault::SlowDisk => machine.set_sync_ms(500 + 10 * hardware.worst_sync_ms(run)),
+        LastingFault::HungDisk => machine.set_disk_hung(true),
+        LastingFault::Isolation | LastingFault::SlowLink => {
+            let is_cut = fault == LastingFault::Isolation;
+            let impairment = Impairment {
+                is_cut,
+                delay_ms: if is_cut { 0 } else { SLOW_ROUND_TRIP_MS / 2 },
                 ..Impairment::default()
             };
             let links = links(&run.plan.nodes(), |from, to| from == victim || to == victim);
-            return Some(run.world.net.lock().impair(links, cut));
+            return Some(run.world.net.lock().impair(links, impairment));
         }
     }
     machine.down_until = u64::MAX;
     None
+}
+
+/// A degraded node stops being the active controller, and leaves every ISR.
+async fn steps_aside(run: &Rc<Run>, others: &[Host], hardware: Hardware, victim: Host) {
+    let within_ms = 8_000 + 10 * (hardware.worst_sync_ms(run) + hardware.step_ms(run));
+    let deadline = os::now() + within_ms;
+    await_active(run, others, within_ms).await;
+    let mut client = Client::new(run).through(others);
+    loop {
+        let broker = client.any_broker();
+        let left = metadata::topics(&mut client, broker).await.map(|topics| {
+            let mut partitions = topics.into_iter().flat_map(|it| it.partitions);
+            partitions.find(|it| it.isr_nodes.contains(&victim.into()))
+        });
+        if matches!(left, Ok(None)) {
+            return;
+        }
+        require!(
+            "I17",
+            os::now() < deadline,
+            "node {victim} has not stepped aside after {within_ms} ms on {hardware:?}: {left:?}"
+        );
+        sleep_ms(2 * POLL_MS).await;
+    }
 }
 
 /// A killed controller is replaced within a second plus ten round trips and ten syncs. A silent

@@ -130,6 +130,7 @@ pub struct Settings {
     internal_partitions: u32,
     leader_rebalance_delay_ms: u64,
     balances: bool,
+    probation_ms: u64,
     tiering: [(&'static str, u64); 6],
     pub segment_bytes: u64,
     pub delete_retention_ms: u64,
@@ -311,6 +312,7 @@ impl Settings {
             internal_partitions: pick(&[1, 2, 5]),
             leader_rebalance_delay_ms: pick(&[0, 2_000, 45_000]),
             balances: percent(30),
+            probation_ms: pick(&[1_000, 4_000]),
             tiering: [
                 ("remote.log.object.bytes", pick(&[1 << 10, 16 << 10])),
                 ("remote.log.upload.interval.ms", pick(&[0, 3_000])),
@@ -341,9 +343,13 @@ impl Settings {
         config.broker.replica_lag_time_max = ms(self.replica_lag_ms);
         config.broker.retention_check_interval = ms(self.cleanup_interval_ms);
         config.broker.compaction_check_interval = ms(self.cleanup_interval_ms);
+        self.apply_cluster_settings(config);
+    }
+
+    fn apply_cluster_settings(&self, config: &mut NodeConfig) {
         // Nothing that a client still uses expires while a node is away for days.
         let never = i32::MAX.to_string();
-        config.broker.producer_expiration = ms(i32::MAX as u64);
+        config.broker.producer_expiration = Duration::from_millis(i32::MAX as u64);
         let cluster = [
             ("offsets.retention.minutes", never.clone()),
             ("transactional.id.expiration.ms", never),
@@ -365,6 +371,7 @@ impl Settings {
             ),
             ("balancer.enable", self.balances.to_string()),
             ("balancer.delay.ms", "2000".to_owned()),
+            ("degraded.node.probation.ms", self.probation_ms.to_string()),
         ];
         config
             .cluster

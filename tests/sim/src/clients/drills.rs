@@ -49,7 +49,14 @@ async fn begin(client: &Client, drill_id: u64) -> bool {
 }
 
 async fn inject(client: &Client, drill_id: u64) {
-    let kind = dice::pick(&[FaultKind::Crash, FaultKind::Pause, FaultKind::Isolate]);
+    let kind = dice::pick(&match dice::percent(70) {
+        true => [FaultKind::Crash, FaultKind::Pause, FaultKind::Isolate],
+        false => [
+            FaultKind::SlowDisk,
+            FaultKind::HungDisk,
+            FaultKind::SlowLink,
+        ],
+    });
     let plan = &client.run.plan;
     let mut victims = dice::shuffled(plan.nodes());
     victims.truncate(dice::pick(&[1, 1, 1, 2]));

@@ -35,6 +35,7 @@ const RETRIABLE: [E; 10] = [
     E::StorageError,
     E::ConcurrentTransactions,
 ];
+const ACKS_ALL: i16 = -1;
 const STATE_LOST: [E; 2] = [E::OutOfOrderSequenceNumber, E::UnknownProducerId];
 
 /// A producer id in one epoch.
@@ -43,6 +44,7 @@ pub struct Session {
     pub epoch: i16,
     pub version: i16,
     pub transactional_id: Option<Text>,
+    pub acks: i16,
     /// The next sequence number and the last acknowledged offset.
     partitions: BTreeMap<Partition, (i32, i64)>,
 }
@@ -60,6 +62,7 @@ impl Session {
             epoch,
             version,
             transactional_id,
+            acks: ACKS_ALL,
             partitions: BTreeMap::new(),
         }
     }
@@ -163,7 +166,7 @@ impl Session {
         };
         let request = |batch: &Batch| ProduceRequest {
             transactional_id: self.transactional_id.clone(),
-            acks: -1,
+            acks: self.acks,
             timeout_ms: dice::pick(&[200, 30_000]),
             topics: vec![ProduceTopic {
                 name: partition.name(),
@@ -192,7 +195,7 @@ impl Session {
             client.run.records.borrow_mut().place(*id, offset);
             *last = offset;
         }
-        if !batch.is_compressed {
+        if !batch.is_compressed && self.acks == ACKS_ALL {
             durability::sample(&client.run, batch.records[0]);
         }
     }

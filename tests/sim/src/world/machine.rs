@@ -149,6 +149,12 @@ impl Machine {
         }
     }
 
+    pub fn set_disk_hung(&self, is_hung: bool) {
+        self.process
+            .iter()
+            .for_each(|it| it.units.set_hung(is_hung));
+    }
+
     /// `None` gives the disk its usual speed back.
     pub fn slow_down_disk(&self, delay: Option<Delay>) {
         if let Some(process) = &self.process {

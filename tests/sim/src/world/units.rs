@@ -24,6 +24,8 @@ struct State {
     all: Vec<Started>,
     next_number: u64,
     disk_delay: DiskDelay,
+    /// No unit and no blocking call gets a step.
+    is_hung: bool,
     /// How long the running step has slept.
     slept: Duration,
 }
@@ -70,6 +72,7 @@ impl Units {
         Units(Mutex::new(State {
             all: Vec::new(),
             next_number: 0,
+            is_hung: false,
             disk_delay: DiskDelay {
                 drawn: disk_delay,
                 sync_ms: 0,
@@ -86,8 +89,15 @@ impl Units {
         self.0.lock().disk_delay.sync_ms = sync_ms;
     }
 
+    pub fn set_hung(&self, is_hung: bool) {
+        self.0.lock().is_hung = is_hung;
+    }
+
     /// Does the steps that are due, as long as `is_alive` holds.
     pub fn run(&self, is_alive: impl Fn() -> bool) {
+        if self.0.lock().is_hung {
+            return;
+        }
         for _ in 0..STEPS_MAX {
             let Some(number) = self.choose(|_, at| at <= os::now()).filter(|_| is_alive()) else {
                 return;
