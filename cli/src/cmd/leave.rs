@@ -188,7 +188,7 @@ async fn plan(client: &Client, id: i32) -> CommandResult<Plan> {
     if let Some(first) = plan.stuck.first() {
         let reason = anyhow::anyhow!(
             "{} cannot leave broker {id}, such as {}: every other broker has a replica already, is \
-             drained, or is down",
+             drained or degraded, or is down",
             counted(plan.stuck.len(), "partition"),
             name(first)
         );

@@ -214,7 +214,7 @@ fn about_stuck(stuck: &[TopicPartition]) -> String {
         others => format!(" and {}", counted(others, "other partition")),
     };
     format!(
-        "{named}{others} must stay: every other broker has a replica already, is drained, or is \
+        "{named}{others} must stay: every other broker has a replica already, is drained or degraded, or is \
          down"
     )
 }

@@ -259,11 +259,7 @@ fn node_findings(view: &ClusterView, observed: &Observed, findings: &mut Vec<Fin
     findings.extend(observed.degraded_nodes.iter().map(|it| Finding {
         kind: FindingKind::DegradedNode,
         count: 1,
-        text: format!(
-            "node {} is degraded: {}; the node returns once it has been fast for \
-             degraded.node.probation.ms",
-            it.node_id, it.reason
-        ),
+        text: format!("node {} is degraded: {}", it.node_id, it.reason),
     }));
     if active_controller(view, observed).is_none() {
         findings.push(Finding {

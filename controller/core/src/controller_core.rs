@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_metadata::{BrokerRegistration, Cause, MetadataImage, MetadataRecord};
 use ottla_model::admin::AdminRequest;
 use ottla_model::error::ApiError;
-use ottla_model::latency::{Degradation, Measurement};
+use ottla_model::latency::Measurement;
 use ottla_model::{BrokerEpoch, ErrorCode, Instant, MetadataOffset, NodeId, TopicIdPartition};
 
 use crate::alter_partition::alter_partitions;
@@ -293,13 +293,9 @@ impl ControllerCore {
         })
     }
 
-    /// The degraded nodes of this image, and the nodes whose disks hang.
-    pub fn degraded_nodes(
-        &self,
-        now: Instant,
-        image: &MetadataImage,
-    ) -> BTreeMap<NodeId, Vec<Degradation>> {
-        self.latencies.degraded(now, image)
+    /// The degraded nodes of this image, and the nodes whose disks hang, each with the reason.
+    pub fn degraded_nodes(&self, now: Instant, image: &MetadataImage) -> BTreeMap<NodeId, String> {
+        self.latencies.reasons(now, image)
     }
 
     /// The controller that should take over because this one is degraded. Limited in rate.

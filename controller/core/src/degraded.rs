@@ -39,6 +39,8 @@ struct Probation {
     last_report: Option<Instant>,
     returned_at: Option<Instant>,
     is_relapse: bool,
+    /// When another node was last found degraded. That ends a probation: the ISRs need this node.
+    needed_at: Option<Instant>,
 }
 
 impl DegradedNodes {
@@ -68,7 +70,11 @@ impl DegradedNodes {
         {
             match wanted.iter_mut().find(|it| it.resource == slow.resource) {
                 Some(it) => it.partitions.clone_from(&slow.partitions),
-                None => wanted.push(slow.into()),
+                None => {
+                    wanted.push(slow.into());
+                    let others = self.probations.iter_mut().filter(|(id, _)| **id != node);
+                    others.for_each(|(_, it)| it.needed_at = Some(now));
+                }
             }
         }
         match wanted != known && image.detects_degraded_nodes() {
@@ -158,7 +164,8 @@ impl Probation {
             return false;
         }
         let since = *self.usual_since.entry(resource.clone()).or_insert(now);
-        let is_passed = now.since(since) >= duration * (1 + u32::from(self.is_relapse));
+        let is_passed = self.needed_at > Some(since)
+            || now.since(since) >= duration * (1 + u32::from(self.is_relapse));
         if is_passed {
             self.returned_at = Some(now);
         }

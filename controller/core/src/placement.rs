@@ -23,8 +23,8 @@ pub(crate) fn usable_brokers(image: &MetadataImage) -> Vec<NodeId> {
 
 /// Assignments for `count` new partitions of a topic (whose present ones count as load), each
 /// with `replication_factor` replicas, the first of them to lead. There must be that many
-/// registered brokers, and one that is up. Those that are not, or are drained, get replicas only
-/// where the others do not suffice.
+/// registered brokers, and one that is up. Those that are not, or are drained or degraded, get
+/// replicas only where the others do not suffice.
 pub(crate) fn place(
     image: &MetadataImage,
     topic: Option<&TopicImage>,
@@ -49,6 +49,7 @@ pub(crate) fn place(
 struct Candidate<'a> {
     broker: NodeId,
     is_up: bool,
+    is_degraded: bool,
     rack: Option<&'a str>,
     topic_leaders: usize,
     topic_replicas: usize,
@@ -62,6 +63,7 @@ fn candidates<'a>(image: &'a MetadataImage, topic: Option<&TopicImage>) -> Vec<C
         .map(|broker| Candidate {
             broker: broker.broker,
             is_up: broker.is_eligible() && !broker.draining,
+            is_degraded: image.is_degraded_broker(broker.broker),
             rack: broker.rack.as_deref(),
             topic_leaders: 0,
             topic_replicas: 0,
@@ -95,6 +97,7 @@ fn place_one(
             let leaders = (candidate.topic_leaders, candidate.all_leaders);
             (
                 !candidate.is_up,
+                candidate.is_degraded,
                 racks.get(&rack).copied().unwrap_or(0),
                 if leads { leaders.0 } else { 0 },
                 candidate.topic_replicas,

@@ -355,6 +355,10 @@ impl Facts<'_> {
                 let message = format!("controller {to} has no vote, or does not answer");
                 return Err(refused(ErrorCode::PolicyViolation, "to", message));
             }
+            Some(to) if self.image.is_degraded_controller(to) => {
+                let message = format!("controller {to} is degraded; see `ottla cluster health`");
+                return Err(refused(ErrorCode::PolicyViolation, "to", message));
+            }
             Some(to) => format!("controller {to}"),
             None if able.next().is_none() => {
                 let message = "no other controller can take over".to_owned();

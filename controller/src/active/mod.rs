@@ -12,7 +12,7 @@ use std::time::Duration;
 use ottla_controller_core::{BeatOutcome, BeatState, Contact, ControllerCore, Reply, Request};
 use ottla_metadata::{BrokerRegistration, MetadataImage};
 use ottla_model::error::ApiError;
-use ottla_model::latency::{Degradation, Measurement};
+use ottla_model::latency::Measurement;
 use ottla_model::limits::CONTROLLER_QUEUE_MAX;
 use ottla_model::{BrokerEpoch, ErrorCode, Instant, MetadataOffset, NodeId};
 use ottla_shell::Clock;
@@ -166,8 +166,8 @@ impl Decisions {
         }
     }
 
-    /// The degraded nodes of this image, and the nodes whose disks hang.
-    pub fn degraded_nodes(&self, image: &MetadataImage) -> BTreeMap<NodeId, Vec<Degradation>> {
+    /// The degraded nodes of this image, and the nodes whose disks hang, each with the reason.
+    pub fn degraded_nodes(&self, image: &MetadataImage) -> BTreeMap<NodeId, String> {
         let now = self.shared.clock.now();
         self.shared.core.lock().degraded_nodes(now, image)
     }

@@ -1,7 +1,7 @@
 //! `InspectQuorum`: the quorum as this controller sees it.
 
+use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
-use ottla_model::{ErrorCode, latency};
 use ottla_proto::v1;
 
 use super::ControllerHandler;
@@ -18,9 +18,9 @@ pub fn serve(handler: &ControllerHandler) -> Result<v1::InspectQuorumResponse, A
     let image = handler.feed.current().image;
     let replicas = |members: &[MemberView]| members.iter().map(replica).collect();
     let degraded = handler.decisions.degraded_nodes(&image);
-    let degraded = degraded.iter().map(|(node, all)| v1::DegradedNode {
+    let degraded = degraded.into_iter().map(|(node, reason)| v1::DegradedNode {
         node_id: node.0,
-        reason: latency::reason(all),
+        reason,
     });
     let quorum = v1::DescribeQuorumResponse {
         cluster_id: image.cluster_id.map_or(String::new(), |id| id.to_string()),

@@ -316,6 +316,7 @@ impl Partition {
                 let reached = high_watermark.max(leading.epoch_start);
                 // What was trimmed here must not come back with a new leader.
                 progress.is_connected()
+                    && !progress.is_stalled(log_end)
                     && progress.durable_end().is_some_and(|end| end >= reached)
                     && progress.log_start().is_some_and(|start| start >= log_start)
                     && is_eligible(assignment, *node, progress)

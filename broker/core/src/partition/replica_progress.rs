@@ -35,6 +35,8 @@ pub(super) struct ReplicaProgress {
     /// reached since `matched_at` counts: an earlier run of it may have held more than this one
     /// does.
     joins_until: Option<Instant>,
+    /// Its durable end when it left the ISR.
+    left_at: Option<Offset>,
     connected: bool,
 }
 
@@ -58,7 +60,14 @@ impl ReplicaProgress {
     /// the high watermark wait longer for it.
     pub(super) fn left(&mut self, now: Instant) {
         self.matched_at = self.matched_at.map(|_| now);
+        self.left_at = self.durable_end;
         self.joins_until = None;
+    }
+
+    /// Whether the follower is behind, and has synced nothing since it left the ISR. Its disk may
+    /// hang while the high watermark, which stands still without it, is at its end.
+    pub(super) fn is_stalled(&self, leader_end: Offset) -> bool {
+        (self.left_at).is_some_and(|end| self.durable_end == Some(end) && end < leader_end)
     }
 
     pub(super) fn broker_epoch(&self) -> Option<BrokerEpoch> {

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_metadata::MetadataImage;
-use ottla_model::latency::{Degradation, Latency, Measurement, ResourceKind};
+use ottla_model::latency::{Degradation, Latency, Measurement, ResourceKind, reason};
+use ottla_model::units::show_measured;
 use ottla_model::{Instant, NodeId};
 
 /// An older report does not count.
@@ -31,20 +32,32 @@ impl LatencyReports {
         report.map_or(&[], |(_, measurements)| measurements)
     }
 
-    /// The degraded nodes, and the nodes whose disks hang although no faster node can take over.
-    pub fn degraded(
-        &self,
-        now: Instant,
-        image: &MetadataImage,
-    ) -> BTreeMap<NodeId, Vec<Degradation>> {
-        let mut all = BTreeMap::new();
-        for node in self.0.keys() {
+    /// What is wrong with each degraded node, and with each node whose disk hangs although no
+    /// faster node can take over.
+    pub fn reasons(&self, now: Instant, image: &MetadataImage) -> BTreeMap<NodeId, String> {
+        let mut reasons = BTreeMap::new();
+        for node in self.0.keys().filter(|it| image.has_node(**it)) {
             let hung = (self.of(now, *node).iter()).filter(|it| it.latency.sustained >= HUNG_AFTER);
-            all.insert(*node, Vec::from_iter(hung.map(Degradation::from)));
+            let hung = Vec::from_iter(hung.map(Degradation::from));
+            if !hung.is_empty() {
+                let state = "the node has not stepped aside, because too few others are faster";
+                reasons.insert(*node, format!("{}; {state}", reason(&hung)));
+            }
         }
-        all.extend(image.degraded.iter().map(|(node, it)| (*node, it.to_vec())));
-        all.retain(|_, degradations| !degradations.is_empty());
-        all
+        for (node, all) in &image.degraded {
+            let report = self.of(now, *node);
+            let slow = report.iter().filter(|it| {
+                all.iter().any(|known| known.resource == it.resource)
+                    && self.compare(now, image, *node, it) != Speed::Usual
+            });
+            let state = match slow.map(|it| it.latency.sustained).max() {
+                Some(latency) => format!("they take {} or more now", show_measured(latency)),
+                None if report.is_empty() => "the node does not report now".to_owned(),
+                None => "the node is fast again, and returns after its probation".to_owned(),
+            };
+            reasons.insert(*node, format!("{}; {state}", reason(all)));
+        }
+        reasons
     }
 
     /// Compares a resource of a node with those of the other nodes that have the same role.
@@ -73,8 +86,8 @@ impl LatencyReports {
         };
         // The best of this node against the worst of the others, so that a common stall is no
         // node's fault.
-        let faster = latencies().filter(|it| it.peak * DEGRADED_FACTOR <= own);
-        let alike = latencies().filter(|it| it.sustained * 2 >= own);
+        let faster = latencies().filter(|(_, it)| it.peak * DEGRADED_FACTOR <= own);
+        let alike = latencies().filter(|(is_sound, it)| *is_sound && it.sustained * 2 >= own);
         match () {
             () if own >= limit && faster.count() * 2 > peers.len() => Speed::Degraded,
             () if alike.count() * 2 >= peers.len() => Speed::Usual,
@@ -82,21 +95,22 @@ impl LatencyReports {
         }
     }
 
-    /// The slowest resource of a node that is like this kind, and is not degraded.
+    /// The slowest resource of a node that is like this kind, and whether it is sound. A degraded
+    /// resource counts only if the node has no other.
     fn slowest(
         &self,
         now: Instant,
         image: &MetadataImage,
         node: NodeId,
         kind: ResourceKind,
-    ) -> Option<Latency> {
+    ) -> Option<(bool, Latency)> {
         let users = |it: ResourceKind| (it.is_used_by_broker(), it.is_used_by_controller());
-        let counts = |it: &&Measurement| {
-            users(it.resource.kind) == users(kind)
-                && (image.degradations(node).iter()).all(|known| known.resource != it.resource)
+        let is_sound = |it: &Measurement| {
+            (image.degradations(node).iter()).all(|known| known.resource != it.resource)
         };
-        let latencies = self.of(now, node).iter().filter(counts);
-        latencies.map(|it| it.latency).max_by_key(|it| it.peak)
+        let alike = (self.of(now, node).iter()).filter(|it| users(it.resource.kind) == users(kind));
+        let latencies = alike.map(|it| (is_sound(it), it.latency));
+        latencies.max_by_key(|(is_sound, it)| (*is_sound, it.peak))
     }
 }
 

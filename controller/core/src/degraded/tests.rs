@@ -208,3 +208,48 @@ fn the_setting_and_an_earlier_feature_level_turn_it_off() {
     assert!(syncs(&mut fixture, 1, [500, 2, 2]).is_empty());
     assert!(syncs(&mut Fixture::at_first_level(3), 5, [500, 2, 2]).is_empty());
 }
+
+#[test]
+fn a_node_on_probation_returns_at_once_when_another_node_must_step_aside() {
+    let (mut fixture, topic) = cluster();
+    syncs(&mut fixture, 1, [500, 2, 2]);
+    syncs(&mut fixture, 3, [2, 2, 2]);
+    assert_eq!(syncs(&mut fixture, 2, [2, 2_000, 2]), [2]);
+    fixture.alter(topic, &[1, 2, 3]).unwrap();
+    fixture.tick();
+    assert_eq!(fixture.state(topic), "isr [1, 3] elr [] leader 3");
+}
+
+#[test]
+fn a_hung_disk_is_degraded_also_beside_a_slow_one() {
+    let (mut fixture, topic) = cluster();
+    syncs(&mut fixture, 1, [500, 2, 2]);
+    assert_eq!(syncs(&mut fixture, 40, [500, 3_000, 2]), [1, 2]);
+    assert_eq!(fixture.state(topic), "isr [2, 3] elr [] leader 3");
+}
+
+#[test]
+fn a_degraded_broker_gets_new_replicas_only_if_the_others_do_not_suffice() {
+    let (mut fixture, _) = cluster();
+    syncs(&mut fixture, 1, [500, 2, 2]);
+    for (factor, is_used) in [(1, false), (2, false), (3, true)] {
+        let placed = crate::placement::place(fixture.image(), None, 6, factor, 7);
+        assert_eq!(placed.concat().contains(&NodeId(1)), is_used);
+    }
+}
+
+#[test]
+fn the_reason_says_whether_a_repair_has_worked() {
+    let (mut fixture, _) = cluster();
+    for (ms, state) in [
+        (500, "500 ms or more now"),
+        (900, "900 ms or more now"),
+        (2, "probation"),
+    ] {
+        syncs(&mut fixture, 1, [ms, 2, 2]);
+        let reason = &fixture.core.degraded_nodes(fixture.now, fixture.image())[&NodeId(1)];
+        assert!(
+            reason.starts_with("disk syncs in /DataDir took 500 ms") && reason.ends_with(state)
+        );
+    }
+}

@@ -206,3 +206,21 @@ fn a_follower_that_left_the_isr_holds_no_write_back_however_long_it_had_followed
     )));
     assert_eq!(leader.core.high_watermark(), Offset(1));
 }
+
+#[test]
+fn a_follower_that_fell_behind_joins_again_only_after_it_has_synced_more() {
+    let mut leader = Replica::leader_with_followers();
+    for ticket in [1, 2] {
+        leader.produce(Acks::All, 1);
+        leader.flush(ticket);
+    }
+    leader.tick_after(Duration::from_secs(10));
+    let (epoch, version) = (
+        leader.core.leader_epoch().0,
+        leader.core.partition_epoch().0 + 1,
+    );
+    // The high watermark stands still, so both followers have reached it.
+    let shrunk = leader.step(Input::Assignment(assignment(1, epoch, version, &[1])));
+    assert!(!shrunk.contains(&alter(epoch, version, &[1, 2, 3])));
+    assert_eq!(leader.ack(2, 1), [alter(epoch, version, &[1, 2])]);
+}
