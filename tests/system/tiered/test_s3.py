@@ -68,7 +68,8 @@ def test_every_record_is_read_once(cluster, s3, seed, total, kills):
             fault.result()
             # Retention keeps up to a segment more, and a follower whose segments end elsewhere another one.
             wait_for("uploads", lambda: local_bytes(cluster) <= 1.6 * kept * PARTITIONS, 300, 0.5)
-        assert min(tiers.offsets(cluster, "t", "earliest-local")) > 0.9 * count / PARTITIONS
+        wait_for("the uploads of each partition",
+                 lambda: min(tiers.offsets(cluster, "t", "earliest-local")) > 0.9 * count / PARTITIONS)
 
         expected = [0] * PARTITIONS
         with side.consumer(**{"auto.offset.reset": "error", "queued.max.messages.kbytes": 4_000,
