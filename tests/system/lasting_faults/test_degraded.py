@@ -52,7 +52,7 @@ class Writes(threading.Thread):
         self.ends.set()
         self.join()
         assert self.producer.flush(60) == 0 and len(self.acknowledged) == self.sent
-        read = self.cluster.run("consume", TOPIC, "--from-beginning", "--until-end", "-f", "%s\\n").split()
+        read = self.cluster.run("consume", TOPIC, "--from-beginning", "--until-end", "-f", "%v\\n").split()
         audit("records", [str(it) for it in range(self.sent)], read)
 
 
