@@ -30,14 +30,17 @@ class Writes(threading.Thread):
         self.since(time.monotonic())
 
     def run(self):
-        while not self.ends.wait(0.01):
+        while not self.ends.is_set():
             def note(error, record, sent=time.monotonic()):  # noqa: B008
                 if not error:
                     self.acknowledged.append((sent, record.latency(), record.partition()))
 
             self.producer.produce(TOPIC, str(self.sent), partition=self.sent % PARTITIONS, on_delivery=note)
             self.sent += 1
-            self.producer.poll(0)
+            # A record's latency ends when its delivery is polled.
+            next_at = time.monotonic() + 0.01
+            while time.monotonic() < next_at:
+                self.producer.poll(0.005)
 
     def since(self, began, count=60):
         """The sorted latencies of at least so many records, of all partitions, that were sent after a time."""
