@@ -293,7 +293,7 @@ impl ControllerCore {
         })
     }
 
-    /// The degraded nodes of this image, and the nodes whose disks hang, each with the reason.
+    /// The degraded nodes of this image, and the slow nodes that cannot step aside, with reasons.
     pub fn degraded_nodes(&self, now: Instant, image: &MetadataImage) -> BTreeMap<NodeId, String> {
         self.latencies.reasons(now, image)
     }

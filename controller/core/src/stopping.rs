@@ -1,7 +1,7 @@
 //! Whether a node can stop without making partitions or the metadata unavailable. Asked before each
 //! step of a rolling restart.
 
-use ottla_metadata::{MetadataImage, PartitionImage, TopicImage};
+use ottla_metadata::MetadataImage;
 use ottla_model::{NodeId, TopicIdPartition};
 
 /// A controller with a vote.
@@ -15,16 +15,12 @@ pub struct Voter {
 /// Why the node should not stop now; empty if it can.
 pub fn obstacles(image: &MetadataImage, voters: &[Voter], node: NodeId) -> Vec<String> {
     let mut reasons = Vec::new();
-    if let Some(reason) = lacks_majority(voters, node) {
+    if let Some(reason) = lacks_majority(image, voters, node) {
         reasons.push(reason);
     }
-    let mut needing = image.partitions_in_isr_of(node).filter(|id| {
-        let topic = image.topic(id.topic);
-        let partition = image.partition(*id);
-        topic
-            .zip(partition)
-            .is_some_and(|(topic, partition)| needs(image, topic, partition, node))
-    });
+    let mut needing = image
+        .partitions_in_isr_of(node)
+        .filter(|id| needs(image, *id, node));
     if let Some(first) = needing.next() {
         let count = 1 + needing.count();
         let example = name(image, first);
@@ -45,22 +41,25 @@ fn name(image: &MetadataImage, id: TopicIdPartition) -> String {
 }
 
 /// Whether the partition waits for this replica to be replaced. One that can never do without a
-/// replica does not hold up a restart.
-fn needs(
-    image: &MetadataImage,
-    topic: &TopicImage,
-    partition: &PartitionImage,
-    node: NodeId,
-) -> bool {
+/// replica does not hold up a restart. A degraded replica is no replacement.
+fn needs(image: &MetadataImage, id: TopicIdPartition, node: NodeId) -> bool {
+    let (Some(topic), Some(partition)) = (image.topic(id.topic), image.partition(id)) else {
+        return false;
+    };
     let needed = image.min_insync_replicas(topic, partition);
     let possible = needed.min(partition.replica_count() - 1);
-    let others = partition.isr.iter().filter(|it| **it != node);
+    let others = partition
+        .isr
+        .iter()
+        .filter(|it| **it != node && !image.is_degraded_replica(**it, id));
     others.count() < possible
 }
 
-fn lacks_majority(voters: &[Voter], node: NodeId) -> Option<String> {
+fn lacks_majority(image: &MetadataImage, voters: &[Voter], node: NodeId) -> Option<String> {
     let has_vote = voters.iter().any(|voter| voter.node == node);
     let others = voters.iter().filter(|it| it.node != node && it.is_current);
+    // A controller whose disk hangs still answers, and an idle quorum shows no lag.
+    let others = others.filter(|it| !image.is_degraded_controller(it.node));
     let (others, all) = (others.count(), voters.len());
     // One or two can never do without one of them, and have to be restarted all the same.
     let needed = (all / 2 + 1).min(all.saturating_sub(1));

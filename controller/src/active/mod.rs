@@ -166,7 +166,7 @@ impl Decisions {
         }
     }
 
-    /// The degraded nodes of this image, and the nodes whose disks hang, each with the reason.
+    /// The degraded nodes of this image, and the slow nodes that cannot step aside, with reasons.
     pub fn degraded_nodes(&self, image: &MetadataImage) -> BTreeMap<NodeId, String> {
         let now = self.shared.clock.now();
         self.shared.core.lock().degraded_nodes(now, image)

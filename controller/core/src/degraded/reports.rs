@@ -32,16 +32,16 @@ impl LatencyReports {
         report.map_or(&[], |(_, measurements)| measurements)
     }
 
-    /// What is wrong with each degraded node, and with each node whose disk hangs although no
-    /// faster node can take over.
+    /// What is wrong with each degraded node, and with each slow node that cannot step aside.
     pub fn reasons(&self, now: Instant, image: &MetadataImage) -> BTreeMap<NodeId, String> {
         let mut reasons = BTreeMap::new();
         for node in self.0.keys().filter(|it| image.has_node(**it)) {
-            let hung = (self.of(now, *node).iter()).filter(|it| it.latency.sustained >= HUNG_AFTER);
-            let hung = Vec::from_iter(hung.map(Degradation::from));
-            if !hung.is_empty() {
+            let slow =
+                (self.of(now, *node).iter()).filter(|it| self.stands_out(now, image, *node, it));
+            let slow = Vec::from_iter(slow.map(Degradation::from));
+            if !slow.is_empty() {
                 let state = "the node has not stepped aside, because too few others are faster";
-                reasons.insert(*node, format!("{}; {state}", reason(&hung)));
+                reasons.insert(*node, format!("{}; {state}", reason(&slow)));
             }
         }
         for (node, all) in &image.degraded {
@@ -73,44 +73,85 @@ impl LatencyReports {
         if own < limit / 2 {
             return Speed::Usual;
         }
-        let brokers = image.brokers.keys().filter(|_| kind.is_used_by_broker());
-        let controllers = (image.controllers.keys()).filter(|_| kind.is_used_by_controller());
-        let peers: BTreeSet<_> = brokers
-            .chain(controllers)
-            .filter(|it| **it != node)
-            .collect();
-        let latencies = || {
-            peers
-                .iter()
-                .filter_map(|it| self.slowest(now, image, **it, kind))
-        };
-        // The best of this node against the worst of the others, so that a common stall is no
-        // node's fault.
-        let faster = latencies().filter(|(_, it)| it.peak * DEGRADED_FACTOR <= own);
-        let alike = latencies().filter(|(is_sound, it)| *is_sound && it.sustained * 2 >= own);
+        let peers = self.peers(now, image, node, kind);
+        let count =
+            |counts: &dyn Fn(&Peer) -> bool| peers.iter().flatten().filter(|it| counts(it)).count();
+        let faster = count(&|it| it.is_far_faster_than(own));
+        let alike = count(&|it| it.is_sound && it.latency.sustained * 2 >= own);
         match () {
-            () if own >= limit && faster.count() * 2 > peers.len() => Speed::Degraded,
-            () if alike.count() * 2 >= peers.len() => Speed::Usual,
+            () if own >= limit && faster * 2 > peers.len() => Speed::Degraded,
+            () if own >= HUNG_AFTER => Speed::Undecided,
+            () if peers.is_empty() || alike * 2 > count(&|it| it.is_sound) => Speed::Usual,
             () => Speed::Undecided,
         }
     }
 
-    /// The slowest resource of a node that is like this kind, and whether it is sound. A degraded
-    /// resource counts only if the node has no other.
+    /// Whether a resource hangs, or is far slower than that of at least one other node.
+    fn stands_out(
+        &self,
+        now: Instant,
+        image: &MetadataImage,
+        node: NodeId,
+        own: &Measurement,
+    ) -> bool {
+        let (kind, own) = (own.resource.kind, own.latency.sustained);
+        let peers = || self.peers(now, image, node, kind).into_iter().flatten();
+        own >= HUNG_AFTER
+            || (own >= kind.limit(image.cluster_config())
+                && peers().any(|it| it.is_far_faster_than(own)))
+    }
+
+    /// The other nodes that use this kind of resource; `None` for each node that does not report.
+    fn peers(
+        &self,
+        now: Instant,
+        image: &MetadataImage,
+        node: NodeId,
+        kind: ResourceKind,
+    ) -> Vec<Option<Peer>> {
+        let brokers = image.brokers.keys().filter(|_| kind.is_used_by_broker());
+        let controllers = (image.controllers.keys()).filter(|_| kind.is_used_by_controller());
+        let others = BTreeSet::from_iter(brokers.chain(controllers).filter(|it| **it != node));
+        Vec::from_iter(
+            others
+                .into_iter()
+                .map(|it| self.slowest(now, image, *it, kind)),
+        )
+    }
+
+    /// The slowest resource of a node that is like this kind. A degraded resource counts only if
+    /// the node has no other.
     fn slowest(
         &self,
         now: Instant,
         image: &MetadataImage,
         node: NodeId,
         kind: ResourceKind,
-    ) -> Option<(bool, Latency)> {
+    ) -> Option<Peer> {
         let users = |it: ResourceKind| (it.is_used_by_broker(), it.is_used_by_controller());
         let is_sound = |it: &Measurement| {
             (image.degradations(node).iter()).all(|known| known.resource != it.resource)
         };
         let alike = (self.of(now, node).iter()).filter(|it| users(it.resource.kind) == users(kind));
-        let latencies = alike.map(|it| (is_sound(it), it.latency));
-        latencies.max_by_key(|(is_sound, it)| (*is_sound, it.peak))
+        let latencies = alike.map(|it| Peer {
+            is_sound: is_sound(it),
+            latency: it.latency,
+        });
+        latencies.max_by_key(|it| (it.is_sound, it.latency.peak))
+    }
+}
+
+/// The resource of another node that a resource is compared with.
+struct Peer {
+    /// It is not degraded.
+    is_sound: bool,
+    latency: Latency,
+}
+
+impl Peer {
+    /// The peer's worst against a node's best, so that a common stall is no node's fault.
+    fn is_far_faster_than(&self, sustained: Duration) -> bool {
+        self.latency.peak * DEGRADED_FACTOR <= sustained
     }
 }
 

@@ -5,6 +5,7 @@ use ottla_model::{DirectoryId, ErrorCode, TopicId};
 
 use super::*;
 use crate::fixture::{Fixture, first};
+use crate::stopping::{Voter, obstacles};
 use crate::{RegisterController, Request};
 
 const FULL: &str = "isr [1, 2, 3] elr [] leader 1";
@@ -251,5 +252,45 @@ fn the_reason_says_whether_a_repair_has_worked() {
         assert!(
             reason.starts_with("disk syncs in /DataDir took 500 ms") && reason.ends_with(state)
         );
+    }
+}
+
+#[test]
+fn no_node_may_stop_that_only_a_degraded_node_could_replace() {
+    let voters = [1, 2, 3].map(|node| Voter {
+        node: NodeId(node),
+        is_current: true,
+    });
+    for (kind, obstacle) in [(ControllerDir, "no majority"), (DataDir, "partition t-0")] {
+        let mut fixture = Fixture::with_brokers(3);
+        add_controllers(&mut fixture, [1, 2, 3]);
+        fixture.topic("t", &[1, 2], &[("min.insync.replicas", "2")]);
+        assert_eq!(
+            report(&mut fixture, 1, &[500, 2, 2].map(|it| measured(kind, it))),
+            [1]
+        );
+        let obstacles = |node| obstacles(fixture.image(), &voters, NodeId(node)).concat();
+        assert!(obstacles(2).contains(obstacle), "{kind:?}");
+        assert_eq!(obstacles(1), "");
+    }
+}
+
+#[test]
+fn a_second_slow_disk_brings_no_slow_node_back() {
+    let (mut fixture, _) = cluster();
+    syncs(&mut fixture, 1, [60_000, 2, 2]);
+    for ms in [[60_000, 60_000, 2], [60_000; 3], [500, 500, 100]] {
+        assert_eq!(syncs(&mut fixture, 70, ms), [1], "{ms:?}");
+    }
+    assert!(syncs(&mut fixture, 31, [500; 3]).is_empty());
+}
+
+#[test]
+fn two_disks_that_slow_down_together_are_named() {
+    let (mut fixture, _) = cluster();
+    for (ms, named) in [([500, 500, 2], 2), ([500; 3], 0)] {
+        assert!(syncs(&mut fixture, 5, ms).is_empty());
+        let reasons = fixture.core.degraded_nodes(fixture.now, fixture.image());
+        assert_eq!(reasons.len(), named, "{reasons:?}");
     }
 }
