@@ -1834,9 +1834,12 @@ spec:
                 - pause
                 - isolate
                 - rack
+                - slow-disk
+                - hung-disk
+                - slow-link
                 type: string
               durationSeconds:
-                description: How long a pause or an isolation lasts.
+                description: How long a fault lasts that is no crash.
                 format: int32
                 maximum: 900.0
                 minimum: 1.0
@@ -1894,10 +1897,10 @@ spec:
             x-kubernetes-validations:
             - message: rack applies only to the drill rack
               rule: '!has(self.rack) || self.drill == ''rack'''
-            - message: node applies only to the drills broker, pause and isolate
-              rule: '!has(self.node) || self.drill in [''broker'', ''pause'', ''isolate'']'
-            - message: durationSeconds applies only to the drills pause and isolate
-              rule: '!has(self.durationSeconds) || self.drill in [''pause'', ''isolate'']'
+            - message: node does not apply to the drills controller and rack
+              rule: '!has(self.node) || !(self.drill in [''controller'', ''rack''])'
+            - message: durationSeconds does not apply to the drills controller, broker and rack
+              rule: '!has(self.durationSeconds) || !(self.drill in [''controller'', ''broker'', ''rack''])'
           status:
             description: What is known of a drill.
             nullable: true

@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn the_pod_of_a_drill_is_no_node_and_runs_once() {
         let spec = json!({
-            "cluster": "demo", "drill": "pause", "schedule": "@daily", "node": 2,
+            "cluster": "demo", "drill": "slow-disk", "schedule": "@daily", "node": 2,
             "durationSeconds": 9, "reportsClaim": "audit",
         });
         let cluster = Drilled {
@@ -199,7 +199,7 @@ mod tests {
             parsed(job["template"]["spec"]["containers"][0]["args"].clone());
         assert_eq!(
             arguments.join(" "),
-            "drill pause --yes --bootstrap=b:9092 --client-config=/etc/ottla-user/client.toml \
+            "drill slow-disk --yes --bootstrap=b:9092 --client-config=/etc/ottla-user/client.toml \
              --times=1 --node=2 --duration=9s --report=/reports/$(POD).html \
              --report=/reports/$(POD).json"
         );

@@ -40,10 +40,10 @@ use super::condition::Condition;
 #[x_kube(
     validation = Rule::new("!has(self.rack) || self.drill == 'rack'")
         .message("rack applies only to the drill rack"),
-    validation = Rule::new("!has(self.node) || self.drill in ['broker', 'pause', 'isolate']")
-        .message("node applies only to the drills broker, pause and isolate"),
-    validation = Rule::new("!has(self.durationSeconds) || self.drill in ['pause', 'isolate']")
-        .message("durationSeconds applies only to the drills pause and isolate")
+    validation = Rule::new("!has(self.node) || !(self.drill in ['controller', 'rack'])")
+        .message("node does not apply to the drills controller and rack"),
+    validation = Rule::new("!has(self.durationSeconds) || !(self.drill in ['controller', 'broker', 'rack'])")
+        .message("durationSeconds does not apply to the drills controller, broker and rack")
 )]
 pub struct OttlaDrillSpec {
     /// The OttlaCluster, in the same namespace.
@@ -75,7 +75,7 @@ pub struct OttlaDrillSpec {
     /// The rack that fails, instead of the one that leads the most partitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rack: Option<String>,
-    /// How long a pause or an isolation lasts.
+    /// How long a fault lasts that is no crash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 900))]
     pub duration_seconds: Option<i32>,
@@ -89,13 +89,16 @@ pub struct OttlaDrillSpec {
 
 /// The drills that run on a deployed cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "kebab-case")]
 pub enum DrillKind {
     Controller,
     Broker,
     Pause,
     Isolate,
     Rack,
+    SlowDisk,
+    HungDisk,
+    SlowLink,
 }
 
 /// What is known of a drill.
