@@ -124,6 +124,7 @@ impl ControllerNode {
             };
             Ok(ControllerNode {
                 handler: ControllerHandler {
+                    certificates: Arc::default(),
                     decisions,
                     quorum,
                     feed,

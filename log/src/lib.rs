@@ -41,6 +41,6 @@ pub use error::{LogError, ReadError};
 pub use partition::{LogMoment, PartitionLog, ReadOutcome, SavedProducers};
 pub use store::{
     CompactionSettings, FatalObserver, FlushObserver, Flushed, LogSettings, LogStore,
-    PLACE_FROM_BYTES, StoreConfig, StoreStats,
+    PLACE_FROM_BYTES, PendingDeletion, StoreConfig, StoreStats,
 };
 pub use wal::{Preparing, Wal, WalConfig, WalFrame, WalPosition, WalReach};

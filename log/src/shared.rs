@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use ottla_model::latency::CommitTotals;
 use ottla_model::{Offset, TopicIdPartition};
 use parking_lot::Mutex;
 
@@ -189,6 +190,7 @@ pub(crate) struct Shared {
     pub awaits_lane: AtomicBool,
     /// Whether the journal has begun to write a group that is not synced yet.
     pub is_committing: AtomicBool,
+    pub commit_totals: Mutex<CommitTotals>,
     pub cached_bytes: AtomicU64,
     /// How many reads from the disk for consumers have begun, and how many have ended.
     pub disk_reads: ReadCount,
@@ -271,6 +273,7 @@ impl Shared {
             awaits_checkpoint: AtomicBool::new(false),
             awaits_lane: AtomicBool::new(false),
             is_committing: AtomicBool::new(false),
+            commit_totals: Mutex::default(),
             cached_bytes: AtomicU64::new(0),
             disk_reads: ReadCount::default(),
             compaction_paid_at: Mutex::default(),
@@ -445,6 +448,10 @@ impl Outcome {
     fn tell(&self, result: Result<(), LogError>) {
         self.result.lock().get_or_insert(result);
         self.told.set();
+    }
+
+    pub fn is_known(&self) -> bool {
+        self.result.lock().is_some()
     }
 
     pub fn wait(&self) -> Result<(), LogError> {

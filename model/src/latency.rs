@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::TopicIdPartition;
 use crate::config::ClusterConfig;
 use crate::units::show_measured;
-pub use disk::DiskLatency;
+pub use disk::{CommitTotals, DiskLatency};
 pub use link::RoundTrips;
 
 /// What the operations of the last seconds took.
@@ -77,6 +77,36 @@ pub struct Measurement {
     pub latency: Latency,
     /// The replicas in a [`ResourceKind::LogDir`], while its sustained latency is above the limit.
     pub partitions: BTreeSet<TopicIdPartition>,
+}
+
+impl Measurement {
+    /// `partitions` lists the replicas in the resource. It is called only if they are reported.
+    pub fn new(
+        resource: Resource,
+        latency: Latency,
+        config: &ClusterConfig,
+        partitions: impl FnOnce(&Resource) -> BTreeSet<TopicIdPartition>,
+    ) -> Measurement {
+        let is_slow = latency.sustained >= resource.kind.limit(config);
+        let partitions = match resource.kind {
+            ResourceKind::LogDir if is_slow => partitions(&resource),
+            _ => BTreeSet::new(),
+        };
+        Measurement {
+            resource,
+            latency,
+            partitions,
+        }
+    }
+}
+
+/// The pause between two reports. A node reports without a pause while anything is slow.
+pub fn report_pause(report: &[Measurement], config: &ClusterConfig) -> Duration {
+    let is_slow = |it: &Measurement| it.latency.peak >= it.resource.kind.limit(config);
+    match report.iter().any(is_slow) {
+        true => Duration::ZERO,
+        false => Duration::from_millis(900),
+    }
 }
 
 /// A resource that is far slower than those of the other nodes, or is on probation after that.

@@ -24,7 +24,7 @@ mod node;
 pub use cluster::Cluster;
 pub use hooks::{ConsoleDrills, Crash, FollowFullDisk, Hooks};
 pub use node::{
-    Departure, Node, NodeError, NodeState, check_files, described_listeners, directory,
+    Departure, Inspector, Node, NodeError, NodeState, check_files, described_listeners, directory,
     local_address,
 };
 pub use ottla_broker::{LogFilter, kafka_apis};

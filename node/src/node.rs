@@ -5,6 +5,7 @@ mod certificates;
 pub mod directory;
 mod faults;
 mod files;
+mod inspector;
 mod latency;
 mod listeners;
 mod object_store;
@@ -44,6 +45,7 @@ use crate::hooks::Hooks;
 use directory::DirectoryLock;
 use faults::Faults;
 use files::OpenFiles;
+pub use inspector::Inspector;
 pub use listeners::described as described_listeners;
 use refusal::{Refusal, patiently};
 use security::Security;
@@ -199,7 +201,7 @@ impl Node {
         node.serve_internal(internal, faults);
         node.serve_clients(clients, &state, &config);
         certificates::export(&node.metrics, security.expiries.clone());
-        latency::start(&node, &config, &security.dialer);
+        latency::start(&node, &config, &security);
         security.warn();
         (config.client_port_warning()).inspect(|warning| tracing::warn!("{warning}"));
         Ok(node)
@@ -408,6 +410,10 @@ impl Node {
     /// What `/metrics` shows.
     pub fn metrics(&self) -> &Metrics {
         &self.metrics
+    }
+
+    pub fn inspector(&self) -> Inspector {
+        Inspector::of(self)
     }
 
     /// Whether the node has joined its cluster, and serves.

@@ -1,6 +1,9 @@
 //! Conversions between the wire and the model. They check the format of values, not whether a
 //! request is allowed.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
 use ottla_model::batch::{Header, Record};
 use ottla_model::error::ApiError;
 use ottla_model::replicas::is_under_replicated;
@@ -35,6 +38,15 @@ pub fn endpoint_text(endpoint: &v1::Endpoint) -> String {
     } else {
         format!("{}:{}", endpoint.host, endpoint.port)
     }
+}
+
+/// From the expiry of each file, in seconds since 1970.
+pub fn certificate_views(expiries: &BTreeMap<PathBuf, i64>) -> Vec<v1::CertificateView> {
+    let views = expiries.iter().map(|(file, at)| v1::CertificateView {
+        file: file.display().to_string(),
+        expires_ms: at.saturating_mul(1_000),
+    });
+    views.collect()
 }
 
 impl From<v1::SubscribedRecord> for Record {

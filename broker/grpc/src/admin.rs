@@ -439,17 +439,14 @@ fn describe_broker(
     });
     let image = broker.image.current();
     let throughput = broker.measures.throughput.now();
-    let certificates = broker.config.certificates.borrow().clone().into_iter();
-    let certificates = certificates.map(|(file, at)| v1::CertificateView {
-        file: file.display().to_string(),
-        expires_ms: at.saturating_mul(1_000),
-    });
+    let certificates =
+        ottla_proto::convert::certificate_views(&broker.config.certificates.borrow());
     v1::DescribeBrokerResponse {
-        certificates: certificates.collect(),
+        certificates,
         tiered_storage_problems: ottla_broker_admin::storage_health::problems(broker),
         broker: brokers::itself(broker, &image)
             .as_ref()
-            .map(|it| view::broker_view(it, listener)),
+            .map(|it| view::broker_view(&image, it, listener)),
         roles: broker.config.roles.clone(),
         data_dir: broker.config.data_dir.display().to_string(),
         replicas: replicas.collect(),

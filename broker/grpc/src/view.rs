@@ -21,7 +21,7 @@ pub fn cluster(broker: &Broker, image: &MetadataImage, listener: Option<&str>) -
         brokers: image
             .brokers
             .values()
-            .map(|it| registered_broker(it, listener))
+            .map(|it| registered_broker(image, it, listener))
             .collect(),
         topics: Vec::new(),
         answered_by: broker.config.node_id.0,
@@ -38,14 +38,22 @@ pub fn cluster(broker: &Broker, image: &MetadataImage, listener: Option<&str>) -
 }
 
 /// This broker as it describes itself: its registration, and the time by its clock.
-pub fn broker_view(broker: &BrokerRegistration, listener: Option<&str>) -> v1::BrokerView {
+pub fn broker_view(
+    image: &MetadataImage,
+    broker: &BrokerRegistration,
+    listener: Option<&str>,
+) -> v1::BrokerView {
     v1::BrokerView {
         clock_ms: Some(Clock::start().wall().0),
-        ..registered_broker(broker, listener)
+        ..registered_broker(image, broker, listener)
     }
 }
 
-fn registered_broker(broker: &BrokerRegistration, listener: Option<&str>) -> v1::BrokerView {
+fn registered_broker(
+    image: &MetadataImage,
+    broker: &BrokerRegistration,
+    listener: Option<&str>,
+) -> v1::BrokerView {
     v1::BrokerView {
         node_id: broker.broker.0,
         client_endpoint: broker.endpoint(listener).map(endpoint),
@@ -57,6 +65,7 @@ fn registered_broker(broker: &BrokerRegistration, listener: Option<&str>) -> v1:
         internal_endpoint: Some(endpoint(&broker.internal_endpoint)),
         clock_ms: None,
         draining: broker.draining,
+        degraded: image.is_degraded_broker(broker.broker),
     }
 }
 

@@ -1,6 +1,5 @@
 //! All replicas of this broker, and how metadata changes are applied to them.
 
-mod degraded;
 mod disposal;
 mod losses;
 
@@ -45,8 +44,6 @@ pub struct ReplicaManager {
     pub producer_latency: ProducerLatency,
     /// Locked while an image is applied, so that they are applied in order.
     applied: Mutex<Applied>,
-    /// Unassigned logs that are deleted when their disk has recovered.
-    deferred_deletions: Mutex<BTreeSet<TopicIdPartition>>,
 }
 
 /// Until this run is registered, an image may be older than the logs. So it deletes only those of
@@ -86,7 +83,6 @@ impl ReplicaManager {
             refill_limit: RefillLimit::default(),
             producer_latency: ProducerLatency::default(),
             applied: Mutex::default(),
-            deferred_deletions: Mutex::default(),
         }
     }
 
@@ -127,7 +123,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Applies a new image to the replicas. Blocks on the disk if logs are created or deleted.
+    /// Applies a new image to the replicas. Blocks on the disk if a replica replaces an old log.
     pub fn apply(&self, change: &ImageChange) {
         let mut applied = self.applied.lock();
         let image = &change.image;
@@ -138,7 +134,8 @@ impl ReplicaManager {
             let dirs = self.dirs.opened().iter();
             dirs.for_each(|it| it.store.place_from(PLACE_FROM_BYTES));
         }
-        self.apply_degradations(image);
+        self.dirs.mark_degraded(image.degradations(self.node_id));
+        self.dirs.forget_ended_deletions();
         match &change.delta {
             None => self.apply_all(&mut applied),
             Some(delta) => {
@@ -195,7 +192,7 @@ impl ReplicaManager {
     fn apply_unassigned(&self, applied: &mut Applied, id: TopicIdPartition) {
         match applied.image.partition(id) {
             Some(_) => self.apply_partition(applied, id),
-            None => self.remove_unassigned(id),
+            None => self.remove(id),
         }
     }
 
@@ -244,7 +241,7 @@ impl ReplicaManager {
 
     fn remove_topic(&self, topic: TopicId) {
         for id in self.local_partitions_of(topic) {
-            self.remove_unassigned(id);
+            self.remove(id);
         }
     }
 
@@ -302,7 +299,7 @@ impl ReplicaManager {
                 tracing::info!(partition = %id, "the replica was added again; deleting its log");
                 self.remove(id);
             }
-            Disposal::Delete => self.remove_unassigned(id),
+            Disposal::Delete => self.remove(id),
             Disposal::SetAside => {
                 let (home, kept) = (self.dirs.home(id), self.set_aside(id));
                 let what = format!("cannot set the old log of partition {id} aside");
@@ -323,6 +320,8 @@ impl ReplicaManager {
         if !self.discard_outdated_log(applied, id, partition) {
             return;
         }
+        // The old log of a replica that was added again must not come back after a crash.
+        self.dirs.await_deletion(id);
         // Other nodes may still count on the lost data. The replica starts again only after the
         // controllers have recorded the damage.
         if self.dirs.is_lost(id) {

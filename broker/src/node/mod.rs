@@ -15,6 +15,7 @@ use ottla_broker_grpc::Health;
 use ottla_broker_grpc::{ClientLayers, ProbeIdentity};
 use ottla_broker_replicas::dirs::{LogDir, LogDirs};
 use ottla_broker_replicas::recovery::{CLEAN_SHUTDOWN_FILE, Recovery};
+use ottla_broker_replicas::replica::Replica;
 use ottla_broker_service::admin::change;
 use ottla_broker_service::schemas;
 use ottla_log::unit::Next;
@@ -223,6 +224,12 @@ impl BrokerNode {
     /// The broker's metadata, once the logs are recovered.
     pub fn image(&self) -> Option<Arc<MetadataImage>> {
         self.cell.ready().map(|broker| broker.image.current())
+    }
+
+    /// The replicas, once the logs are recovered.
+    pub fn replicas(&self) -> Vec<Arc<Replica>> {
+        let broker = self.cell.ready();
+        broker.map_or_else(Vec::new, |it| it.manager.all())
     }
 
     /// The log directories that are online.

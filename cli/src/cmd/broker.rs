@@ -107,6 +107,7 @@ fn state(broker: &BrokerView) -> &'static str {
         (true, _) => "fenced",
         (false, true) => "stopping",
         (false, false) if broker.draining => "draining",
+        (false, false) if broker.degraded => "degraded",
         (false, false) => "active",
     }
 }

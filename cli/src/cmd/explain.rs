@@ -136,6 +136,7 @@ struct TopicNow {
 struct BrokerNow {
     #[serde(flatten)]
     state: BrokerState,
+    degraded: bool,
     leaders: usize,
     replicas: usize,
 }
@@ -321,6 +322,7 @@ fn broker_now(broker: BrokerView, cluster: &ClusterView) -> BrokerNow {
     BrokerNow {
         leaders: partitions().filter(|it| it.leader_id == Some(id)).count(),
         replicas: partitions().filter(|it| it.replicas.contains(&id)).count(),
+        degraded: broker.degraded,
         state: broker.into(),
     }
 }
@@ -329,6 +331,7 @@ fn broker_text(now: &BrokerNow) -> String {
     let state = match (now.state.fenced, now.state.in_controlled_shutdown) {
         (true, _) => "fenced",
         (false, true) => "stopping",
+        (false, false) if now.degraded => "degraded",
         (false, false) => "active",
     };
     let led = counted(now.leaders, "partition");

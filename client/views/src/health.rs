@@ -38,6 +38,8 @@ pub struct Observed {
     /// The certificates of each broker, and the time of this machine.
     pub certificates: BTreeMap<i32, Vec<CertificateView>>,
     pub now_ms: i64,
+    /// The certificates of the nodes that are only controllers.
+    pub controller_certificates: BTreeMap<i32, Vec<CertificateView>>,
     /// Nodes whose disk or link is degraded.
     pub degraded_nodes: Vec<DegradedNode>,
     /// Controllers that do not answer the active one.
@@ -235,10 +237,12 @@ pub fn verdict(view: &ClusterView, observed: &Observed) -> Verdict {
 
 fn warnings(view: &ClusterView, observed: &Observed) -> Vec<Finding> {
     let mut warnings = internal_topics::warnings(view, &observed.config);
-    warnings.extend(certificates::warnings(
-        &observed.certificates,
-        observed.now_ms,
-    ));
+    for (role, by_node) in [
+        ("broker", &observed.certificates),
+        ("controller", &observed.controller_certificates),
+    ] {
+        warnings.extend(certificates::warnings(role, by_node, observed.now_ms));
+    }
     for (broker, problems) in &observed.tiered_storage {
         warnings.extend(problems.iter().map(|problem| Finding {
             kind: FindingKind::TieredStorage,

@@ -17,8 +17,8 @@ pub use brokers::{BROKER_PATIENCE, Throughput};
 
 /// How long the controllers may take to name their leader. A broker gives each of them two seconds.
 pub const QUORUM_PATIENCE: Duration = Duration::from_secs(5);
-/// A controller that the leader has not heard for longer counts as missing. This is many
-/// heartbeats, so an ordinary pause does not count.
+/// A controller that the leader has not heard for longer counts as missing, if the leader is older
+/// than 0.4 and names no timeout.
 const CONTROLLER_SILENCE_MS: i64 = 1_000;
 
 /// The expected number of nodes. Zero means unknown.
@@ -99,6 +99,10 @@ async fn look_at(
         certificates: (brokers.iter())
             .map(|(id, it)| (*id, it.certificates.clone()))
             .collect(),
+        controller_certificates: (quorum.iter().flat_map(|it| &it.voters))
+            .filter(|it| !brokers.contains_key(&it.node_id))
+            .map(|it| (it.node_id, it.certificates.clone()))
+            .collect(),
         now_ms: crate::clock::now_ms(),
         offline_log_dirs: brokers::with_offline_log_dirs(&brokers),
         answered_by_others: brokers::answered_by_others(&brokers),
@@ -172,9 +176,10 @@ pub fn silent_voters(view: &ClusterView, quorum: &DescribeQuorumResponse) -> BTr
     let followers = quorum.voters.iter().filter(|voter| voter.node_id != leader);
     let silent = followers.filter(|voter| {
         // A leader hears every follower that runs within a heartbeat of its election.
+        let timeout = voter.contact_timeout_ms.unwrap_or(CONTROLLER_SILENCE_MS);
         voter
             .last_contact_ms
-            .is_none_or(|silence| silence > CONTROLLER_SILENCE_MS)
+            .is_none_or(|silence| silence > timeout)
     });
     silent.map(|voter| voter.node_id).collect()
 }
@@ -250,6 +255,8 @@ mod tests {
             ..ClusterView::default()
         };
         assert_eq!(silent_voters(&view, &quorum), [3, 4].into());
+        quorum.voters[2].contact_timeout_ms = Some(10_000);
+        assert_eq!(silent_voters(&view, &quorum), [4].into());
         // A follower does not know when the others were heard.
         let from_follower = DescribeQuorumResponse {
             voters: (1..=3).map(|id| voter(id, None)).collect(),

@@ -352,6 +352,8 @@ fn broker_view(broker: &BrokerRegistration) -> v1::BrokerView {
         internal_endpoint: Some(endpoint(&broker.internal_endpoint)),
         clock_ms: None,
         draining: broker.draining,
+        // A degradation has events of its own.
+        degraded: false,
     }
 }
 

@@ -123,6 +123,11 @@ impl Quorum {
         })
     }
 
+    /// How long a member may be silent until it counts as down.
+    pub fn contact_timeout(&self, member: NodeId) -> Duration {
+        (self.member.elections).timeouts(|it, now| it.contact_timeout(now, member))
+    }
+
     /// Asks another controller for its identity.
     pub async fn greet(&self, to: NodeId, ttl: Duration) -> Result<v1::GreetResponse, Status> {
         self.member.peers.greet(to, ttl).await
@@ -195,8 +200,7 @@ impl Quorum {
             let since = self.member.status.borrow().leader_since;
             let timeout = elections.timeouts(RaftTimeouts::step_down_timeout);
             let is_new = since.is_some_and(|since| since.elapsed() < timeout);
-            let timeout_of = |id| elections.timeouts(|it, now| it.contact_timeout(now, id));
-            let members = self.view().members(me, timeout_of);
+            let members = self.view().members(me, |id| self.contact_timeout(id));
             if !is_new || members.iter().all(|it| it.is_heard || !it.is_voter) {
                 return members;
             }

@@ -16,7 +16,7 @@ pub fn serve(handler: &ControllerHandler) -> Result<v1::InspectQuorumResponse, A
         return Err(ApiError::new(ErrorCode::NotController, message));
     }
     let image = handler.feed.current().image;
-    let replicas = |members: &[MemberView]| members.iter().map(replica).collect();
+    let replicas = |members: &[MemberView]| members.iter().map(|it| replica(handler, it)).collect();
     let degraded = handler.decisions.degraded_nodes(&image);
     let degraded = degraded.into_iter().map(|(node, reason)| v1::DegradedNode {
         node_id: node.0,
@@ -37,7 +37,9 @@ pub fn serve(handler: &ControllerHandler) -> Result<v1::InspectQuorumResponse, A
     })
 }
 
-fn replica(member: &MemberView) -> v1::QuorumReplica {
+fn replica(handler: &ControllerHandler, member: &MemberView) -> v1::QuorumReplica {
+    let timeout = handler.quorum.contact_timeout(member.node_id);
+    let certificates = handler.certificates.lock().get(&member.node_id).cloned();
     v1::QuorumReplica {
         node_id: member.node_id.0,
         directory_id: member.directory.to_string(),
@@ -45,5 +47,7 @@ fn replica(member: &MemberView) -> v1::QuorumReplica {
         log_end: member.log_end,
         lag: member.lag,
         last_contact_ms: member.last_contact_ms,
+        contact_timeout_ms: timeout.as_millis().try_into().ok(),
+        certificates: certificates.unwrap_or_default(),
     }
 }

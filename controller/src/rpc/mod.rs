@@ -9,6 +9,7 @@ mod operations;
 mod quorum;
 mod watch;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use ottla_proto::handlers::ControllerService;
 use ottla_proto::status::to_status;
 use ottla_proto::{latency, v1};
 use ottla_shell::Peer;
+use parking_lot::Mutex;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::active::{Decided, Decisions};
@@ -53,6 +55,8 @@ pub struct ControllerHandler {
     pub contacts: ContactBook,
     pub history: History,
     pub sizes: Sizes,
+    /// The certificates that each controller has reported last.
+    pub certificates: Arc<Mutex<BTreeMap<NodeId, Vec<v1::CertificateView>>>>,
 }
 
 impl ControllerHandler {
@@ -196,6 +200,9 @@ impl ControllerService for ControllerHandler {
             let report = request.measurements.into_iter().map(latency::decode);
             let report = report.collect::<Result<_, _>>().map_err(refuse)?;
             self.decisions.on_latency(node, report);
+            let mut certificates = self.certificates.lock();
+            certificates.insert(node, request.certificates);
+            certificates.retain(|node, _| image.controllers.contains_key(node));
         }
         Ok(Response::new(v1::ReportLatencyResponse {}))
     }

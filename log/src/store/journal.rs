@@ -193,10 +193,10 @@ impl Journal {
             began,
             reads,
         } = group;
-        self.note_commit_time(began, reads);
+        let took = self.note_commit_time(began, reads);
         let end = wal.end();
         self.shared.journal_end.store(end.0, Ordering::Release);
-        self.count(&ops);
+        self.count(&ops, took);
         // A log's tickets are reported in order, so small appends behind a placed one wait for it.
         let is_later = |it: &Ticket| placed.contains_key(&it.log.id()) || it.log.awaits_lane();
         let (later, now): (Vec<Ticket>, Vec<Ticket>) = tickets(&ops).partition(is_later);
@@ -266,7 +266,7 @@ impl Journal {
         items.iter().map(encode_one).collect()
     }
 
-    fn note_commit_time(&self, began: Instant, (reads, disturbed): (u64, bool)) {
+    fn note_commit_time(&self, began: Instant, (reads, disturbed): (u64, bool)) -> Duration {
         let now = self.shared.config.scheduler.now();
         let took = now.saturating_duration_since(began);
         let disturbed = disturbed || self.shared.disk_reads.look().0 != reads;
@@ -274,9 +274,10 @@ impl Journal {
         if let Some(observer) = self.shared.commit_observer.get() {
             (observer.0)(took);
         }
+        took
     }
 
-    fn count(&self, ops: &[(WalPosition, Queued)]) {
+    fn count(&self, ops: &[(WalPosition, Queued)], took: Duration) {
         let (mut appends, mut appended) = (0, 0);
         for (_, item) in ops {
             if let Op::Append { bytes, .. } = &item.op {
@@ -284,6 +285,7 @@ impl Journal {
                 appended += bytes.len() as u64;
             }
         }
+        self.shared.commit_totals.lock().add(took, appended);
         let counters = &self.shared.counters;
         counters.syncs.fetch_add(1, Ordering::Relaxed);
         counters.appends.fetch_add(appends, Ordering::Relaxed);

@@ -261,6 +261,7 @@ impl Lane {
             Op::Delete => {
                 self.forget(log);
                 log.apply_delete()?;
+                self.bell.deleted();
             }
             Op::SetAside(kept) => {
                 self.forget(log);

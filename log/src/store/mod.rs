@@ -21,6 +21,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_model::TopicIdPartition;
+use ottla_model::latency::CommitTotals;
 use parking_lot::{Mutex, RwLock};
 
 use crate::compaction::Compactor;
@@ -30,7 +31,7 @@ use crate::entry::Op;
 use crate::error::{IoContext as _, LogError};
 use crate::partition::{PartitionLog, Physical};
 use crate::recovery::{self, Recovered};
-use crate::shared::{CommitObserver, Done, Shared};
+use crate::shared::{CommitObserver, Done, Outcome, Shared};
 use crate::unit::{Next, Signal, Started, Unit};
 use crate::wal::WalPosition;
 pub use config::{
@@ -55,6 +56,21 @@ pub struct LogStore {
     logs: RwLock<HashMap<TopicIdPartition, Arc<PartitionLog>>>,
     bell: Arc<Bell>,
     units: Mutex<Option<Units>>,
+}
+
+/// The deletion of a log, which may still wait for the disk.
+#[derive(Debug)]
+pub struct PendingDeletion(Arc<Outcome>);
+
+impl PendingDeletion {
+    pub fn has_ended(&self) -> bool {
+        self.0.is_known()
+    }
+
+    /// Blocks until the deletion is durable.
+    pub fn wait(self) -> Result<(), LogError> {
+        self.0.wait()
+    }
 }
 
 struct Units {
@@ -187,9 +203,13 @@ impl LogStore {
     /// Deletes a log if it exists. Returns when the deletion is durable and no start can restore
     /// the log. Blocks.
     pub fn delete(&self, id: TopicIdPartition) -> Result<(), LogError> {
-        self.remove(id, Op::Delete)?;
-        self.bell.deleted();
-        Ok(())
+        self.begin_delete(id)?.wait()
+    }
+
+    /// Removes a log from the store, and does not wait for the disk. A crash may bring the log
+    /// back until the deletion has ended.
+    pub fn begin_delete(&self, id: TopicIdPartition) -> Result<PendingDeletion, LogError> {
+        self.remove(id, Op::Delete)
     }
 
     /// Moves a log's files out of the store and keeps them; returns their path. The log can be
@@ -212,21 +232,19 @@ impl LogStore {
         }
         let root = &self.shared.dirs.root;
         let kept = path.strip_prefix(root).unwrap_or(&path).to_string_lossy();
-        self.remove(id, Op::SetAside(kept.into_owned()))?;
+        self.remove(id, Op::SetAside(kept.into_owned()))?.wait()?;
         Ok(path)
     }
 
-    fn remove(&self, id: TopicIdPartition, op: Op) -> Result<(), LogError> {
+    fn remove(&self, id: TopicIdPartition, op: Op) -> Result<PendingDeletion, LogError> {
         let (done, outcome) = Done::new(&self.shared);
-        {
-            let mut logs = self.logs.write();
-            let Some(log) = logs.get(&id) else {
-                return Ok(());
-            };
-            log.leave(op, Some(done))?;
-            logs.remove(&id);
+        let mut logs = self.logs.write();
+        match logs.get(&id) {
+            Some(log) => log.leave(op, Some(done))?,
+            None => done.tell(Ok(())),
         }
-        outcome.wait()
+        logs.remove(&id);
+        Ok(PendingDeletion(outcome))
     }
 
     /// Verifies every segment of a log on disk once, and describes the first corruption. `pace`
@@ -285,6 +303,10 @@ impl LogStore {
         let shared = &self.shared;
         let waits = shared.is_committing.load(Ordering::Relaxed) && !shared.room.is_awaited();
         waits.then(|| shared.counters.syncs.load(Ordering::Relaxed))
+    }
+
+    pub fn commit_totals(&self) -> CommitTotals {
+        *self.shared.commit_totals.lock()
     }
 
     /// From now on, `observer` learns how long each group of changes took to be written to the

@@ -1,4 +1,4 @@
-//! The latency of a disk, from probes and from the oldest write of its log. A probe syncs one
+//! The latency of a disk, from probes and from the writes of its log. A probe syncs one
 //! block, so that busy and idle nodes can be compared.
 
 use std::collections::VecDeque;
@@ -17,6 +17,33 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// not at fault.
 const STEP_MAX: Duration = Duration::from_millis(500);
 
+/// The journal commits that ended within this time count.
+const COMMIT_WINDOW: Duration = Duration::from_secs(5);
+/// A larger commit counts as several, so that a busy disk does not look slow.
+const COMMIT_BYTES: u64 = 1 << 20;
+
+/// The sum over all commits of a journal.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct CommitTotals {
+    count: u64,
+    time: Duration,
+}
+
+impl CommitTotals {
+    pub fn add(&mut self, took: Duration, bytes: u64) {
+        self.count += bytes.div_ceil(COMMIT_BYTES).max(1);
+        self.time += took;
+    }
+}
+
+/// The commits that ended between two ticks.
+#[derive(Debug)]
+struct CommitSample {
+    at: Duration,
+    time: Duration,
+    mean: Duration,
+}
+
 /// Needs a call of [`DiskLatency::on_tick`] several times a second.
 #[derive(Debug, Default)]
 pub struct DiskLatency {
@@ -28,6 +55,8 @@ pub struct DiskLatency {
     probes: VecDeque<(Duration, Duration)>,
     /// The oldest write of the log, and when it was first seen.
     write: Option<(u64, Duration)>,
+    last_totals: Option<CommitTotals>,
+    commits: VecDeque<CommitSample>,
 }
 
 impl DiskLatency {
@@ -45,6 +74,16 @@ impl DiskLatency {
         begins
     }
 
+    /// Follows each tick, for a disk with a journal.
+    pub fn on_commit_totals(&mut self, totals: CommitTotals) {
+        let last = self.last_totals.replace(totals).unwrap_or(totals);
+        let count = u32::try_from(totals.count.saturating_sub(last.count)).unwrap_or(u32::MAX);
+        let (at, time) = (self.uptime, totals.time.saturating_sub(last.time));
+        if let Some(mean) = time.checked_div(count) {
+            self.commits.push_back(CommitSample { at, time, mean });
+        }
+    }
+
     pub fn on_probe_ended(&mut self, now: Instant) {
         self.advance(now);
         if let Some(began) = self.probe_began.take() {
@@ -59,10 +98,19 @@ impl DiskLatency {
         let sustained = match () {
             () if self.uptime < WINDOW => Duration::ZERO,
             () if write >= WRITE_TIMEOUT => write,
-            () => took().min().unwrap_or(probe),
+            () => took().min().unwrap_or(probe).max(self.sustained_commit()),
         };
-        let peak = took().fold(probe.max(write), Duration::max);
+        let commits = self.commits.iter().map(|it| it.mean);
+        let peak = took().chain(commits).fold(probe.max(write), Duration::max);
         Latency { sustained, peak }
+    }
+
+    /// The fastest commit, if several commits have kept the journal busy for half of the window.
+    fn sustained_commit(&self) -> Duration {
+        let busy: Duration = self.commits.iter().map(|it| it.time).sum();
+        let fastest = self.commits.iter().map(|it| it.mean).min();
+        let counts = self.commits.len() > 1 && busy >= COMMIT_WINDOW / 2;
+        fastest.filter(|_| counts).unwrap_or_default()
     }
 
     fn advance(&mut self, now: Instant) {
@@ -70,5 +118,6 @@ impl DiskLatency {
         self.uptime += now.since(last).min(STEP_MAX);
         let uptime = self.uptime;
         self.probes.retain(|(ended, _)| uptime < *ended + WINDOW);
+        self.commits.retain(|it| uptime < it.at + COMMIT_WINDOW);
     }
 }

@@ -91,3 +91,21 @@ fn a_link_is_slow_only_if_several_calls_to_every_controller_that_answers_are() {
     assert_eq!(sustained(&[&[0, 4_000]]), Some(0));
     assert_eq!(sustained(&[&[1, 0]]), None);
 }
+
+#[test]
+fn slow_commits_show_unless_they_are_large_or_rare() {
+    let sustained = |took_ms, bytes, every_ms| {
+        let (mut probed, mut totals) = (Probed::fast(), CommitTotals::default());
+        for _ in 0..12 {
+            probed.run(every_ms, 1, None);
+            totals.add(MS * took_ms, bytes);
+            probed.disk.on_commit_totals(totals);
+        }
+        probed.disk.latency().sustained.as_millis()
+    };
+    assert_eq!(sustained(500, 100, 500), 500);
+    assert_eq!(sustained(3_000, 100, 3_000), 3_000);
+    assert_eq!(sustained(500, 10 << 20, 500), 50);
+    assert_eq!(sustained(500, 100, 2_000), 1);
+    assert_eq!(sustained(3_000, 100, 6_000), 1);
+}

@@ -81,7 +81,7 @@ const ROUTES: &[(&[MethodFilter], &[&str], Handler)] = routes! {
 
     GET "/" => Page |it| it.with_charts(Scope::Cluster).await;
     GET "/charts" => Page |it| it.charts(Scope::Cluster).await;
-    GET "/brokers" => Page |it| it.page(&brokers::list(it.client));
+    GET "/brokers" => Page |it| it.page(&brokers::list(it.client).await?);
     GET "/brokers/{id}" => Page |it| it.with_charts(Scope::Broker(it.number("id")?)).await;
     GET "/brokers/{id}/charts" => Page |it| it.charts(Scope::Broker(it.number("id")?)).await;
     GET "/topics" => Page |it| it.page(&topics::list(it.client, it.query())?);

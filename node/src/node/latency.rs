@@ -6,26 +6,24 @@ mod reports;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_broker::BrokerNode;
-use ottla_controller::feed::Feed;
-use ottla_metadata::MetadataImage;
-use ottla_model::latency::{Latency, Measurement, Resource, ResourceKind};
+use ottla_metadata::LEVEL_0_4;
+use ottla_model::TopicIdPartition;
+use ottla_model::latency::{CommitTotals, Latency, Measurement, Resource, ResourceKind};
+use ottla_shell::Clock;
 use ottla_shell::metrics::Family;
 use ottla_shell::tasks::Task;
-use ottla_shell::{Clock, Dialer};
 use parking_lot::Mutex;
 
-use super::Node;
+use super::security::Security;
+use super::{Inspector, Node};
 use crate::config::NodeConfig;
 use disks::{Directory, DiskProbes};
 use reports::Reporter;
 
 const TICK: Duration = Duration::from_millis(250);
-/// The pause between two reports while nothing is slow. Otherwise each tick has a report.
-const REPORT_PAUSE: Duration = Duration::from_millis(900);
 
 const DISK_WAIT: Family = Family::gauge(
     "ottla_disk_wait_seconds",
@@ -34,13 +32,12 @@ const DISK_WAIT: Family = Family::gauge(
 );
 
 struct ControllerParts {
-    feed: Arc<Feed>,
     path: PathBuf,
     oldest_write: Box<dyn Fn() -> Option<u64> + Send + Sync>,
 }
 
 struct Monitor {
-    broker: Weak<BrokerNode>,
+    node: Inspector,
     controller: Option<ControllerParts>,
     probes: DiskProbes,
     reporter: Reporter,
@@ -49,17 +46,16 @@ struct Monitor {
 }
 
 /// Starts the task, on the thread of the heartbeats.
-pub fn start(node: &Node, config: &NodeConfig, dialer: &Dialer) {
+pub fn start(node: &Node, config: &NodeConfig, security: &Security) {
     let clock = Clock::start();
     let monitor = Monitor {
-        broker: node.broker.as_ref().map(Arc::downgrade).unwrap_or_default(),
+        node: node.inspector(),
         controller: node.controller.as_ref().map(|it| ControllerParts {
-            feed: it.feed(),
             path: config.data_dir.join("controller"),
             oldest_write: it.oldest_write(),
         }),
         probes: DiskProbes::new(Arc::clone(&node.env.disk), clock),
-        reporter: Reporter::new(config, dialer.clone(), clock),
+        reporter: Reporter::new(config, security, clock),
         exported: Arc::default(),
     };
     let exported = Arc::clone(&monitor.exported);
@@ -82,10 +78,14 @@ impl Monitor {
     }
 
     fn tick(&mut self) {
-        let Some(image) = self.image().filter(|it| it.detects_degraded_nodes()) else {
-            *self.exported.lock() = self.probes.tick(Vec::new());
+        let Some(image) = self.node.image().filter(|it| it.level() >= LEVEL_0_4) else {
             return;
         };
+        if !image.detects_degraded_nodes() {
+            *self.exported.lock() = self.probes.tick(Vec::new());
+            // The report still has the node's certificates.
+            return self.reporter.tick(&image, &[]);
+        }
         let mut latencies = self.probes.tick(self.directories());
         self.exported.lock().clone_from(&latencies);
         let (kind, path) = (ResourceKind::Link, String::new());
@@ -94,43 +94,30 @@ impl Monitor {
                 .link_latency()
                 .map(|it| (Resource { kind, path }, it)),
         );
-        let (mut report, mut pause) = (Vec::new(), REPORT_PAUSE);
-        for (resource, latency) in latencies {
-            let limit = resource.kind.limit(image.cluster_config());
-            if latency.peak >= limit {
-                pause = Duration::ZERO;
-            }
-            let mut partitions = BTreeSet::new();
-            if resource.kind == ResourceKind::LogDir
-                && latency.sustained >= limit
-                && let Some(broker) = self.broker.upgrade()
-            {
-                let dirs = broker.log_dirs().filter(|it| it.resource() == resource);
-                partitions.extend(dirs.flat_map(|it| it.store.ids()));
-            }
-            report.push(Measurement {
-                resource,
-                latency,
-                partitions,
-            });
-        }
-        self.reporter.tick(&image, &report, pause);
+        let measure = |(resource, latency)| {
+            Measurement::new(resource, latency, image.cluster_config(), |it| {
+                self.partitions_in(it)
+            })
+        };
+        let report = Vec::from_iter(latencies.into_iter().map(measure));
+        self.reporter.tick(&image, &report);
     }
 
-    /// The newer metadata of the two roles. A hung disk may hold up either.
-    fn image(&self) -> Option<Arc<MetadataImage>> {
-        let of_broker = self.broker.upgrade().and_then(|it| it.image());
-        let of_controller = self.controller.iter().map(|it| it.feed.current().image);
-        of_controller.chain(of_broker).max_by_key(|it| it.offset)
+    fn partitions_in(&self, resource: &Resource) -> BTreeSet<TopicIdPartition> {
+        let broker = self.node.broker();
+        let dirs = broker.iter().flat_map(|it| it.log_dirs());
+        let dirs = dirs.filter(|it| it.resource() == *resource);
+        dirs.flat_map(|it| it.store.ids()).collect()
     }
 
     fn directories(&self) -> Vec<Directory> {
-        let broker = self.broker.upgrade();
+        let broker = self.node.broker();
         let log_dirs = broker.iter().flat_map(|it| it.log_dirs());
         let log_dirs = log_dirs.map(|it| Directory {
             resource: it.resource(),
             path: it.store_path.clone(),
             oldest_write: it.store.pending_commit(),
+            commits: it.store.commit_totals(),
         });
         let of_controller = self.controller.iter().map(|it| Directory {
             resource: Resource {
@@ -139,6 +126,7 @@ impl Monitor {
             },
             path: it.path.clone(),
             oldest_write: (it.oldest_write)(),
+            commits: CommitTotals::default(),
         });
         log_dirs.chain(of_controller).collect()
     }

@@ -30,7 +30,8 @@ def ethernet_socket():
 class Direction:
     """One direction of the link. All connections share its bandwidth."""
 
-    def __init__(self):
+    def __init__(self, delay):
+        self.delay = delay
         self.bytes = 0
         self.free_at = 0
 
@@ -39,7 +40,7 @@ class Direction:
             while chunk := await asyncio.get_running_loop().sock_recv(source, BUFFER_BYTES):
                 self.bytes += len(chunk)
                 self.free_at = max(self.free_at, time.monotonic()) + len(chunk) / BYTES_PER_SECOND
-                await in_flight.put((self.free_at + DELAY, chunk))
+                await in_flight.put((self.free_at + self.delay, chunk))
                 await asyncio.sleep(self.free_at - BURST - time.monotonic())
         await in_flight.put(None)
 
@@ -56,19 +57,24 @@ class Direction:
 class Relay:
     """Runs until the process ends."""
 
-    def __init__(self):
-        self.requests, self.responses = Direction(), Direction()
+    def __init__(self, delay=DELAY):
+        self.requests, self.responses = Direction(delay), Direction(delay)
+        self.listeners = {}
         self.loop = asyncio.new_event_loop()
         threading.Thread(target=self.loop.run_forever, daemon=True).start()
 
     def to(self, address):
         """A new address that leads to this one."""
-        listener = ethernet_socket()
+        listener = self.listeners[address] = ethernet_socket()
         listener.bind(("127.0.0.1", 0))
         listener.listen()
         host, port = address.rsplit(":", 1)
         asyncio.run_coroutine_threadsafe(self.accept(listener, (host, int(port))), self.loop)
         return f"127.0.0.1:{listener.getsockname()[1]}"
+
+    def refuse(self, address):
+        """Resets the connections that lead to this address, and refuses new ones."""
+        self.listeners[address].shutdown(socket.SHUT_RDWR)
 
     async def accept(self, listener, address):
         async with asyncio.TaskGroup() as tasks:

@@ -1,77 +1,18 @@
 """Disks that stay slow or hang, under a librdkafka producer. The faults come from outside the nodes."""
 
 import json
-import os
-import threading
 import time
 import urllib.request
-from pathlib import Path
 
 import pytest
-from confluent_kafka import Producer
-from harness import TOPIC, audit, find_partitions, run, wait_for
+from confluent_kafka.admin import AdminClient, NewTopic
+from harness import TOPIC, find_partitions, run, wait_for
+
+from lasting_faults.writes import PARTITIONS, begin_writes
 
 # A node is degraded only while the disks of the others are far faster.
 pytestmark = pytest.mark.alone
-PARTITIONS = 6
 DELAYS_MS = {"slow": 500, "hung": 10**9}
-
-
-class Writes(threading.Thread):
-    """Writes a hundred records a second, and notes when each was sent and how long it took."""
-
-    def __init__(self, cluster):
-        super().__init__()
-        self.cluster, self.sent, self.acknowledged, self.ends = cluster, 0, [], threading.Event()
-        self.producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True,
-                                  "linger.ms": 0, "log_level": 0})
-        cluster.callback(self.ends.set)
-        self.start()
-        self.since(time.monotonic())
-
-    def run(self):
-        while not self.ends.is_set():
-            def note(error, record, sent=time.monotonic()):  # noqa: B008
-                if not error:
-                    self.acknowledged.append((sent, record.latency(), record.partition()))
-
-            self.producer.produce(TOPIC, str(self.sent), partition=self.sent % PARTITIONS, on_delivery=note)
-            self.sent += 1
-            # A record's latency ends when its delivery is polled.
-            next_at = time.monotonic() + 0.01
-            while time.monotonic() < next_at:
-                self.producer.poll(0.005)
-
-    def since(self, began, count=60):
-        """The sorted latencies of at least so many records, of all partitions, that were sent after a time."""
-        def later():
-            return [it for it in self.acknowledged if it[0] >= began]
-
-        wait_for("all partitions take writes",
-                 lambda: len(later()) >= count and len({it[2] for it in later()}) == PARTITIONS)
-        return sorted(it[1] for it in later())
-
-    def audit(self):
-        self.ends.set()
-        self.join()
-        assert self.producer.flush(60) == 0 and len(self.acknowledged) == self.sent
-        read = self.cluster.run("consume", TOPIC, "--from-beginning", "--until-end", "-f", "%v\\n").split()
-        audit("records", [str(it) for it in range(self.sent)], read)
-
-
-@pytest.fixture
-def fault(directory):
-    return directory / "fault"
-
-
-@pytest.fixture
-def cluster(start_cluster, directory, fault):
-    library = directory / "slow_syncs.so"
-    run("cc", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("slow_syncs.c"))
-    os.environ.update(LD_PRELOAD=str(library), SLOW_SYNCS=str(fault))
-    cluster = start_cluster("--nodes", "3")
-    cluster.callback(fault.unlink, missing_ok=True)
-    return cluster
 
 
 def partitions(cluster):
@@ -82,16 +23,15 @@ def outside_the_isr(cluster, node):
     return {it["partition"] for it in partitions(cluster) if node["id"] not in it["isr"]}
 
 
+def console(cluster, page):
+    url = f"http://{victim(cluster, 'active')['client']}/{page}"
+    with urllib.request.urlopen(urllib.request.Request(url, headers={"Accept": "text/html"})) as response:
+        return response.read().decode()
+
+
 def victim(cluster, role):
     active = cluster.active_controller()
     return next(it for it in cluster.nodes if (it["id"] == active) == (role == "active"))
-
-
-def begin_writes(cluster, probation_ms=None):
-    if probation_ms:
-        cluster.run("cluster", "alter", "--config", f"degraded.node.probation.ms={probation_ms}")
-    cluster.run("topic", "create", TOPIC, "--partitions", str(PARTITIONS))
-    return Writes(cluster)
 
 
 @pytest.mark.parametrize(("disk", "role"), [("hung", "active"), ("slow", "follower")])
@@ -111,6 +51,10 @@ def test_a_node_steps_aside_is_named_and_returns(cluster, fault, disk, role):
     with urllib.request.urlopen(f"http://{victim(cluster, 'active')['client']}/metrics") as metrics:
         assert f'ottla_node_degraded{{node_id="{node["id"]}",reason="disk"}} 1' in metrics.read().decode()
     wait_for("the history has it", lambda: "is degraded" in cluster.run("explain", "broker", str(node["id"])))
+    listed = json.loads(cluster.run("broker", "list", "-o", "json"))
+    assert [it["id"] for it in listed if it["state"] == "degraded"] == [node["id"]]
+    for page, text in (("", f"node {node['id']} is degraded"), ("brokers", ">degraded<")):
+        wait_for("the console names it", lambda page=page, text=text: text in console(cluster, page))
     # Each broker applies changes, also the one whose disk is degraded.
     for name in ("deleted", "next"):
         for command in (["create", name], ["delete", name]):
@@ -118,6 +62,31 @@ def test_a_node_steps_aside_is_named_and_returns(cluster, fault, disk, role):
     fault.unlink()
     cluster.healthy()
     writes.audit()
+
+
+def test_a_journal_that_is_slow_is_noticed_although_the_probe_is_fast(cluster, fault):
+    writes, node = begin_writes(cluster), victim(cluster, "follower")
+    fault.write_text(f"{DELAYS_MS['slow']} {node['data_dir']}/broker/log/journal")
+    wait_for("the node leaves every ISR", lambda: len(outside_the_isr(cluster, node)) == PARTITIONS, 30)
+    writes.audit()
+
+
+def test_a_broker_follows_the_metadata_while_the_deletion_of_a_log_hangs(cluster, fault):
+    node = victim(cluster, "follower")
+    cluster.run("cluster", "alter", "--config", "degraded.node.detection.enable=false")
+    cluster.run("topic", "create", "deleted")
+    cluster.produce("deleted", ["x"])
+    fault.write_text(f"{DELAYS_MS['hung']} {node['data_dir']}/broker")
+    cluster.bootstrap = victim(cluster, "active")["client"]
+    cluster.run("topic", "delete", "deleted")
+    admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
+    admin.create_topics([NewTopic("next", 1, 3)])["next"].result(30)
+
+    def topics():
+        with urllib.request.urlopen(f"http://{node['client']}/topics") as response:
+            return response.read().decode()
+
+    wait_for("the broker knows the next topic", lambda: "/topics/next" in topics(), 20, detail=topics)
 
 
 def test_of_several_disks_only_the_hung_one_loses_its_replicas(cluster, fault):
@@ -160,26 +129,3 @@ def test_times_with_the_default_settings(cluster, fault, disk, role):
           f"healthy {time.monotonic() - repaired:.0f} s after the disk")
     writes.audit()
     assert recovered <= 5 and during <= 2 * usual
-
-
-@pytest.mark.long("lasting-faults")
-def test_disks_that_are_all_slow_cost_no_node_its_place(cluster, fault):
-    def quorum():
-        return json.loads(cluster.attempt("quorum", "status", "-o", "json").stdout or "{}")
-
-    writes, before = begin_writes(cluster), quorum()
-    fault.write_text(f"1000 {cluster.data_dir}")
-    ends = time.monotonic() + 600
-    while time.monotonic() < ends:
-        writes.since(time.monotonic())
-    assert quorum()["leader_epoch"] == before["leader_epoch"]
-    assert "degraded" not in cluster.run("metadata", "history", "--limit", "10000")
-    node, killed = cluster.kill(before["leader_id"]), time.monotonic()
-    wait_for("a successor", lambda: quorum().get("leader_id") not in (None, node["id"]), 11)
-    print(f"a successor after {time.monotonic() - killed:.1f} s")
-    assert quorum()["leader_epoch"] <= before["leader_epoch"] + 3
-    writes.since(time.monotonic())
-    fault.unlink()
-    cluster.restart(node)
-    cluster.healthy()
-    writes.audit()

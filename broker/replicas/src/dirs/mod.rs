@@ -7,12 +7,13 @@ mod loss;
 mod moves;
 mod open;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::future::select_all;
-use ottla_log::{Disk, LogSettings, PartitionLog};
+use ottla_log::{Disk, LogSettings, PartitionLog, PendingDeletion};
+use ottla_model::latency::Degradation;
 use ottla_model::{DirectoryId, TopicIdPartition};
 use parking_lot::Mutex;
 
@@ -39,6 +40,7 @@ struct State {
     /// Directories that have failed in this run, and whose replicas are out of use.
     retired: BTreeSet<DirectoryId>,
     unreported: Unreported,
+    deletions: BTreeMap<TopicIdPartition, (Arc<LogDir>, PendingDeletion)>,
 }
 
 impl LogDirs {
@@ -114,11 +116,37 @@ impl LogDirs {
         Some((Arc::clone(dir), log))
     }
 
-    /// Deletes the log of a replica, if there is one. Blocks.
+    /// Deletes the log of a replica, if there is one. Does not wait for the disk, which may hang.
+    /// A log that a crash brings back is set aside as a stray.
     pub fn delete(&self, id: TopicIdPartition) {
         if let Some(dir) = self.home(id) {
             let what = format!("cannot delete the log of partition {id}");
-            dir.checked(&what, dir.store.delete(id));
+            if let Some(deletion) = dir.checked(&what, dir.store.begin_delete(id)) {
+                let deletions = &mut self.state.lock().deletions;
+                deletions.insert(id, (Arc::clone(dir), deletion));
+            }
+        }
+    }
+
+    /// Blocks until no crash can bring back a deleted log of this partition.
+    pub fn await_deletion(&self, id: TopicIdPartition) {
+        let pending = self.state.lock().deletions.remove(&id);
+        if let Some((dir, deletion)) = pending {
+            let what = format!("cannot delete the log of partition {id}");
+            dir.checked(&what, deletion.wait());
+        }
+    }
+
+    /// A store reports a failed deletion itself.
+    pub fn forget_ended_deletions(&self) {
+        let deletions = &mut self.state.lock().deletions;
+        deletions.retain(|_, (_, deletion)| !deletion.has_ended());
+    }
+
+    pub fn mark_degraded(&self, degradations: &[Degradation]) {
+        for dir in &self.opened {
+            let is_degraded = degradations.iter().any(|it| it.resource == dir.resource());
+            dir.journal_room.set_degraded(is_degraded);
         }
     }
 

@@ -402,6 +402,9 @@ impl State {
 
     /// Bytes by which files can still grow.
     pub(super) fn free(&self) -> u64 {
+        let Some(capacity) = self.capacity else {
+            return CAPACITY;
+        };
         let reached = self.reachable();
         let used: usize = reached
             .iter()
@@ -410,7 +413,6 @@ impl State {
                 _ => None,
             })
             .sum();
-        let capacity = self.capacity.unwrap_or(CAPACITY);
         capacity.saturating_sub(used as u64)
     }
 

@@ -181,6 +181,7 @@ fn a_sync_of_the_whole_disk_that_fails_is_final_and_loses_nothing() {
 fn on_a_full_disk_writers_wait_and_with_room_again_everything_goes_on() {
     let disk = SimDisk::new();
     let (store, log) = begun(&disk);
+    disk.set_capacity(1 << 40);
     let free = disk.free_space(Path::new(DIR)).unwrap();
     let used = (1 << 40) - free;
     disk.set_capacity(used + 20_000);
@@ -210,6 +211,7 @@ fn on_a_full_disk_writers_wait_and_with_room_again_everything_goes_on() {
 fn a_store_closes_on_a_full_disk_and_loses_nothing_that_it_acknowledged() {
     let disk = SimDisk::new();
     let (store, log) = begun(&disk);
+    disk.set_capacity(1 << 40);
     let used = (1 << 40) - disk.free_space(Path::new(DIR)).unwrap();
     disk.set_capacity(used + 20_000);
     let mut end = 1;

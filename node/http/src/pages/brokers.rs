@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use ottla_client::v1::{DescribeBrokerResponse, ReplicaView};
+use ottla_client::v1::{ClusterView, DescribeBrokerResponse, ReplicaView};
 use ottla_client::{BrokerTarget, Client, ClientError, ClusterSnapshot, HistoryOf};
 use ottla_model::{NodeId, TopicId};
 use ottla_views::history::Event;
@@ -27,12 +27,13 @@ pub struct Broker {
     rack: String,
     version: String,
     up: bool,
+    degraded: bool,
     leads: usize,
     replicas: usize,
 }
 
 /// The brokers, with the number of their partitions.
-pub fn of_cluster(cluster: &ClusterSnapshot) -> Vec<Broker> {
+pub fn of_cluster(cluster: &ClusterSnapshot, view: &ClusterView) -> Vec<Broker> {
     let mut counts: BTreeMap<NodeId, (usize, usize)> = BTreeMap::new();
     for partition in cluster.topics().flat_map(|topic| &topic.partitions) {
         if let Some(leader) = partition.leader {
@@ -50,6 +51,7 @@ pub fn of_cluster(cluster: &ClusterSnapshot) -> Vec<Broker> {
             rack: broker.rack.clone(),
             version: broker.version.clone(),
             up: !broker.fenced,
+            degraded: (view.brokers.iter()).any(|it| it.node_id == broker.node_id.0 && it.degraded),
             leads,
             replicas,
         }
@@ -67,7 +69,9 @@ pub fn table(brokers: &[Broker]) -> Markup {
             tbody { @for broker in brokers { tr {
                 td { a href={ "/brokers/" (broker.id) } { (broker.id) } }
                 td {
-                    @if broker.up { span.good { "up" } } @else { span.bad { "fenced" } }
+                    @if !broker.up { span.bad { "fenced" } }
+                    @else if broker.degraded { span.bad { "degraded" } }
+                    @else { span.good { "up" } }
                 }
                 td { (broker.address) } td { (broker.rack) } td { (broker.version) }
                 td.n { (number(broker.leads as i128)) }
@@ -83,10 +87,11 @@ pub struct Brokers {
     brokers: Vec<Broker>,
 }
 
-pub fn list(client: &Client) -> Brokers {
-    Brokers {
-        brokers: of_cluster(&client.cluster()),
-    }
+pub async fn list(client: &Client) -> Result<Brokers, ClientError> {
+    let view = client.admin().describe_cluster().await?;
+    Ok(Brokers {
+        brokers: of_cluster(&client.cluster(), &view),
+    })
 }
 
 impl Page for Brokers {

@@ -59,7 +59,7 @@ pub async fn load(console: &Console, client: &Client) -> Result<Overview, Client
         throughput: look.throughput,
         groups_behind: behind.groups.clone(),
         groups_missing: behind.silent.clone(),
-        nodes: brokers::of_cluster(&client.cluster()),
+        nodes: brokers::of_cluster(&client.cluster(), &look.view),
     })
 }
 

@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use ottla_log::Disk;
 use ottla_log::disk::{DiskFile, OpenMode};
-use ottla_model::latency::{DiskLatency, Latency, Resource};
+use ottla_model::latency::{CommitTotals, DiskLatency, Latency, Resource};
 use ottla_shell::{Clock, tasks};
 
 /// Unlinked as soon as it is open.
@@ -23,6 +23,7 @@ pub struct Directory {
     pub path: PathBuf,
     /// Identifies the write that its log waits for.
     pub oldest_write: Option<u64>,
+    pub commits: CommitTotals,
 }
 
 type ProbeFile = Option<Arc<dyn DiskFile>>;
@@ -57,6 +58,7 @@ impl DiskProbes {
                 let ended = probed.map(|file| (directory.resource, file.flatten()));
                 self.running.push(ended.boxed());
             }
+            latency.on_commit_totals(directory.commits);
         }
         let disks = self.disks.iter();
         Vec::from_iter(disks.map(|(resource, (it, _))| (resource.clone(), it.latency())))

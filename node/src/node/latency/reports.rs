@@ -1,4 +1,5 @@
-//! Sends a node's latencies to every controller, and times its link by these calls.
+//! Sends a node's latencies and certificate expiries to every controller, and times its link by
+//! these calls.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,10 +7,11 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use ottla_broker::{control_channel, controller_endpoints};
+use ottla_broker::{CertificateExpiries, control_channel, controller_endpoints};
 use ottla_metadata::{Endpoint, MetadataImage};
 use ottla_model::NodeId;
-use ottla_model::latency::{Latency, Measurement, RoundTrips};
+use ottla_model::latency::{Latency, Measurement, RoundTrips, report_pause};
+use ottla_proto::convert::certificate_views;
 use ottla_proto::v1::controller_service_client::ControllerServiceClient;
 use ottla_proto::{latency, v1};
 use ottla_shell::{Clock, Dialer};
@@ -17,6 +19,7 @@ use tonic::transport::Channel;
 
 use crate::config::NodeConfig;
 use crate::node::endpoint;
+use crate::node::security::Security;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -30,6 +33,7 @@ pub struct Reporter {
     me: NodeId,
     configured: BTreeMap<NodeId, Endpoint>,
     dialer: Dialer,
+    expiries: CertificateExpiries,
     clock: Clock,
     controllers: BTreeMap<NodeId, Controller>,
     /// Each call ends with whether its controller has answered.
@@ -37,14 +41,15 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    pub fn new(config: &NodeConfig, dialer: Dialer, clock: Clock) -> Reporter {
+    pub fn new(config: &NodeConfig, security: &Security, clock: Clock) -> Reporter {
         let configured = config.controllers.iter();
         Reporter {
             me: config.id,
             configured: configured
                 .map(|it| (it.id, endpoint(&it.address)))
                 .collect(),
-            dialer,
+            dialer: security.dialer.clone(),
+            expiries: security.expiries.clone(),
             clock,
             controllers: BTreeMap::new(),
             running: FuturesUnordered::new(),
@@ -57,8 +62,9 @@ impl Reporter {
         RoundTrips::nearest(self.clock.now(), others.map(|(_, it)| &it.round_trips))
     }
 
-    /// Reports to each controller whose last call has ended at least `pause` ago.
-    pub fn tick(&mut self, image: &MetadataImage, report: &[Measurement], pause: Duration) {
+    /// Reports to each controller whose report is due.
+    pub fn tick(&mut self, image: &MetadataImage, report: &[Measurement]) {
+        let pause = report_pause(report, image.cluster_config());
         let endpoints = controller_endpoints(&self.configured, image);
         (self.controllers).retain(|id, it| endpoints.get(id) == Some(&it.endpoint));
         for (id, endpoint) in endpoints {
@@ -75,6 +81,7 @@ impl Reporter {
                 cluster_id: image.cluster_id.map_or(String::new(), |it| it.to_string()),
                 node_id: self.me.0,
                 measurements: report.iter().map(latency::encode).collect(),
+                certificates: certificate_views(&self.expiries.borrow()),
             };
             self.running.push(Box::pin(async move {
                 let call = tokio::time::timeout(CALL_TIMEOUT, client.report_latency(request));
