@@ -50,6 +50,8 @@ struct Active {
     /// The earliest time of the next hand-over. Brokers need time to find a new active controller,
     /// and the role must not change too often.
     may_give_way: Instant,
+    /// The same for a degraded controller, whose first handover waits for no broker.
+    may_step_aside: Instant,
     /// The time of the last step of the running drill, or of the activation.
     drill_renewed: Instant,
     initial_level: u16,
@@ -76,6 +78,7 @@ impl ControllerCore {
             next_pass: now + self.config.preferred_leader_interval,
             latest: now,
             may_give_way: now + 2 * self.config.session_timeout,
+            may_step_aside: now,
             drill_renewed: now,
             initial_level: self.config.initial_level,
         });
@@ -300,9 +303,9 @@ impl ControllerCore {
 
     /// The controller that should take over because this one is degraded. Limited in rate.
     pub fn successor_if_degraded(&mut self, now: Instant, me: NodeId) -> Option<NodeId> {
-        let active = self.active.as_mut().filter(|it| it.may_give_way <= now)?;
+        let active = self.active.as_mut().filter(|it| it.may_step_aside <= now)?;
         let successor = (active.degraded).successor(now, &active.scratch, &self.latencies, me)?;
-        active.may_give_way = now + cut_off_after(self.config.session_timeout);
+        active.may_step_aside = now + cut_off_after(self.config.session_timeout);
         Some(successor)
     }
 

@@ -175,12 +175,12 @@ fn of_several_disks_only_the_slow_one_loses_its_replicas() {
 }
 
 #[test]
-fn a_degraded_controller_hands_over_and_keeps_its_replicas() {
+fn a_degraded_controller_hands_over_at_once_and_keeps_its_replicas() {
     let (mut fixture, topic) = cluster();
     add_controllers(&mut fixture, [1, 2, 3]);
     report(
         &mut fixture,
-        10,
+        1,
         &[500, 2, 2].map(|it| measured(ControllerDir, it)),
     );
     let mut successor = |me| fixture.core.successor_if_degraded(fixture.now, NodeId(me));
