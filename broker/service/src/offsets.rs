@@ -94,7 +94,7 @@ pub fn find_offset<'a>(
             broker.explained(replica.id, ApiError::new(code, message))
         };
         let (bounds, latest) =
-            replica.with_core(|core| (core.fetch_bounds(leader_epoch), core.latest_offset()));
+            replica.with_core(|core| (core.search_bounds(leader_epoch), core.latest_offset()));
         let bounds = bounds.map_err(refuse)?;
         let limit = match (isolation, bounds.stable) {
             (Isolation::Uncommitted, _) => bounds.limit,

@@ -351,16 +351,29 @@ impl Partition {
         bounds.generation == self.log.generation && from >= self.log.start()
     }
 
+    /// The bounds for ListOffsets. Fails with `OffsetNotAvailable` while the leader is behind an
+    /// earlier run: its metadata may lack the tier that has the first records. Otherwise fails as
+    /// [`Partition::fetch_bounds`] does.
+    pub fn search_bounds(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<FetchBounds, ErrorCode> {
+        let bounds = self.fetch_bounds(current_leader_epoch)?;
+        match self.is_behind_earlier_run() {
+            true => Err(ErrorCode::OffsetNotAvailable),
+            false => Ok(bounds),
+        }
+    }
+
     /// The offset after the last committed record. Fails with `OffsetNotAvailable` while a new
     /// leader's high watermark is below the start of its epoch: consumers would go back to offsets
-    /// that they have read. Otherwise fails as [`Partition::fetch_bounds`] does.
+    /// that they have read. Otherwise fails as [`Partition::search_bounds`] does.
     pub fn latest_offset(&self) -> Result<Offset, ErrorCode> {
-        let bounds = self.fetch_bounds(None)?;
+        let bounds = self.search_bounds(None)?;
         match &self.state {
             State::Leading(leading) if bounds.limit < leading.epoch_start => {
                 Err(ErrorCode::OffsetNotAvailable)
             }
-            _ if self.is_behind_earlier_run() => Err(ErrorCode::OffsetNotAvailable),
             _ => Ok(bounds.limit),
         }
     }

@@ -270,3 +270,15 @@ fn a_restarted_leader_truncates_no_follower() {
     };
     assert_eq!(restarted_leader(&[(5, 0)]).state(2, 35, 5), vec![refused]);
 }
+
+#[test]
+fn a_restarted_leader_lists_no_offsets_until_all_replicas_confirm_its_log() {
+    let mut leader = restarted_leader(&[(5, 0)]);
+    for (follower, earliest) in [(2, Err(ErrorCode::OffsetNotAvailable)), (3, Ok(Offset(0)))] {
+        leader.state(follower, 30, 5);
+        assert_eq!(
+            leader.core.search_bounds(None).map(|it| it.log_start),
+            earliest
+        );
+    }
+}
