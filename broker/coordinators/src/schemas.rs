@@ -50,10 +50,24 @@ impl SchemaCoordinator {
         Effects { records, replies }
     }
 
-    /// Whether it says that something does not exist, or that a copy is whole. A coordinator that
-    /// was replaced must not do so.
+    /// Whether it says that something does not exist, refuses a change because of the registry's
+    /// content, or says that a copy is whole. A coordinator that was replaced must not do so.
     pub fn needs_confirmation(result: &Result<Reply>) -> bool {
-        let codes = [Code::NO_SUBJECT, Code::NO_VERSION, Code::NO_SCHEMA];
+        let codes = [
+            Code::NO_SUBJECT,
+            Code::NO_VERSION,
+            Code::NO_SCHEMA,
+            Code::SUBJECT_SOFT_DELETED,
+            Code::SUBJECT_NOT_SOFT_DELETED,
+            Code::VERSION_SOFT_DELETED,
+            Code::VERSION_NOT_SOFT_DELETED,
+            Code::INCOMPATIBLE,
+            // Also for a reference that does not exist.
+            Code::INVALID_SCHEMA,
+            Code::NOT_PERMITTED,
+            Code::REFERENCED,
+            Code::ID_DIFFERS,
+        ];
         match result {
             Ok(reply) => matches!(reply, Reply::Dump { .. }),
             Err(error) => codes.contains(&error.error_code),
@@ -140,5 +154,17 @@ impl Machine for SchemaCoordinator {
             Checked::TakeOver => self.registry.check_invariants(),
             Checked::Step(effects) => self.registry.check_step(&effects.records),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_that_rests_on_the_content_waits_for_a_write() {
+        let waits = |code: Code| SchemaCoordinator::is_fatal(&Some(Err(code.with(""))));
+        assert!(waits(Code::SUBJECT_NOT_SOFT_DELETED) && waits(Code::INCOMPATIBLE));
+        assert!(!waits(Code::FORBIDDEN));
     }
 }
