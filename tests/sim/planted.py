@@ -13,7 +13,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 COPY = ROOT / "target/planted"
-SIMULATION = COPY / "target/ci/ottla-sim"
+SIMULATION = COPY / "target/sim/ottla-sim"
 VARIABLE = "OTTLA_PLANTED"
 # The search is random, so one fault in so many may be missed.
 MISSED_ONE_IN = 8
@@ -23,8 +23,8 @@ Faults = dict[str, list[dict[str, str]]]
 
 def build(faults: Faults) -> None:
     """Builds one program with all faults. The environment chooses among them."""
-    if not COPY.exists() and (ROOT / "target/ci").exists():
-        shutil.copytree(ROOT / "target/ci", SIMULATION.parent)
+    if not COPY.exists() and (ROOT / "target/sim").exists():
+        shutil.copytree(ROOT / "target/sim", SIMULATION.parent)
     listed = subprocess.check_output(["git", "ls-files", "-z"], cwd=ROOT, text=True).split("\0")
     files = {name: (ROOT / name).read_bytes() for name in listed if (ROOT / name).is_file()}
     for fault, edits in faults.items():
@@ -40,9 +40,8 @@ def build(faults: Faults) -> None:
         if not path.exists() or path.read_bytes() != content:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(content)
-    cargo = ["cargo", "build", "--profile", "ci", "--locked", "--target-dir", "target", "--bin", "ottla-sim"]
-    # With the features of .ci/run, so that its libraries are not compiled again.
-    subprocess.run([*cargo, "--workspace", "--test", "seeds"], cwd=COPY, check=True)
+    cargo = ["cargo", "build", "--profile", "sim", "--locked", "--target-dir", "target", "-p", "ottla-sim"]
+    subprocess.run(cargo, cwd=COPY, check=True)
 
 
 def simulate(fault: str, *arguments: str) -> str:

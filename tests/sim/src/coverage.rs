@@ -5,7 +5,7 @@ use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 81] = [
+const RARE_PATHS: [&str; 82] = [
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",
@@ -36,6 +36,7 @@ const RARE_PATHS: [&str; 81] = [
     "mirror: a recreated topic is copied again",
     "mirror: an offset was copied",
     "tiering disabled",
+    "saved metadata checked for a tier",
     "cluster restored",
     "open transaction aborted by a restore",
     "log: compacted the objects",

@@ -4,7 +4,6 @@
 use ottla_log::{Disk, SimDisk};
 
 use crate::check::{RecordId, TopicKind};
-use crate::faults::Fault;
 use crate::plan::{DATA_DIR, LOG_DIRS};
 use crate::run::Run;
 use crate::world::store;
@@ -27,15 +26,8 @@ pub fn sample(run: &Run, id: RecordId) {
         .split_inclusive(|byte| *byte == b'>')
         .next()
         .unwrap_or_default();
-    let fails = |it: &Fault| *it == Fault::FailedSync && run.plan.has_log_dirs();
-    let may_lose = run
-        .plan
-        .faults
-        .iter()
-        .any(|it| it.loses_data() || fails(it));
     let has_it = |host: &&u8| {
-        may_lose && **host == run.plan.unreliable
-            || is_durable(&run.world.machine(**host).disk, name)
+        run.plan.may_lose_data(**host) || is_durable(&run.world.machine(**host).disk, name)
     };
     let brokers = match run.copies.borrow().contains_key(&record.partition) {
         true => &run.plan.mirror_nodes,

@@ -10,6 +10,7 @@ mod faults;
 mod heal;
 mod liveness;
 mod plan;
+mod replicas;
 mod run;
 mod watchdog;
 mod world;
@@ -23,6 +24,9 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 
 use batch::Batch;
 use plan::{Plan, Workload};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Simulates a whole cluster. The same seed gives the same run.
 #[derive(Debug, Parser)]

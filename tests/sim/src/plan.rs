@@ -218,6 +218,16 @@ impl Plan {
         self.has(Workload::LogDirMoves) || self.faults.contains(&Fault::FailedLogDir)
     }
 
+    /// Whether a fault may take synced data from this machine.
+    pub fn may_lose_data(&self, host: Host) -> bool {
+        let fails_dir = |it: &Fault| *it == Fault::FailedSync && self.has_log_dirs();
+        host == self.unreliable
+            && self
+                .faults
+                .iter()
+                .any(|it| it.loses_data() || fails_dir(it))
+    }
+
     /// The most partitions that the internal topics have. Before the upgrade they have the default.
     pub fn internal_partitions(&self) -> usize {
         2 * if self.has(Workload::Upgrade) {

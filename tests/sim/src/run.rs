@@ -18,7 +18,7 @@ use crate::world::net::Net;
 use crate::world::process::Clock;
 use crate::world::trace::{self, Outcome};
 use crate::world::{World, dice, os};
-use crate::{faults, heal};
+use crate::{faults, heal, replicas};
 
 /// What the clients, the faults and the checks of a run share.
 pub struct Run {
@@ -106,6 +106,7 @@ pub fn simulate(seed: u64, log: Option<Targets>) -> Outcome {
 
 async fn scenario(run: Rc<Run>) {
     let client = || Client::new(&run);
+    let watching = spawn_local(replicas::watch(Rc::clone(&run)));
     let mut tasks = vec![
         faults::inject(Rc::clone(&run)).boxed_local(),
         metadata::observe(client()).boxed_local(),
@@ -123,6 +124,8 @@ async fn scenario(run: Rc<Run>) {
     }
     join_all(tasks.into_iter().map(spawn_local).collect::<Vec<_>>()).await;
     heal::check(&run).await;
+    // A restored cluster has another metadata log.
+    watching.abort();
     restore::check(client()).await;
 }
 

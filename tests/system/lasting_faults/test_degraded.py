@@ -7,7 +7,6 @@ import urllib.request
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import TOPIC, find_partitions, run, wait_for
-
 from lasting_faults.writes import PARTITIONS, begin_writes
 
 # A node is degraded only while the disks of the others are far faster.

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 from clients.relay import Relay
 from harness import wait_for
-
 from lasting_faults.writes import begin_writes
 
 pytestmark = pytest.mark.alone

@@ -10,7 +10,7 @@ use ottla_log::unit::{Next, Scheduler, Unit};
 use ottla_model::TimestampMs;
 use ottla_node::config::NodeConfig;
 use ottla_node::env::{Blocking, Randomness, Runtime, Spawner, WallClock};
-use ottla_node::{Crash, Departure, Env, Hooks, Metrics, Node};
+use ottla_node::{Crash, Departure, Env, Hooks, Inspector, Metrics, Node};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
@@ -88,6 +88,7 @@ struct Controls {
     has_crashed: AtomicBool,
     /// Set once the node has started.
     metrics: OnceLock<Metrics>,
+    inspector: OnceLock<Inspector>,
 }
 
 impl Process {
@@ -154,6 +155,11 @@ impl Process {
             .enter(|| self.controls.metrics.get().map(Metrics::text))
     }
 
+    /// `None` until the node has started.
+    pub fn inspector(&self) -> Option<&Inspector> {
+        self.controls.inspector.get()
+    }
+
     pub fn tasks(&self) -> usize {
         let threads = self.threads.all.lock();
         threads
@@ -176,6 +182,7 @@ async fn main(env: Env, config: NodeConfig, controls: Arc<Controls>, exit: onesh
         Err(error) => return drop(exit.send(Exit::DidNotStart(error.to_string()))),
     };
     controls.metrics.get_or_init(|| node.metrics().clone());
+    controls.inspector.get_or_init(|| node.inspector());
     tokio::select! {
         reason = node.wait_failed() => {
             let _ = exit.send(Exit::Failed(reason));
