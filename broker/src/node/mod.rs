@@ -283,6 +283,7 @@ impl BrokerNode {
                 let closed = dirs.online().map(|it| it.store.shutdown());
                 closed.fold(Ok(()), Result::and)
             };
+            tracing::info!("syncing and closing the logs");
             let stopped = env::spawn_blocking(close).await;
             match stopped {
                 Ok(Ok(())) => self.mark_clean(epoch),
