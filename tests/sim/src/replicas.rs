@@ -24,8 +24,6 @@ const PAUSE_MS: u64 = 40;
 struct ReplicaOffsets {
     host: Host,
     id: TopicIdPartition,
-    /// The log start offset, over both tiers.
-    earliest: Offset,
     local_start: Offset,
     high_watermark: Offset,
     durable_end: Offset,
@@ -70,7 +68,6 @@ impl Observer {
                 all.push(replica.with_core(|core| ReplicaOffsets {
                     host,
                     id: core.id(),
-                    earliest: core.earliest_offset(),
                     local_start: core.log_start(),
                     high_watermark: core.high_watermark(),
                     durable_end: core.durable_end(),
@@ -102,7 +99,9 @@ impl Observer {
     /// that leader epoch. That metadata must know the records that are only in the object store.
     fn check_restart(&mut self, run: &Run, replica: &ReplicaOffsets) {
         let (host, id, start) = (replica.host, replica.id, replica.local_start);
-        if start <= replica.earliest || self.local_starts.insert((host, id), start) == Some(start) {
+        let tier = self.image.tiers.get(&id);
+        let needs_tier = tier.is_some_and(|it| it.start < it.end.min(start));
+        if !needs_tier || self.local_starts.insert((host, id), start) == Some(start) {
             return;
         }
         let path = Path::new(DATA_DIR).join("broker/metadata-image");
