@@ -74,5 +74,5 @@ def test_an_hour_at_full_load_expels_no_node(cluster):
     cluster.reconfigure_brokers({"retention_check_interval_ms": 2000})
     result = cluster.run("bench", "produce", "--duration", "60m", "-o", "json",
                          "--config", f"retention.bytes={64 << 20}", "--config", f"segment.bytes={32 << 20}")
-    print(json.loads(result))
+    print(json.loads(result)["acknowledged"])
     assert not expulsions(cluster)
