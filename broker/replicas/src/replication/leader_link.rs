@@ -107,11 +107,13 @@ impl LeaderLink {
         self.connected.load(Ordering::Acquire)
     }
 
-    /// Starts to follow a partition on this stream. Returns whether the stream is open.
+    /// Follows a partition on this stream. Returns whether its replica has yet to learn that the
+    /// stream is open. The replica then reports its position, and the leader sends everything after
+    /// that position again.
     pub fn add(&self, id: TopicIdPartition) -> bool {
-        self.partitions.lock().insert(id);
+        let is_new = self.partitions.lock().insert(id);
         self.outbox.lock().stops.remove(&id);
-        self.is_connected()
+        is_new && self.is_connected()
     }
 
     /// Stops following a partition on this stream. Returns whether none is left.
@@ -457,5 +459,23 @@ fn stop_message(id: TopicIdPartition) -> v1::ReplicaStop {
     v1::ReplicaStop {
         topic_id: id_bytes(id),
         partition: id.partition.0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_model::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    /// Each change of a partition's metadata adds the partition again.
+    #[test]
+    fn a_partition_learns_only_once_that_its_stream_is_open() {
+        let link = LeaderLink::new(NodeId(2));
+        link.connected.store(true, Ordering::Release);
+        let id = TopicIdPartition::new(TopicId::from_bytes([5; 16]), PartitionIndex(0));
+        assert_eq!([link.add(id), link.add(id)], [true, false]);
+        link.remove(id);
+        assert!(link.add(id));
     }
 }
