@@ -70,6 +70,7 @@ pub async fn check(run: &Rc<Run>) {
         liveness::check(run).await;
         until("I9", async || is_healed(&mut client).await).await;
     }
+    stop_balancer(&mut client).await;
     for turn in 0..REPLICAS {
         let moving = until("I9", async || lead_by_turn(&mut client, turn).await);
         with_acks_1(run, moving).await;
@@ -229,6 +230,16 @@ pub async fn takes_records(client: &mut Client, partition: Partition) -> Check {
     appended
         .await
         .map_err(|failure| format!("{partition:?} takes no records: {failure:?}"))
+}
+
+/// Each turn gives one broker most leaders, which the balancer would rightly undo.
+async fn stop_balancer(client: &mut Client) {
+    let plan = &client.run.plan;
+    if plan.settings.balances && !plan.has(Workload::Upgrade) {
+        let off = [("balancer.enable", false)];
+        let stop = async || admin::alter(client, "balancer stopped", Text::default(), &off).await;
+        until("I9", holds(stop, "the balancer cannot be turned off")).await;
+    }
 }
 
 /// Writes with `acks=1` during planned leader moves. From feature level 4 they lose no record (I1).

@@ -129,7 +129,7 @@ pub struct Settings {
     cleanup_interval_ms: u64,
     internal_partitions: u32,
     leader_rebalance_delay_ms: u64,
-    balances: bool,
+    pub balances: bool,
     probation_ms: u64,
     tiering: [(&'static str, u64); 6],
     pub segment_bytes: u64,
@@ -179,8 +179,8 @@ impl Plan {
             brokers,
             controllers,
             unreliable,
+            topics: draw_topics(&workloads),
             workloads,
-            topics: draw_topics(),
             faults,
             duration_ms: dice::range(15_000..45_000),
             fault_interval_ms: pick(&[2_000, 5_000, 10_000]),
@@ -297,9 +297,15 @@ impl Plan {
     }
 }
 
-fn draw_topics() -> Vec<TopicKind> {
+fn draw_topics(workloads: &[Workload]) -> Vec<TopicKind> {
     let mut topics = TopicKind::ALL.to_vec();
     let share = pick(&[25, 50]);
+    // A seed restores only once, so that restore meets every kind of topic more often.
+    let share = if workloads.contains(&Workload::Restore) {
+        75
+    } else {
+        share
+    };
     topics.retain(|_| percent(share));
     if topics.iter().all(|it| *it == TopicKind::Recreated) {
         topics.push(pick(&TopicKind::LASTING));

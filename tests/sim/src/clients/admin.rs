@@ -32,6 +32,7 @@ use crate::world::{dice, sleep_ms, trace};
 
 pub const REPLICAS: usize = 3;
 const TIMEOUT_MS: i32 = 3_000;
+const BROKER_RESOURCE: i8 = 4;
 const TOPIC_RESOURCE: i8 = 2;
 const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 
@@ -250,6 +251,7 @@ pub async fn shorten_internal_segments(mut client: Client) {
     }
 }
 
+/// An empty name stands for the cluster.
 pub async fn alter(
     client: &mut Client,
     what: &str,
@@ -262,7 +264,11 @@ pub async fn alter(
         value: Some(value.to_string().into()),
     });
     let resource = IncrementalResource {
-        resource_type: TOPIC_RESOURCE,
+        resource_type: if topic.is_empty() {
+            BROKER_RESOURCE
+        } else {
+            TOPIC_RESOURCE
+        },
         resource_name: topic,
         configs: configs.collect(),
     };

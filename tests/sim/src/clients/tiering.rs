@@ -19,6 +19,14 @@ pub async fn run(mut client: Client) {
         ("local.retention.ms", "1000"),
     ]);
     let unwell = dice::pick(&[0, 20, 60]);
+    // A distant store stays slow between its faults.
+    let mut usual = store::HEALTHY;
+    if dice::percent(50) {
+        usual.delay = Delay {
+            usual: 300,
+            rare: 1_000,
+        };
+    }
     while client.rest(1_500).await {
         store::state().conditions = match dice::percent(unwell) {
             true => Conditions {
@@ -28,7 +36,7 @@ pub async fn run(mut client: Client) {
                 },
                 failing: dice::pick(&[0, 20, 100]),
             },
-            false => store::HEALTHY,
+            false => usual,
         };
         let Some(partition) = client.run.topics.borrow().pick(|_| true) else {
             continue;
