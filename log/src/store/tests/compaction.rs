@@ -538,7 +538,12 @@ fn what_the_checkpoint_does_not_have_is_not_replaced() {
             .unwrap(),
         None
     );
-    settle(&store, &log);
+    // On this thread: a request could still be pending when the records below are written.
+    let deadline = Instant::now() + PATIENCE;
+    while !is_checkpointed(&store, &log) {
+        assert!(Instant::now() < deadline, "no checkpoint has the log");
+        crate::store::maintenance::checkpoint(&store.shared).unwrap();
+    }
     assert!(log.cleanable(now, all, true).unwrap().is_some());
     // A cut makes an older segment the one that is written to.
     log.truncate(Offset(10)).unwrap();
