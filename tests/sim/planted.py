@@ -15,8 +15,8 @@ ROOT = Path(__file__).resolve().parents[2]
 COPY = ROOT / "target/planted"
 SIMULATION = COPY / "target/sim/ottla-sim"
 VARIABLE = "OTTLA_PLANTED"
-# The search is random, so one fault in so many may be missed.
-MISSED_ONE_IN = 8
+# The search is random, so a run of at least so many faults may miss a single fault.
+FAULTS_FOR_A_MISS = 10
 
 Faults = dict[str, list[dict[str, str]]]
 
@@ -75,7 +75,7 @@ def main() -> None:
     chosen = arguments.faults or list(faults)
     missed = [fault for fault in chosen if not is_found(fault, arguments.seconds)]
     print(f"found {len(chosen) - len(missed)} of {len(chosen)}")
-    if len(missed) > len(chosen) // MISSED_ONE_IN:
+    if len(missed) > int(len(chosen) >= FAULTS_FOR_A_MISS):
         sys.exit(f"not found: {', '.join(missed)}")
 
 
