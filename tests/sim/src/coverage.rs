@@ -5,7 +5,7 @@ use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 82] = [
+const RARE_PATHS: [&str; 83] = [
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",
@@ -37,6 +37,7 @@ const RARE_PATHS: [&str; 82] = [
     "mirror: an offset was copied",
     "tiering disabled",
     "saved metadata checked for a tier",
+    "restore point checked",
     "cluster restored",
     "open transaction aborted by a restore",
     "log: compacted the objects",

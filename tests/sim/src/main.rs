@@ -11,6 +11,7 @@ mod heal;
 mod liveness;
 mod plan;
 mod replicas;
+mod restore_points;
 mod run;
 mod watchdog;
 mod world;

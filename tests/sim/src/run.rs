@@ -18,7 +18,7 @@ use crate::world::net::Net;
 use crate::world::process::Clock;
 use crate::world::trace::{self, Outcome};
 use crate::world::{World, dice, os};
-use crate::{faults, heal, replicas};
+use crate::{faults, heal, replicas, restore_points};
 
 /// What the clients, the faults and the checks of a run share.
 pub struct Run {
@@ -124,6 +124,7 @@ async fn scenario(run: Rc<Run>) {
     }
     join_all(tasks.into_iter().map(spawn_local).collect::<Vec<_>>()).await;
     heal::check(&run).await;
+    restore_points::check(&run);
     // A restored cluster has another metadata log.
     watching.abort();
     restore::check(client()).await;

@@ -95,6 +95,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     (
         "ottla-sim",
         &[
+            "ottla-broker-core",
             "ottla-kafka",
             "ottla-log",
             "ottla-metadata",

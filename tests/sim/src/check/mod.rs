@@ -11,6 +11,6 @@ mod topics;
 pub use commits::{Commits, Grant, Moment};
 pub use copies::{Copies, Copy};
 pub use leaders::Leaders;
-pub use records::{RecordId, Records, Transaction, TransactionId};
+pub use records::{RecordId, Records, RestoredLog, Transaction, TransactionId};
 pub use shares::{Delivery, Shares};
 pub use topics::{Partition, TopicKind, Topics};

@@ -9,6 +9,7 @@ mod restored;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+pub use self::restored::RestoredLog;
 use super::{Partition, TopicKind};
 use crate::world::trace::{self, require};
 use crate::world::{dice, os};

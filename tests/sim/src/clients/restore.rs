@@ -11,11 +11,12 @@ use tokio::time::timeout;
 
 use super::commits::Committer;
 use super::{Client, metadata, read, schemas};
-use crate::check::Partition;
+use crate::check::{Partition, RestoredLog};
 use crate::faults;
 use crate::heal::{self, REQUEST_TIMEOUT_MS};
+use crate::restore_points::{complete_before_ms, parse_point};
 use crate::world::trace::{self, require};
-use crate::world::{dice, os, sleep_ms, store};
+use crate::world::{dice, sleep_ms, store};
 
 const TIMEOUT: Duration = Duration::from_millis(REQUEST_TIMEOUT_MS);
 
@@ -70,8 +71,12 @@ async fn is_independent(client: &Client) -> heal::Check {
 }
 
 pub async fn check(mut client: Client) {
-    let parse = |key: &String| PointId::parse(key.split_once('/')?.1.strip_suffix(".point")?);
-    let Some(point) = store::state().copy.keys().filter_map(parse).max() else {
+    let Some(point) = store::state()
+        .copy
+        .keys()
+        .filter_map(|it| parse_point(it))
+        .max()
+    else {
         return;
     };
     trace::note(format_args!("all disks are lost; restores {point}"));
@@ -105,11 +110,7 @@ pub async fn check(mut client: Client) {
     let ends = backed_up(&mut client, &restored).await;
     ends.iter()
         .for_each(|(it, end)| run.records.borrow_mut().restore(*it, *end));
-    let point_ms = if run.clocks_jumped.get() {
-        0
-    } else {
-        point.time.0.cast_unsigned() - os::EPOCH_MS
-    };
+    let point_ms = complete_before_ms(&run, point);
     // Without a tiered topic, no point of its own replaces the source's.
     if !ends.is_empty() && dice::percent(50) {
         until(async || is_independent(&client).await).await;
@@ -188,7 +189,8 @@ async fn audit(client: &mut Client, ends: &BTreeMap<Partition, i64>, point_ms: u
                 .then_some(first)
                 .ok_or(format!("{partition:?} keeps changing"))
         };
-        records.insert(partition, until(twice).await);
+        let offsets = until(twice).await;
+        records.insert(partition, RestoredLog { offsets, end });
     }
     let keys = run.commits.borrow().keys();
     for key @ (group, partition) in keys.into_iter().filter(|it| ends.contains_key(&it.1)) {
@@ -211,6 +213,13 @@ async fn audit(client: &mut Client, ends: &BTreeMap<Partition, i64>, point_ms: u
     run.records
         .borrow()
         .check_restored(&records, point_ms, &mut visible);
+    if run
+        .records
+        .borrow()
+        .has_aborted_a_commit(&records, &visible)
+    {
+        trace::count("open transaction aborted by a restore");
+    }
     for (key, offset) in offsets {
         commits.fetched(
             &mut run.records.borrow_mut(),

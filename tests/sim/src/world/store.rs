@@ -37,6 +37,8 @@ pub struct State {
     pub objects: BTreeMap<String, Bytes>,
     /// The objects at some earlier moment.
     pub copy: BTreeMap<String, Bytes>,
+    /// Also the objects that were deleted.
+    pub ever_stored: BTreeMap<String, Bytes>,
     /// Writes and deletions, each with the time at which it takes effect.
     under_way: Vec<(u64, String, Option<Bytes>)>,
 }
@@ -46,20 +48,27 @@ static STATE: Mutex<State> = Mutex::new(State {
     conditions: HEALTHY,
     objects: BTreeMap::new(),
     copy: BTreeMap::new(),
+    ever_stored: BTreeMap::new(),
     under_way: Vec::new(),
 });
 
 pub fn state() -> MutexGuard<'static, State> {
     let mut state = STATE.lock();
     let State {
-        objects, under_way, ..
+        objects,
+        ever_stored,
+        under_way,
+        ..
     } = &mut *state;
     for (_, key, content) in under_way.extract_if(.., |it| it.0 <= os::now()) {
         match content {
             Some(content) if objects.get(&key).is_some_and(|it| *it != content) => {
                 trace::violation("I3", format_args!("the object {key} is overwritten"))
             }
-            Some(content) => drop(objects.insert(key, content)),
+            Some(content) => {
+                ever_stored.insert(key.clone(), content.clone());
+                objects.insert(key, content);
+            }
             None => drop(objects.remove(&key)),
         }
     }

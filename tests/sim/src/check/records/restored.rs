@@ -3,9 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Records, TransactionId};
+use super::{Record, Records, TransactionId};
 use crate::check::{Partition, TopicKind};
-use crate::world::trace::{self, require};
+use crate::world::trace::require;
+
+/// What a restore point has of a partition.
+pub struct RestoredLog {
+    /// The offsets of the committed records, in ascending order.
+    pub offsets: Vec<i64>,
+    pub end: i64,
+}
 
 impl Records {
     /// The log continues at `end`, after markers that the source did not have.
@@ -15,63 +22,41 @@ impl Records {
         log.batches.clear();
     }
 
-    /// `read` has the offsets of each backed-up partition's committed records. Adds to `visible`
-    /// the transactions that must be whole.
+    /// Adds to `visible` the transactions that must be whole.
     pub fn check_restored(
         &self,
-        read: &BTreeMap<Partition, Vec<i64>>,
+        logs: &BTreeMap<Partition, RestoredLog>,
         point_ms: u64,
         visible: &mut BTreeSet<TransactionId>,
     ) {
-        let at = |partition, offset| self.get(self.logs[partition].records[offset]);
-        for (partition, offsets) in read {
-            visible.extend(
-                offsets
-                    .iter()
-                    .filter_map(|it| at(partition, it).transaction),
-            );
+        let mut last_of_key = BTreeMap::new();
+        for (partition, log) in logs {
+            for offset in &log.offsets {
+                let record = self.get(self.logs[partition].records[offset]);
+                visible.extend(record.transaction);
+                last_of_key.insert((*partition, record.key), *offset);
+            }
         }
-        visible.extend(
-            self.committed_at
-                .iter()
-                .filter(|(_, at)| **at < point_ms)
-                .map(|(id, _)| id),
-        );
-        for record in &self.records {
-            let partition = &record.partition;
-            let Some((offset, offsets)) = record.offset.zip(read.get(partition)) else {
-                continue;
-            };
+        let committed = self.committed_at.iter().filter(|(_, at)| **at < point_ms);
+        visible.extend(committed.map(|(id, _)| id));
+        let tombstones = Vec::from_iter(self.records.iter().filter(|it| it.value_bytes.is_none()));
+        for (record, offset, log) in self.placed_in(logs) {
             let is_due = match record.transaction {
                 Some(id) => visible.contains(&id),
-                None => record.known_at < point_ms || offsets.last() > Some(&offset),
+                None => record.known_at < point_ms || log.offsets.last() > Some(&offset),
             };
-            if !is_due
-                && offsets.last() > Some(&offset)
-                && record
-                    .transaction
-                    .is_some_and(|it| self.committed_at.contains_key(&it))
-            {
-                trace::count("open transaction aborted by a restore");
-            }
-            if !is_due || offsets.binary_search(&offset).is_ok() {
+            if !is_due || log.offsets.binary_search(&offset).is_ok() {
                 continue;
             }
-            let may_miss = match partition.kind {
-                TopicKind::Retained => true,
-                TopicKind::Compacted => match offsets
-                    .iter()
-                    .rfind(|it| at(partition, it).key == record.key)
-                {
-                    Some(last) => *last > offset,
-                    None => self.records.iter().any(|it| {
-                        (it.partition, it.key, it.value_bytes) == (*partition, record.key, None)
-                            && it
-                                .offset
-                                .is_none_or(|it| (offset..self.end(*partition)).contains(&it))
-                    }),
-                },
-                _ => offset < self.logs[partition].trimmed_to,
+            let key = (record.partition, record.key);
+            let may_miss = match (record.partition.kind, last_of_key.get(&key)) {
+                (TopicKind::Retained, _) => true,
+                (TopicKind::Compacted, Some(last)) => *last > offset,
+                (TopicKind::Compacted, None) => tombstones.iter().any(|it| {
+                    (it.partition, it.key) == key
+                        && it.offset.is_none_or(|it| (offset..log.end).contains(&it))
+                }),
+                _ => offset < self.logs[&record.partition].trimmed_to,
             };
             require!(
                 "I14",
@@ -79,5 +64,25 @@ impl Records {
                 "the restore point of {point_ms} ms lacks {record:?}"
             );
         }
+    }
+
+    /// Whether the point has aborted an open transaction that the source committed later.
+    pub fn has_aborted_a_commit(
+        &self,
+        logs: &BTreeMap<Partition, RestoredLog>,
+        visible: &BTreeSet<TransactionId>,
+    ) -> bool {
+        let is_aborted = |id| self.committed_at.contains_key(&id) && !visible.contains(&id);
+        self.placed_in(logs).any(|(record, offset, log)| {
+            log.offsets.last() > Some(&offset) && record.transaction.is_some_and(is_aborted)
+        })
+    }
+
+    /// The records of these partitions whose offsets are known.
+    fn placed_in<'a>(
+        &'a self,
+        logs: &'a BTreeMap<Partition, RestoredLog>,
+    ) -> impl Iterator<Item = (&'a Record, i64, &'a RestoredLog)> {
+        (self.records.iter()).filter_map(|it| Some((it, it.offset?, logs.get(&it.partition)?)))
     }
 }
