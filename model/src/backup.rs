@@ -72,8 +72,11 @@ impl Backup {
 
     /// Whether a point may need objects that were dropped at this metadata offset.
     pub fn needs_dropped(&self, at: MetadataOffset) -> bool {
-        let oldest = self.kept.map(|it| it.oldest).or(self.last_begun);
-        oldest.is_some_and(|it| it.offset <= at)
+        match self.kept {
+            Some(kept) => kept.oldest.offset <= at,
+            // Any earlier attempt may have stored its point, which a restore would then take.
+            None => self.last_begun.is_some(),
+        }
     }
 }
 
@@ -124,4 +127,28 @@ pub struct Captured {
     pub groups: Vec<MirroredGroup>,
     pub partitions: Vec<TierChange>,
     pub is_pending: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dropped_objects_stay_until_a_later_point_is_complete() {
+        let (mut backup, dropped_at) = (Backup::default(), MetadataOffset(10));
+        assert!(!backup.needs_dropped(dropped_at));
+        let later = PointId {
+            cluster: ClusterId::from_bytes([1; 16]),
+            offset: MetadataOffset(20),
+            time: TimestampMs(0),
+        };
+        backup.last_begun = Some(later);
+        assert!(backup.needs_dropped(dropped_at));
+        backup.kept = Some(KeptPoints {
+            oldest: later,
+            newest: later,
+        });
+        assert!(!backup.needs_dropped(dropped_at));
+        assert!(backup.needs_dropped(later.offset));
+    }
 }
