@@ -56,7 +56,7 @@ pub fn check(run: &Run) {
     }
 }
 
-/// Its functions return `None` if an object is missing or corrupt.
+/// Reads restore points. A read returns `None` if an object is corrupt or was never stored.
 struct PointReader<'a> {
     /// By the last part of the key.
     objects: BTreeMap<String, Bytes>,

@@ -37,7 +37,7 @@ pub struct State {
     pub objects: BTreeMap<String, Bytes>,
     /// The objects at some earlier moment.
     pub copy: BTreeMap<String, Bytes>,
-    /// Also the objects that were deleted.
+    /// Every object that was written, including deleted objects.
     pub ever_stored: BTreeMap<String, Bytes>,
     /// Writes and deletions, each with the time at which it takes effect.
     under_way: Vec<(u64, String, Option<Bytes>)>,
