@@ -22,6 +22,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::Parser;
+use ottla_node::env::worker;
 
 use crate::args::{Cli, Command};
 use crate::exit::{CommandResult, Exit};
@@ -31,6 +32,12 @@ use crate::exit::{CommandResult, Exit};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if std::env::args_os()
+        .nth(1)
+        .is_some_and(|it| it == worker::ARGUMENT)
+    {
+        return schema_worker();
+    }
     let cli = match Cli::try_parse_from(kafka::as_command(std::env::args_os())) {
         Ok(cli) => cli,
         Err(error) => return refuse(&error),
@@ -45,6 +52,22 @@ fn main() -> ExitCode {
                 output::note(format_args!("error: {error}"));
             }
             std::process::exit(error.exit as i32)
+        }
+    }
+}
+
+/// Serves the broker that has started this process.
+fn schema_worker() -> ExitCode {
+    let arguments = std::env::args_os()
+        .skip(2)
+        .map(|it| it.to_string_lossy().into_owned());
+    let mut schemas = ottla_schema::worker::Worker::default();
+    let answer = |job: &[u8], records: &[u8]| schemas.answer(job, records);
+    match worker::serve(&Vec::from_iter(arguments), answer) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            output::note(format_args!("error: {error}"));
+            ExitCode::FAILURE
         }
     }
 }

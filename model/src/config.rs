@@ -15,7 +15,7 @@ mod typed;
 mod validation;
 
 pub use cluster::{ClusterConfig, REFILL_RATE, TRANSACTION_MIN_ISR};
-pub use group::{DEAD_LETTER_TOPIC, GroupConfig};
+pub use group::{DEAD_LETTER_TOPIC, DeadLetterAuthor, GroupConfig};
 pub use key::{ConfigKey, ConfigType};
 pub use mirror::{MirrorConfig, is_mirrored_setting};
 pub use offset_reset::OffsetReset;

@@ -36,4 +36,7 @@ pub struct Hooks {
     pub console_drills: Option<ConsoleDrills>,
     /// For a node that has its process to itself. Used only if `drills.enabled` is set.
     pub crash: Option<Crash>,
+    /// The program of schema workers: see [`crate::env::worker`]. Without one, schemas are parsed
+    /// on threads of the node, with no limit of time or memory.
+    pub schema_worker: Option<PathBuf>,
 }

@@ -277,6 +277,7 @@ impl Node {
             listeners: further.collect(),
             static_configs: config.cluster.clone(),
             described_listeners: listeners::described(config),
+            schema_worker: self.hooks.schema_worker.clone(),
             log_filter: self.hooks.log_filter.clone(),
             certificates: security.expiries.clone(),
         };
@@ -343,9 +344,8 @@ impl Node {
 
     /// Adds HTTP to what a port serves.
     fn with_http(&self, port: Port, site: Arc<Site>) -> Port {
-        let runtime = self.threads.http.clone();
         let purpose = PortPurpose {
-            http: Some(ottla_http::door(site, runtime)),
+            http: Some(ottla_http::door(site, self.threads.for_http())),
             ..port.purpose
         };
         Port { purpose, ..port }
@@ -399,7 +399,7 @@ impl Node {
             ));
             let mut port = self.with_http(port, Arc::clone(&site));
             port.purpose.kafka = Some(kafka.clone());
-            let routes = ottla_http::with_http2(routes.clone(), site, self.threads.http.clone());
+            let routes = ottla_http::with_http2(routes.clone(), site, self.threads.for_http());
             let stop = self.stop.subscribe();
             let workers = Workers::start(&self.threads.clients, &routes, limits, &stop);
             let accepting = listener::accept(port.listener, workers, port.purpose, limits, stop);

@@ -92,12 +92,12 @@ pub fn rule(wire: v1::AccessRule) -> Converted<Rule> {
         true => default.to_owned(),
         false => text,
     };
-    let who = Who::parse(&wire.principal).ok_or_else(|| {
+    let who = Who::parse_any(&wire.principal).ok_or_else(|| {
         let message = format!("'{}' is no principal: write User:NAME", wire.principal);
         invalid("principal", message)
     })?;
     let host = or(wire.host, "*");
-    let host = Host::parse(&host).ok_or_else(|| {
+    let host = Host::parse_any(&host).ok_or_else(|| {
         let message = format!("'{host}' is neither an IP address nor *");
         invalid("host", message)
     })?;

@@ -113,6 +113,11 @@ impl Definition {
         self.schema.len() + references.chain(others).sum::<usize>()
     }
 
+    /// Whether a request only adds metadata or rules to the latest schema of its subject.
+    pub(crate) fn amends_latest(&self) -> bool {
+        self.schema.is_empty() && (self.metadata.is_some() || self.rule_set.is_some())
+    }
+
     pub(crate) fn check_size(&self) -> Result<()> {
         let bytes = self.schema.len();
         let message = if bytes > SCHEMA_BYTES_MAX {
@@ -173,6 +178,14 @@ pub struct Bundle {
     pub definition: Arc<Definition>,
     /// Each comes after those that it uses.
     pub imports: Vec<Import>,
+}
+
+impl Bundle {
+    /// Of all its texts.
+    pub fn bytes(&self) -> usize {
+        let imports = self.imports.iter().map(|it| it.definition.schema.len());
+        self.definition.schema.len() + imports.sum::<usize>()
+    }
 }
 
 impl From<Definition> for Bundle {

@@ -31,7 +31,9 @@ impl Code {
     pub const REFERENCED: Code = Code(42206);
     pub const ID_DIFFERS: Code = Code(42207);
     pub const INVALID_SUBJECT: Code = Code(42208);
+    /// Also for input that exceeds its budget of time or memory.
     pub const TOO_LARGE: Code = Code(42209);
+    pub const THROTTLED: Code = Code(42901);
     pub const STORE: Code = Code(50001);
     /// A change may have been made or not.
     pub const TIMEOUT: Code = Code(50002);

@@ -70,6 +70,28 @@ impl Json {
         }
     }
 
+    /// JSON has no numbers for NaN and the infinities, so those become strings.
+    pub(crate) fn double(number: f64) -> Json {
+        let text = || Json::String(number.to_string().replace("inf", "Infinity"));
+        Number::from_f64(number).map_or_else(text, Json::Number)
+    }
+
+    /// With the shortest digits that stand for the number.
+    pub(crate) fn float(number: f32) -> Json {
+        Json::double(number.to_string().parse().unwrap_or(f64::NAN))
+    }
+
+    /// Estimates the memory of the value.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let member = |it: &(String, Json)| size_of::<String>() + it.0.len() + it.1.memory_bytes();
+        size_of::<Json>()
+            + match self {
+                Json::String(text) => text.len(),
+                Json::Array(items) => items.iter().map(Json::memory_bytes).sum(),
+                other => other.members().iter().map(member).sum(),
+            }
+    }
+
     pub fn pretty(&self) -> String {
         serde_json::to_string_pretty(self).unwrap_or_default()
     }

@@ -3,6 +3,8 @@
 //! reference is ever read from the network or a disk.
 
 mod avro;
+mod budget;
+pub mod decoding;
 mod definition;
 mod error;
 mod incompatibility;
@@ -14,9 +16,10 @@ pub mod registry;
 mod schema;
 pub mod validation;
 pub mod wire;
+pub mod worker;
 
 pub use definition::{Bundle, Definition, Format, Guid, Import, Reference};
 pub use error::{Code, Error, Result};
 pub use incompatibility::{Incompatibility, Sides};
 pub use json::Json;
-pub use schema::Schema;
+pub use schema::{Rendering, Schema};

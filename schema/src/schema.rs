@@ -1,5 +1,7 @@
 //! A parsed schema of any format.
 
+use serde::{Deserialize, Serialize};
+
 use crate::avro::Avro;
 use crate::definition::{Bundle, Definition, Format};
 use crate::error::{Code, Result};
@@ -11,6 +13,15 @@ use crate::protobuf::Protobuf;
 use crate::wire::{self, Framed};
 
 pub struct Schema(Parsed);
+
+/// A value of the REST API's parameter `format`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Rendering {
+    /// See [`Schema::serialized`].
+    Serialized,
+    /// See [`Schema::resolved`].
+    Resolved,
+}
 
 enum Parsed {
     Avro(Avro),
@@ -73,11 +84,12 @@ impl Schema {
         }
     }
 
-    /// Equal for schemas that count as the same. Clients print Protobuf in orders of their own.
-    pub(crate) fn identity(&self, normalize: bool) -> String {
+    /// Equal for schemas that count as the same; `None` if the text already is. Clients print
+    /// Protobuf in orders of their own.
+    pub(crate) fn identity(&self) -> Option<String> {
         match &self.0 {
-            Parsed::Protobuf(it) => it.text(true),
-            _ => self.text(normalize),
+            Parsed::Protobuf(it) => Some(it.text(true)),
+            _ => None,
         }
     }
 
@@ -85,6 +97,14 @@ impl Schema {
     pub fn serialized(&self) -> String {
         match &self.0 {
             Parsed::Protobuf(it) => it.serialized(),
+            _ => self.text(false),
+        }
+    }
+
+    /// An Avro schema with the types of its references written out; the text of other formats.
+    pub fn resolved(&self) -> String {
+        match &self.0 {
+            Parsed::Avro(it) => it.resolved(),
             _ => self.text(false),
         }
     }

@@ -3,22 +3,24 @@
 //! names, and to name the records at fault.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use ottla_model::batch::ProducedRecord;
+use ottla_model::batch::{ProducedRecord, visit_records};
 use ottla_model::config::{SchemaValidation, SubjectStrategy, TopicConfig};
 use ottla_model::limits::REFUSED_RECORDS_MAX;
+use serde::{Deserialize, Serialize};
 
 use crate::definition::Bundle;
 use crate::error::Result;
-use crate::schema::Schema;
+use crate::limits::SUBJECT_BYTES_MAX;
 use crate::wire::{Framed, SchemaId, header_name};
+use crate::worker::{Schemas, protocol_error};
 
 /// The most different schemas in one batch.
 pub const IDS_MAX: usize = 256;
 const MESSAGE_BYTES_MAX: usize = 300;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Reason {
     NoId,
     UnknownId,
@@ -37,57 +39,47 @@ impl Reason {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
     pub reason: Reason,
     pub message: String,
 }
 
-/// A registered schema, which is parsed when that is first needed.
-pub struct Known {
-    bundle: Bundle,
-    parsed: OnceLock<Result<Schema>>,
-}
-
-impl Known {
-    pub fn new(bundle: Bundle) -> Known {
-        Known {
-            bundle,
-            parsed: OnceLock::new(),
-        }
-    }
-
-    pub fn bytes(&self) -> usize {
-        let imports = self
-            .bundle
-            .imports
-            .iter()
-            .map(|it| it.definition.schema.len());
-        self.bundle.definition.schema.len() + imports.sum::<usize>()
-    }
-
-    pub fn schema(&self) -> Result<&Schema> {
-        let parsed = self.parsed.get_or_init(|| Schema::parse(&self.bundle));
-        parsed.as_ref().map_err(Clone::clone)
-    }
-}
-
 /// What the registry says of an id.
-pub type Verdict = Result<Arc<Known>, Violation>;
+pub type Verdict = Result<Arc<Bundle>, Violation>;
 
 /// The key or the value of a record, and the schema that it names.
 pub type Use = (bool, SchemaId);
 
+/// How a topic validates values and keys, in this order.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Modes([(SchemaValidation, SubjectStrategy); 2]);
+
+impl Modes {
+    #[inline]
+    pub fn of(config: &TopicConfig) -> Modes {
+        Modes([
+            config.schema_validation(false),
+            config.schema_validation(true),
+        ])
+    }
+
+    #[inline]
+    fn get(self, is_key: bool) -> (SchemaValidation, SubjectStrategy) {
+        self.0[usize::from(is_key)]
+    }
+}
+
 /// Each part that the topic validates and that is not null: whether it is the key, and its frame.
 #[inline]
 fn for_each_part<'r>(
-    config: &TopicConfig,
+    modes: Modes,
     record: &ProducedRecord<'r>,
     mut visit: impl FnMut(bool, Option<Framed<'r>>),
 ) {
     for (is_key, content) in [(true, record.key), (false, record.value)] {
         if let Some(content) = content
-            && config.schema_validation(is_key).0 != SchemaValidation::Off
+            && modes.get(is_key).0 != SchemaValidation::Off
         {
             visit(
                 is_key,
@@ -98,34 +90,37 @@ fn for_each_part<'r>(
 }
 
 /// The schemas that a batch names.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Ids {
     pub all: Vec<Use>,
-    /// Whether a record names none, or one too many.
-    is_incomplete: bool,
+    /// For values and for keys: whether one names no schema, or a schema too many.
+    is_incomplete: [bool; 2],
+    /// Of the records, without compression.
+    pub(crate) bytes: usize,
 }
 
 impl Ids {
     #[inline]
     pub fn note(&mut self, config: &TopicConfig, record: &ProducedRecord<'_>) {
-        for_each_part(config, record, |is_key, framed| match framed {
+        self.bytes += record.bytes();
+        for_each_part(Modes::of(config), record, |is_key, framed| match framed {
             Some(it) if self.all.contains(&(is_key, it.id)) => {}
             Some(it) if self.all.len() < IDS_MAX => self.all.push((is_key, it.id)),
-            _ => self.is_incomplete = true,
+            _ => self.is_incomplete[usize::from(is_key)] = true,
         });
     }
 
-    /// Whether the batch is valid without an inspection.
-    pub fn suffice(&self, config: &TopicConfig, verdicts: &BTreeMap<Use, Verdict>) -> bool {
-        let is_by_id = |it: &Use| {
-            config.schema_validation(it.0) == (SchemaValidation::Id, SubjectStrategy::Topic)
-        };
-        !self.is_incomplete && self.all.iter().all(is_by_id) && verdicts.values().all(Result::is_ok)
+    /// Whether the keys, or the values, are valid without an inspection.
+    pub fn suffice(&self, modes: Modes, is_key: bool, verdicts: &BTreeMap<Use, Verdict>) -> bool {
+        let is_by_id = modes.get(is_key) == (SchemaValidation::Id, SubjectStrategy::Topic);
+        let mut used = self.all.iter().filter(|it| it.0 == is_key);
+        !self.is_incomplete[usize::from(is_key)]
+            && used.all(|it| is_by_id && verdicts.get(it).is_none_or(Result::is_ok))
     }
 }
 
 /// The records of a batch with the same kind of violation.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct Offenders {
     pub count: u64,
     /// The first ones, by their index.
@@ -133,7 +128,7 @@ pub struct Offenders {
 }
 
 /// What an inspection has found.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Findings {
     /// By whether the topic refuses them.
     pub violations: BTreeMap<(bool, Reason), Offenders>,
@@ -142,13 +137,8 @@ pub struct Findings {
 }
 
 impl Findings {
-    pub fn add(
-        &mut self,
-        config: &TopicConfig,
-        (is_key, index): (bool, i32),
-        violation: &Violation,
-    ) {
-        let is_refused = config.schema_validation(is_key).0 != SchemaValidation::Report;
+    pub fn add(&mut self, modes: Modes, (is_key, index): (bool, i32), violation: &Violation) {
+        let is_refused = modes.get(is_key).0 != SchemaValidation::Report;
         let all = self.violations.entry((is_refused, violation.reason));
         let all = all.or_insert(Offenders {
             count: 0,
@@ -175,28 +165,38 @@ impl Findings {
     }
 }
 
+#[derive(Debug, Serialize, Deserialize)]
 pub struct Inspection {
     pub topic: String,
-    pub config: Arc<TopicConfig>,
+    pub modes: Modes,
     pub ids: Ids,
     /// An id without a verdict passes.
-    pub verdicts: BTreeMap<Use, Verdict>,
-    pub findings: Findings,
+    pub verdicts: BTreeMap<Use, Result<(), Violation>>,
 }
 
 impl Inspection {
-    pub fn inspect(&mut self, record: &ProducedRecord<'_>) {
-        let config = Arc::clone(&self.config);
-        for_each_part(&config, record, |is_key, framed| {
-            if let Err(violation) = self.check((is_key, record.index), framed) {
-                self.findings
-                    .add(&config, (is_key, record.index), &violation);
-            }
+    /// Whether the schema of these keys or values must be loaded.
+    pub fn needs_schema(&self, is_key: bool) -> bool {
+        self.modes.get(is_key) != (SchemaValidation::Id, SubjectStrategy::Topic)
+    }
+
+    pub fn run(&self, schemas: &Schemas, batch: &[u8]) -> Result<Findings> {
+        let mut findings = Findings::default();
+        let visited = visit_records(batch, &mut |record| {
+            for_each_part(self.modes, record, |is_key, framed| {
+                let part = (is_key, record.index);
+                if let Err(violation) = self.check(schemas, &mut findings, part, framed) {
+                    findings.add(self.modes, part, &violation);
+                }
+            });
         });
+        visited.map(|()| findings).map_err(|_| protocol_error())
     }
 
     fn check(
-        &mut self,
+        &self,
+        schemas: &Schemas,
+        findings: &mut Findings,
         (is_key, index): (bool, i32),
         framed: Option<Framed<'_>>,
     ) -> Result<(), Violation> {
@@ -204,8 +204,8 @@ impl Inspection {
         let no_id = "it has no schema id; write it with a serializer of the schema registry";
         let framed = framed.ok_or_else(|| violation(Reason::NoId, no_id.to_owned()))?;
         let (id, used) = (framed.id, (is_key, framed.id));
-        let known = match self.verdicts.get(&used) {
-            Some(verdict) => verdict.as_ref().map_err(Clone::clone)?,
+        match self.verdicts.get(&used) {
+            Some(verdict) => verdict.clone()?,
             None if self.ids.all.contains(&used) => return Ok(()),
             None => {
                 return Err(violation(
@@ -215,11 +215,11 @@ impl Inspection {
             }
         };
         let schema = || {
-            known.schema().map_err(|it| {
+            schemas.get(id).map_err(|it| {
                 violation(Reason::Payload, format!("schema {id} cannot be used: {it}"))
             })
         };
-        let (step, strategy) = self.config.schema_validation(is_key);
+        let (step, strategy) = self.modes.get(is_key);
         if strategy != SubjectStrategy::Topic {
             let subject = strategy.subject(
                 &self.topic,
@@ -232,11 +232,16 @@ impl Inspection {
                     format!("schema {id} has no record name"),
                 )
             })?;
-            self.findings
-                .subjects
-                .entry((used, subject))
-                .or_default()
-                .push(index);
+            let key = (used, subject);
+            let is_full =
+                findings.subjects.len() >= IDS_MAX && !findings.subjects.contains_key(&key);
+            if is_full || key.1.len() > SUBJECT_BYTES_MAX {
+                let message = format!(
+                    "its record name is too long for a subject, or its batch has more than {IDS_MAX} record names"
+                );
+                return Err(violation(Reason::WrongSubject, message));
+            }
+            findings.subjects.entry(key).or_default().push(index);
         }
         if step == SchemaValidation::Id {
             return Ok(());

@@ -16,7 +16,6 @@ use tokio::time::Instant;
 
 use crate::metrics::Introduced;
 use crate::places::ListenerName;
-use crate::tasks::Task;
 use crate::usage::Usage;
 
 /// One connection. Calls find it in the extensions of their request.
@@ -132,18 +131,6 @@ impl Connection {
     pub fn close(&self) {
         self.0.closed.store(true, Ordering::Release);
         self.0.task.wake();
-    }
-
-    /// Closes the connection later, if it is still open then.
-    pub fn close_after(&self, left: Duration) {
-        let shared = Arc::downgrade(&self.0);
-        Task::request(async move {
-            tokio::time::sleep(left).await;
-            if let Some(shared) = shared.upgrade() {
-                Connection(shared).close();
-            }
-        })
-        .start();
     }
 
     /// The connection, for somebody who does not keep it.

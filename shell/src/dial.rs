@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::NodeId;
-use ottla_tls::{Identity, NodeRef, NodeTls};
+use ottla_tls::{Identity, NodeRef, NodeTls, RevocationList};
 use rustls::pki_types::ServerName;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -24,13 +24,18 @@ pub struct Dialer(Option<Encrypted>);
 struct Encrypted {
     tls: Arc<NodeTls>,
     is_required: bool,
+    revoked: Arc<RevocationList>,
 }
 
 impl Dialer {
     /// Encrypts connections. Unless that is required, it connects without encryption to a node that
     /// cannot encrypt.
-    pub fn encrypted(tls: Arc<NodeTls>, is_required: bool) -> Dialer {
-        Dialer(Some(Encrypted { tls, is_required }))
+    pub fn encrypted(tls: Arc<NodeTls>, is_required: bool, revoked: Arc<RevocationList>) -> Dialer {
+        Dialer(Some(Encrypted {
+            tls,
+            is_required,
+            revoked,
+        }))
     }
 
     /// Connects to a node's internal port. Each attempt may take `patience`.
@@ -40,11 +45,16 @@ impl Dialer {
         address: (&str, u16),
         patience: Duration,
     ) -> io::Result<Transport> {
-        let Some(Encrypted { tls, is_required }) = &self.0 else {
+        let Some(Encrypted {
+            tls,
+            is_required,
+            revoked,
+        }) = &self.0
+        else {
             return connect(address, patience).await.map(Transport::Plain);
         };
         let stream = connect(address, patience).await?;
-        match timeout(patience, encrypt(stream, tls, node)).await? {
+        match timeout(patience, encrypt(stream, tls, node, revoked)).await? {
             Err(error) if !is_required => {
                 tracing::debug!(%node, %error, "connects to a node without encryption");
                 connect(address, patience).await.map(Transport::Plain)
@@ -58,7 +68,12 @@ async fn connect((host, port): (&str, u16), patience: Duration) -> io::Result<Bo
     timeout(patience, env::connect(host, port)).await?
 }
 
-async fn encrypt(stream: Box<dyn Socket>, tls: &NodeTls, node: NodeId) -> io::Result<Transport> {
+async fn encrypt(
+    stream: Box<dyn Socket>,
+    tls: &NodeTls,
+    node: NodeId,
+    revoked: &Arc<RevocationList>,
+) -> io::Result<Transport> {
     let config = tls.config(NodeRef(node.0)).map_err(io::Error::other)?;
     let name = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
     let connector = TlsConnector::from(Arc::new(config));
@@ -67,5 +82,5 @@ async fn encrypt(stream: Box<dyn Socket>, tls: &NodeTls, node: NodeId) -> io::Re
         node: Some(NodeRef(node.0)),
         user: None,
     };
-    Ok(Transport::Encrypted(Box::new(stream.into()), identity))
+    Transport::established(stream.into(), identity, revoked)
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use ottla_tls::{Identity, ServerTls};
+use ottla_tls::{Identity, RevocationList, RevocationWatch, ServerTls};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsStream};
@@ -21,7 +21,14 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub enum Transport {
     Plain(Box<dyn Socket>),
-    Encrypted(Box<TlsStream<Box<dyn Socket>>>, Identity),
+    Encrypted(Box<TlsStream<Box<dyn Socket>>>, Box<TlsPeer>),
+}
+
+/// The other end of an encrypted connection.
+#[derive(Debug)]
+pub struct TlsPeer {
+    identity: Identity,
+    revocation: RevocationWatch,
 }
 
 /// A socket for both IP versions reports an IPv4 peer as `::ffff:a.b.c.d`.
@@ -42,7 +49,33 @@ impl Transport {
             tracing::info!(?peer, "the subject of a client certificate maps to no user");
         }
         let identity = identity.unwrap_or_default();
-        Ok(Transport::Encrypted(Box::new(stream.into()), identity))
+        Transport::established(stream.into(), identity, tls.revoked())
+    }
+
+    /// A connection after its handshake. It fails from the moment that its peer is revoked.
+    pub(crate) fn established(
+        stream: TlsStream<Box<dyn Socket>>,
+        identity: Identity,
+        revoked: &Arc<RevocationList>,
+    ) -> io::Result<Transport> {
+        let revocation = revoked.watch(stream.get_ref().1.peer_certificates().unwrap_or_default());
+        let mut transport = Transport::Encrypted(
+            Box::new(stream),
+            Box::new(TlsPeer {
+                identity,
+                revocation,
+            }),
+        );
+        transport.unless_revoked()?;
+        Ok(transport)
+    }
+
+    fn unless_revoked(&mut self) -> io::Result<&mut Transport> {
+        if let Transport::Encrypted(_, peer) = self {
+            let checked = peer.revocation.check();
+            checked.map_err(|it| io::Error::new(io::ErrorKind::InvalidData, it))?;
+        }
+        Ok(self)
     }
 
     fn tcp(&self) -> &dyn Socket {
@@ -61,7 +94,7 @@ impl Transport {
     pub fn identity(&self) -> Option<Identity> {
         match self {
             Transport::Plain(_) => None,
-            Transport::Encrypted(_, identity) => Some(identity.clone()),
+            Transport::Encrypted(_, peer) => Some(peer.identity.clone()),
         }
     }
 
@@ -75,8 +108,18 @@ impl Transport {
         }
     }
 
+    /// Waits for bytes, and copies the first ones. They remain to be read.
+    pub async fn peek(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Transport::Plain(stream) => stream.peek(buffer).await,
+            Transport::Encrypted(stream, _) => {
+                io::Read::read(&mut stream.fill_buf().await?, buffer)
+            }
+        }
+    }
+
     /// Moves the connection to the current runtime.
-    pub(crate) fn reattach(&mut self) -> io::Result<()> {
+    pub fn reattach(&mut self) -> io::Result<()> {
         match self {
             Transport::Plain(stream) => stream.reattach(),
             Transport::Encrypted(stream, _) => stream.get_mut().0.reattach(),
@@ -124,7 +167,7 @@ impl AsyncRead for Transport {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        match self.get_mut() {
+        match self.get_mut().unless_revoked()? {
             Transport::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
             Transport::Encrypted(stream, _) => Pin::new(stream).poll_read(context, buffer),
         }
@@ -137,7 +180,7 @@ impl AsyncWrite for Transport {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
+        match self.get_mut().unless_revoked()? {
             Transport::Plain(stream) => Pin::new(stream).poll_write(context, bytes),
             Transport::Encrypted(stream, _) => Pin::new(stream).poll_write(context, bytes),
         }
@@ -148,7 +191,7 @@ impl AsyncWrite for Transport {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
+        match self.get_mut().unless_revoked()? {
             Transport::Plain(stream) => Pin::new(stream).poll_write_vectored(context, parts),
             Transport::Encrypted(stream, _) => Pin::new(stream).poll_write_vectored(context, parts),
         }

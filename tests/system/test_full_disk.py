@@ -8,10 +8,11 @@ import json
 import math
 import shutil
 import subprocess
+import tempfile
 import time
 
 import pytest
-from harness import audit, fail, run
+from harness import audit, fail, run, wait_for
 
 TOPIC = "filling"
 SIZE_MIB = 1300
@@ -148,3 +149,32 @@ def test_full_disk(small_disk, start_cluster):
         fail("what was written after there was room is not read back")
     cluster.healthy()
     print("resumed after a topic was deleted", flush=True)
+
+
+def test_the_metadata_history_outlasts_a_full_disk(small_disk, start_cluster):
+    cluster = start_cluster("--nodes", "1", data_dir=small_disk)
+    node, ballast = cluster.nodes[0], small_disk / "ballast"
+    cluster.stop_node(node["id"])
+    # A new cluster, whose log is on another disk. A database that was reopened has space in reserve.
+    for role in "broker", "controller":
+        shutil.rmtree(f"{node['data_dir']}/{role}")
+    with tempfile.NamedTemporaryFile("r") as log, open(log.name, "w") as output:
+        cluster.spawn([cluster.ottla, "server", "--config", node["config"]], stderr=output)
+        cluster.healthy()
+        cluster.run("topic", "create", "earlier")
+        values = iter(range(7_000_001, 8_000_000))
+
+        def has_failed():
+            # The node frees files of its journal now and then.
+            with pytest.raises(OSError, match="No space"), open(ballast, "ab", buffering=0) as file:
+                while True:
+                    file.write(bytes(1 << 20))
+            cluster.run("topic", "alter", "earlier", "--config", f"retention.ms={next(values)}")
+            return "metadata history" in log.read()
+
+        wait_for("a failed write of the history", has_failed)
+        ballast.unlink()
+        cluster.run("topic", "create", "later")
+        wait_for("the history", lambda: "later" in cluster.attempt("metadata", "history").stdout)
+        history = cluster.run("metadata", "history", "--limit", "1000")
+        assert "topic earlier" in history and "7000001" in history

@@ -18,7 +18,6 @@ use super::advertised::AddressWarning;
 use super::brokers::FencedSince;
 use super::identify::KnownPasswords;
 use super::lag::LogEnds;
-use super::logins::Logins;
 use super::timeseries::{self, Recorder};
 
 /// A broker that has recovered its logs: the data plane, to which it dereferences, and the
@@ -30,7 +29,6 @@ pub struct Broker {
     pub shares: Arc<ShareGroups>,
     pub backups: Arc<Backups>,
     pub log_ends: LogEnds,
-    pub logins: Logins,
     pub(crate) recorder: Recorder,
     pub(crate) address_warning: AddressWarning,
     pub(crate) fenced_since: FencedSince,
@@ -55,7 +53,6 @@ impl Broker {
             shares: ShareGroups::new(&data),
             backups: Backups::new(&data),
             log_ends: LogEnds::default(),
-            logins: Logins::default(),
             recorder: Recorder::new(data.clock),
             address_warning: AddressWarning::default(),
             fenced_since: FencedSince::default(),
@@ -65,7 +62,6 @@ impl Broker {
         let always = [
             Task::lasting("consumer-lag", LogEnds::run(Arc::clone(&broker))),
             Task::lasting("time-series", timeseries::run(Arc::clone(&broker))),
-            Task::lasting("login-revocation", Logins::run(Arc::clone(&broker))),
             broker.shares.task(),
             broker.mirrors.task(recovered.runtimes.replication.clone()),
         ];

@@ -126,12 +126,41 @@ impl KnownPasswords {
 }
 
 impl Broker {
-    /// Who a client is that sent this proof.
+    /// Makes a caller the user whom its proof stands for. Returns when the identity expires.
     pub async fn identify(
         self: &Arc<Self>,
-        caller: &Caller,
+        caller: &mut Caller,
         proof: Proof,
-    ) -> Result<Identity, ApiError> {
+    ) -> Result<Option<i64>, ApiError> {
+        let (access, is_token) = (
+            Arc::clone(&self.image.current().access),
+            matches!(proof, Proof::Token(_)),
+        );
+        // Outdated metadata may lack a user, whose client must not give up.
+        let fresh = self.check_metadata_is_fresh();
+        let identity =
+            (self.verify(caller, proof).await).map_err(|it| fresh.err().unwrap_or(it))?;
+        caller.password_version = self
+            .password_version(&access, caller, &identity)
+            .filter(|_| !is_token);
+        caller.principal = Some(identity.principal);
+        Ok(identity.until_ms)
+    }
+
+    /// The stored password of a user, in the `access` from before its password was checked.
+    pub(crate) fn password_version(
+        &self,
+        access: &Access,
+        caller: &Caller,
+        identity: &Identity,
+    ) -> Option<u64> {
+        let user = identity.principal.name();
+        let is_stored = !self.config.login_of(caller).users.contains_key(user);
+        // A user who was added during the check matches no version, and logs in again.
+        is_stored.then(|| access.password_version(user).unwrap_or_default())
+    }
+
+    async fn verify(self: &Arc<Self>, caller: &Caller, proof: Proof) -> Result<Identity, ApiError> {
         let policy = self.config.login_of(caller);
         if !policy.is_private(caller.is_encrypted()) {
             let message = "passwords and tokens are accepted only over TLS";

@@ -10,7 +10,6 @@ pub mod identify;
 pub mod lag;
 pub mod log_dirs;
 pub mod login;
-pub mod logins;
 pub mod oversight;
 pub mod quorum;
 pub mod reassignments;

@@ -25,6 +25,7 @@ struct State {
     /// The users as they were when the exchange began.
     access: Arc<Access>,
     identity: Option<Identity>,
+    password_version: Option<u64>,
 }
 
 /// An answer to a client that authenticates.
@@ -45,6 +46,23 @@ impl Login {
         };
         let holds = identity.until_ms.is_none_or(|until| now_ms < until);
         holds.then(|| identity.principal.clone())
+    }
+
+    /// See [`Caller::password_version`].
+    pub fn password_version(&self) -> Option<u64> {
+        self.0.lock().password_version
+    }
+
+    /// Fails once the connection must be closed. Unlike the other protocols, Kafka's makes no
+    /// exception for super users, because a failed login is final for its clients.
+    pub fn check_not_revoked(&self, broker: &Broker) -> Result<(), ApiError> {
+        broker.check_metadata_is_fresh()?;
+        let state = self.0.lock();
+        broker.check_not_revoked(&Caller {
+            principal: state.identity.as_ref().map(|it| it.principal.clone()),
+            password_version: state.password_version,
+            ..Caller::this_broker("")
+        })
     }
 
     /// Begins an exchange. One that was not finished is forgotten.
@@ -109,11 +127,14 @@ impl Login {
         let now = broker.clock.wall().0;
         let holds_ms = identity.until_ms.map(|until| (until - now).max(1));
         audit!(caller, as_user = %identity.principal, "authenticated");
-        if let (None, Some(connection)) = (identity.until_ms, &caller.connection) {
-            let (now, user) = (&broker.image.current().access, identity.principal.name());
-            broker.logins.add(&state.access, now, connection, user);
-        }
+        let version = broker.password_version(&state.access, caller, &identity);
+        state.password_version = version.filter(|_| identity.until_ms.is_none());
         state.identity = Some(identity);
+        drop(state);
+        // The password may have changed during the exchange.
+        if let (Err(_), Some(connection)) = (self.check_not_revoked(broker), &caller.connection) {
+            connection.close();
+        }
         Ok(Answered { message, holds_ms })
     }
 }

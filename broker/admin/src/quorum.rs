@@ -11,8 +11,13 @@ use tokio::time::Instant;
 use super::Broker;
 
 /// The controllers, for somebody who may change the quorum.
-pub fn controllers<'a>(broker: &'a Broker, caller: &Caller) -> Result<&'a Controllers, ApiError> {
-    broker.permit(caller, Operation::Alter, Resource::cluster())?;
+pub async fn controllers<'a>(
+    broker: &'a Broker,
+    caller: &Caller,
+) -> Result<&'a Controllers, ApiError> {
+    broker
+        .permit_confirmed(caller, Operation::Alter, Resource::cluster())
+        .await?;
     Ok(&broker.controllers)
 }
 
@@ -24,7 +29,9 @@ pub async fn change(
     change: VoterChange,
 ) -> Result<(), ApiError> {
     let author = caller.principal.as_ref();
-    let changed = controllers(broker, caller)?.change_quorum(deadline, author, change.into());
+    let changed = controllers(broker, caller)
+        .await?
+        .change_quorum(deadline, author, change.into());
     note_change(caller, &changed.await?.steps);
     Ok(())
 }

@@ -36,7 +36,7 @@ pub async fn heartbeat(
     caller: &Caller,
     heartbeat: &Heartbeat,
 ) -> Result<Response, ApiError> {
-    coordinator.permit(caller, Operation::Read, Resource::group(&heartbeat.group))?;
+    coordinator.permit_use(caller, &heartbeat.group)?;
     for topic in heartbeat.topology.iter().flat_map(|it| it.topics()) {
         coordinator.permit(caller, Operation::Describe, Resource::topic(topic))?;
     }

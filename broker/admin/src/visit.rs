@@ -27,11 +27,11 @@ impl Broker {
             connection: Some(connection),
             client_id: Arc::from("http"),
             listener: Listener::Client,
+            password_version: None,
         };
         let policy = self.config.login_of(&caller);
         if let Some(text) = authorization.filter(|_| policy.checks_credentials) {
-            let identity = self.identify(&caller, Proof::parse(text)?).await?;
-            caller.principal = Some(identity.principal);
+            self.identify(&mut caller, Proof::parse(text)?).await?;
         }
         let is_anonymous = caller
             .principal
@@ -41,6 +41,7 @@ impl Broker {
             let message = "log in first";
             return Err(ApiError::new(ErrorCode::SaslAuthenticationFailed, message));
         }
+        self.check_not_revoked(&caller)?;
         Ok(caller)
     }
 

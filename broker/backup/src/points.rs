@@ -21,7 +21,9 @@ pub fn request<'a>(
     deadline: Instant,
 ) -> BoxFuture<'a, Result<PointId, ApiError>> {
     Box::pin(async move {
-        backups.permit(caller, Operation::Alter, Resource::cluster())?;
+        backups
+            .permit_confirmed(caller, Operation::Alter, Resource::cluster())
+            .await?;
         tiering(backups)?;
         require_level(backups, LEVEL_0_3, || {
             refusal("restore points need feature level 3: run `ottla cluster upgrade`")

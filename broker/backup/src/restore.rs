@@ -38,7 +38,9 @@ pub fn restore<'a>(
     request: Request,
 ) -> BoxFuture<'a, Result<RestorePlan, ApiError>> {
     Box::pin(async move {
-        backups.permit(caller, Operation::Alter, Resource::cluster())?;
+        backups
+            .permit_confirmed(caller, Operation::Alter, Resource::cluster())
+            .await?;
         backups.permit(caller, Operation::AlterConfigs, Resource::cluster())?;
         let mut plan = read(backups, &request)
             .await

@@ -25,6 +25,9 @@ pub struct Caller {
     pub address: Option<IpAddr>,
     /// Who the client has proved to be. `None` for calls that a node makes for itself.
     pub principal: Option<Principal>,
+    /// The stored password that the client has shown: see `Access::password_version`. `None` for
+    /// other proofs, and for forwarded calls.
+    pub password_version: Option<u64>,
     /// The name that the client gives itself, for people.
     pub client_id: Arc<str>,
     pub listener: Listener,
@@ -43,6 +46,7 @@ impl Caller {
             connection: None,
             address: None,
             principal: None,
+            password_version: None,
             client_id: Arc::from(task),
             listener: Listener::Internal,
         }
@@ -55,6 +59,14 @@ impl Caller {
             principal,
             address: self.address,
         })
+    }
+
+    /// Whom a share of workers is counted for: the user, or else the address with the client id.
+    pub fn tenant(&self) -> String {
+        match self.principal.as_ref().filter(|it| !it.is_anonymous()) {
+            Some(user) => user.to_string(),
+            None => format!("{:?} {:.128}", self.address, self.client_id),
+        }
     }
 
     /// Whether nobody on the way can read what the client sends.
@@ -104,6 +116,7 @@ mod tests {
             connection: None,
             address: Some(IpAddr::from([192, 0, 2, 1])),
             principal: Some(Principal::anonymous()),
+            password_version: None,
             client_id: Arc::from("a\nb"),
             listener: Listener::Client,
         };

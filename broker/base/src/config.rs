@@ -84,6 +84,8 @@ pub struct BrokerConfig {
     /// Kafka's settings that describe the listeners, for DescribeConfigs.
     pub described_listeners: Vec<(&'static str, String)>,
     pub log_filter: Option<Arc<dyn LogFilter>>,
+    /// The program of schema workers; `None` to run their jobs on threads.
+    pub schema_worker: Option<PathBuf>,
     pub certificates: CertificateExpiries,
 }
 
@@ -117,6 +119,16 @@ pub trait LogFilter: std::fmt::Debug + Send + Sync {
 }
 
 impl BrokerConfig {
+    /// Whether users or ACLs in the metadata can refuse a client.
+    pub fn is_secured(&self) -> bool {
+        let mut logins = self
+            .listeners
+            .values()
+            .map(|it| &it.login)
+            .chain([&self.login]);
+        self.access.enforces_acls() || logins.any(|it| it.is_required && it.checks_credentials)
+    }
+
     /// Whether one of `log_dirs` is the node's data directory.
     pub fn is_data_dir(&self, path: &Path) -> bool {
         self.data_dir.parent() == Some(path)

@@ -29,8 +29,8 @@ pub fn resource_kind(number: u8) -> Option<ResourceKind> {
 }
 
 pub fn rule(wire: &CreatableAcl) -> Result<Rule, ApiError> {
-    let who = Who::parse(&wire.principal);
-    let host = Host::parse(&wire.host);
+    let who = Who::parse_any(&wire.principal);
+    let host = Host::parse_any(&wire.host);
     Ok(Rule {
         pattern: Pattern {
             resource: known(wire.resource_type, "resource type", resource_kind)?,

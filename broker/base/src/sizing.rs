@@ -38,6 +38,22 @@ impl Machine {
         (self.cores / 8).clamp(1, 8)
     }
 
+    /// The schema workers for produced batches. One topic or user gets all but one.
+    pub fn record_workers(self) -> usize {
+        self.cores.clamp(1, 8) + 1
+    }
+
+    /// The schema workers for the registry and the console. One user gets all but one.
+    pub fn registry_workers(self) -> usize {
+        (self.cores / 2).clamp(2, 4)
+    }
+
+    /// The limit of each schema worker. One further worker serves costly producers.
+    pub fn schema_worker_bytes(self) -> u64 {
+        let workers = self.record_workers() + self.registry_workers() + 1;
+        (self.memory_bytes / 2 / workers as u64).clamp(48 * MIB, 1024 * MIB)
+    }
+
     pub fn recovery_threads(self) -> usize {
         self.cores.clamp(4, 32)
     }

@@ -77,6 +77,29 @@ pub fn decide<'a>(
     })
 }
 
+/// Waits until this broker has applied all that was committed before the call. The active
+/// controller answers even an empty change only after a majority has confirmed its leadership.
+pub async fn catch_up(
+    controllers: &Controllers,
+    image: &ImageStore,
+    deadline: Instant,
+) -> Result<(), ApiError> {
+    let nothing = AdminRequest::AlterCluster(ottla_model::admin::AlterCluster {
+        set: Vec::new(),
+        unset: Vec::new(),
+        validate_only: true,
+    });
+    decide(controllers, image, deadline, None, nothing)
+        .await
+        .map_err(|it| it.error)?;
+    let message = "this broker's metadata lags behind the controllers'; nothing was changed";
+    // `decide` waits for the metadata until the deadline.
+    match Instant::now() < deadline {
+        true => Ok(()),
+        false => Err(ApiError::new(ErrorCode::RequestTimedOut, message)),
+    }
+}
+
 fn too_old() -> ApiError {
     let message = "the active controller runs an earlier version, which does not know this \
                    request; upgrade all controllers first";

@@ -78,6 +78,7 @@ pub fn config(dir: &Path, identity: BrokerIdentity, controller: SocketAddr) -> B
         static_configs: Default::default(),
         described_listeners: Vec::new(),
         certificates: Default::default(),
+        schema_worker: None,
         log_filter: None,
     }
 }
@@ -90,6 +91,7 @@ pub fn caller() -> Caller {
         principal: Some(Principal::anonymous()),
         client_id: Arc::from("test"),
         listener: Listener::Client,
+        password_version: None,
     }
 }
 

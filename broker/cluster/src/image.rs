@@ -4,14 +4,17 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ottla_broker_base::identity::BrokerIdentity;
+use ottla_broker_core::freshness::Freshness;
 use ottla_log::Disk;
 use ottla_metadata::{MetadataDelta, MetadataImage, snapshot_from_bytes, snapshot_to_bytes};
 use ottla_model::TopicIdPartition;
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, ErrorCode, MetadataOffset, NodeId};
+use ottla_shell::Clock;
 use parking_lot::Mutex;
 use tokio::sync::{broadcast, watch};
 
@@ -36,6 +39,9 @@ pub struct ImageStore {
     applied: watch::Sender<MetadataOffset>,
     /// The end of the metadata on the active controller, as of the last heartbeat.
     committed: watch::Sender<MetadataOffset>,
+    freshness: Mutex<Freshness>,
+    clock: Clock,
+    access_changes: watch::Sender<()>,
     active_controller: watch::Sender<Option<NodeId>>,
     likely_controller: Mutex<Option<NodeId>>,
     disk: Arc<dyn Disk>,
@@ -64,6 +70,9 @@ impl ImageStore {
             changes: broadcast::channel(CHANGES_KEPT).0,
             applied: watch::channel(offset).0,
             committed: watch::channel(offset).0,
+            freshness: Mutex::default(),
+            clock: Clock::start(),
+            access_changes: watch::channel(()).0,
             active_controller: watch::channel(None).0,
             likely_controller: Mutex::new(None),
             disk,
@@ -90,7 +99,14 @@ impl ImageStore {
     /// Makes an image current. The replicas must have applied it before.
     pub fn publish(&self, change: ImageChange) {
         let offset = change.image.offset;
-        self.current.store(Arc::clone(&change.image));
+        let before = self.current.swap(Arc::clone(&change.image));
+        self.freshness.lock().apply(offset);
+        let limit = |it: &MetadataImage| it.cluster_config().metadata_staleness_max;
+        if !Arc::ptr_eq(&before.access, &change.image.access)
+            || limit(&before) != limit(&change.image)
+        {
+            self.access_changes.send_replace(());
+        }
         // There may be no listeners.
         let _ = self.changes.send(change);
         self.applied.send_replace(offset);
@@ -103,7 +119,28 @@ impl ImageStore {
         let _ = applied.wait_for(|at| *at >= offset).await;
     }
 
-    pub fn set_committed(&self, offset: MetadataOffset) {
+    /// Changes with users, ACLs and the limit of staleness.
+    pub fn access_changes(&self) -> watch::Receiver<()> {
+        self.access_changes.subscribe()
+    }
+
+    /// For how long the current image may still decide access.
+    pub fn fresh_for(&self) -> Duration {
+        let limit = self.current.load().cluster_config().metadata_staleness_max;
+        let freshness = *self.freshness.lock();
+        freshness.time_left(self.clock.now(), limit)
+    }
+
+    /// The time, for [`ImageStore::set_committed`].
+    pub fn now(&self) -> ottla_model::Instant {
+        self.clock.now()
+    }
+
+    /// The active controller has answered a heartbeat that was sent at `asked_at`.
+    pub fn set_committed(&self, offset: MetadataOffset, asked_at: ottla_model::Instant) {
+        self.freshness
+            .lock()
+            .confirm(asked_at, offset, self.current.load().offset);
         self.committed
             .send_if_modified(|it| std::mem::replace(it, offset) != offset);
     }

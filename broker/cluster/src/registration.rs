@@ -4,6 +4,7 @@
 mod outage;
 pub mod refusal;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
@@ -359,6 +360,8 @@ impl Registration {
         let mut applied = image.applied();
         let mut heard = Instant::now();
         let mut ahead_since = None;
+        // When the unanswered heartbeats were sent. Each gets one reply, in order.
+        let mut sent_at = VecDeque::new();
         let mut next = Instant::now();
         loop {
             let eager = {
@@ -378,7 +381,7 @@ impl Registration {
                             } else if matches!(answer.message, Some(Hear::BeatReply(_))) {
                                 ahead_since = None;
                             }
-                            if let Some(ended) = self.hear(answer, image) {
+                            if let Some(ended) = self.hear(answer, image, sent_at.pop_front()) {
                                 return ended;
                             }
                         }
@@ -396,7 +399,8 @@ impl Registration {
                         wants_shutdown: *wants_shutdown.borrow(),
                     };
                     // A full channel means the last beats are still on their way.
-                    let _ = sender.try_send(v1::ControlRequest { message: Some(Say::Beat(beat)) });
+                    let request = v1::ControlRequest { message: Some(Say::Beat(beat)) };
+                    sent_at.extend(sender.try_send(request).ok().map(|()| image.now()));
                     next = Instant::now() + if eager { EAGER_BEAT } else { interval };
                 }
                 changed = wants_shutdown.changed() => {
@@ -413,10 +417,18 @@ impl Registration {
         }
     }
 
-    fn hear(&self, answer: v1::ControlResponse, image: &ImageStore) -> Option<Ended> {
+    fn hear(
+        &self,
+        answer: v1::ControlResponse,
+        image: &ImageStore,
+        asked_at: Option<ottla_model::Instant>,
+    ) -> Option<Ended> {
         match answer.message {
             Some(Hear::BeatReply(reply)) => {
-                image.set_committed(MetadataOffset(reply.committed_offset));
+                // Versions before 0.4 send no offset. The registration is committed in any case.
+                let registered = self.epoch().map_or(0, |it| it.0 + 1);
+                let committed = MetadataOffset(reply.committed_offset.max(registered));
+                image.set_committed(committed, asked_at.unwrap_or(ottla_model::Instant::ZERO));
                 self.standing.send_if_modified(|standing| {
                     let before = *standing;
                     standing.fenced = reply.fenced;

@@ -97,7 +97,12 @@ impl Machine for Groups {
         };
         Ok(Decided {
             is_news: effects.records.iter().any(is_of_group),
-            writes: writes(effects.records, effects.wall, effects.in_transaction)?,
+            writes: writes(
+                effects.records,
+                effects.wall,
+                moment.image.level(),
+                effects.in_transaction,
+            )?,
             replies: effects.replies,
             written: 0,
         })
@@ -120,11 +125,12 @@ impl Machine for Groups {
 fn writes(
     records: Vec<Record>,
     now: TimestampMs,
+    level: u16,
     in_transaction: Option<InTransaction>,
 ) -> Result<Vec<Write>, BuildError> {
     let is_apart = |it: &Record| matches!(it, Record::Unstable { .. } | Record::Ended { .. });
     let (apart, plain): (Vec<_>, Vec<_>) = records.into_iter().partition(is_apart);
-    let mut writes = batches(&plain, now, None)?;
+    let mut writes = batches(&plain, now, level, None)?;
     match in_transaction {
         None => {}
         Some(InTransaction::End {
@@ -134,16 +140,26 @@ fn writes(
             batch: marker.batch(now)?,
             writer: Writer::Coordinator { transaction },
         }),
-        Some(InTransaction::Offsets(part)) => writes.extend(batches(&apart, now, Some(part))?),
+        Some(InTransaction::Offsets(part)) => {
+            writes.extend(batches(&apart, now, level, Some(part))?)
+        }
     }
     Ok(writes)
 }
 
-fn push(builder: &mut BatchBuilder, record: &Record, now: TimestampMs) -> Result<(), BuildError> {
+fn push(
+    builder: &mut BatchBuilder,
+    record: &Record,
+    now: TimestampMs,
+    level: u16,
+) -> Result<(), BuildError> {
     let Some(wire) = to_wire(record) else {
         return Ok(());
     };
-    let (key, value) = wire.encode();
+    let (key, value) = match level >= ottla_metadata::LEVEL_0_4 {
+        true => wire.encode_with_trailer(),
+        false => wire.encode(),
+    };
     builder.push(&NewRecord {
         timestamp: now,
         key: Some(&key),
@@ -156,6 +172,7 @@ fn push(builder: &mut BatchBuilder, record: &Record, now: TimestampMs) -> Result
 fn batches(
     records: &[Record],
     now: TimestampMs,
+    level: u16,
     transaction: Option<TransactionPart>,
 ) -> Result<Vec<Write>, BuildError> {
     let mut batches = Vec::new();
@@ -174,7 +191,7 @@ fn batches(
             writer = Writer::Group { confirmed };
         }
         while let Some(record) = records.next_if(|_| builder.uncompressed_bytes() < BATCH_BYTES) {
-            push(&mut builder, record, now)?;
+            push(&mut builder, record, now, level)?;
         }
         let batch = builder.build()?;
         batches.push(Write { batch, writer });

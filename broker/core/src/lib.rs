@@ -6,6 +6,7 @@
 
 pub mod backup;
 pub mod drill;
+pub mod freshness;
 pub mod groups;
 pub mod leader_epochs;
 pub mod mirror;

@@ -38,6 +38,15 @@ impl AccessService for AccessRpc {
         } = request.into_inner();
         let altered = async {
             let changes = changes(all)?;
+            // The controller also takes ACLs that never match, for Kafka's clients.
+            for (index, change) in changes.iter().enumerate() {
+                if let ottla_access::AccessChange::AddRule(acl) = change
+                    && let Err(reason) = acl.check()
+                {
+                    let error = ApiError::new(ErrorCode::InvalidRequest, reason.to_string());
+                    return Err(error.in_field(format!("changes[{index}]")));
+                }
+            }
             access::alter(broker, &caller, deadline, changes, force).await
         };
         altered.await.map_err(|error| to_status(&error))?;

@@ -162,9 +162,19 @@ impl AdminService for AdminRpc {
         let caller = caller(&request, Listener::Client);
         let configs = settings::of_group(self.broker()?, &caller, &request.get_ref().group);
         let configs = configs.map_err(|error| to_status(&error))?;
-        Ok(Response::new(v1::DescribeGroupConfigsResponse {
-            configs: described_configs(configs, Scope::Group),
-        }))
+        let mut configs = described_configs(configs, Scope::Group);
+        let author = self
+            .broker()?
+            .image
+            .current()
+            .dead_letter_author(&request.get_ref().group);
+        configs.extend(author.map(|it| v1::DescribedConfig {
+            name: ottla_model::config::DeadLetterAuthor::KEY.to_owned(),
+            value: it.value(),
+            documentation: "Whose ACLs apply to dead letters and redrives. Read-only.".to_owned(),
+            ..v1::DescribedConfig::default()
+        }));
+        Ok(Response::new(v1::DescribeGroupConfigsResponse { configs }))
     }
 
     async fn create_partitions(

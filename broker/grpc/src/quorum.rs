@@ -12,7 +12,7 @@ pub async fn alter(
     deadline: Instant,
     request: v1::AlterQuorumRequest,
 ) -> Result<v1::AlterQuorumResponse, ApiError> {
-    let controllers = quorum::controllers(broker, caller)?;
+    let controllers = quorum::controllers(broker, caller).await?;
     let is_made = !request.validate_only;
     let response = controllers
         .change_quorum(deadline, caller.principal.as_ref(), request)

@@ -79,6 +79,11 @@ fn described(rules: &[&Rule]) -> DescribedAclResource {
 pub async fn create(call: Call, request: CreateAclsRequest) -> Answer {
     let entry = |wire: &CreatableAcl| {
         let change = AccessChange::AddRule(rule(wire)?);
+        if matches!(&change, AccessChange::AddRule(it) if it.check_names().is_ok())
+            && call.broker.image.current().level() >= ottla_metadata::LEVEL_0_4
+        {
+            return Ok(vec![change]);
+        }
         Ok(vec![checked(change, ErrorCode::InvalidRequest)?])
     };
     let entries = request.creations.iter().map(entry).collect();
@@ -166,8 +171,8 @@ fn filter(wire: &DeletedAclsFilter) -> Result<Option<RuleFilter>, ApiError> {
             )?,
         },
         matching,
-        who: wire.principal_filter.as_deref().and_then(Who::parse),
-        host: wire.host_filter.as_deref().and_then(Host::parse),
+        who: wire.principal_filter.as_deref().and_then(Who::parse_any),
+        host: wire.host_filter.as_deref().and_then(Host::parse_any),
         operation: wanted(wire.operation, "operation", Operation::from_number)?,
         permission: wanted(wire.permission_type, "permission", Permission::from_number)?,
     };
@@ -215,7 +220,7 @@ mod tests {
     #[test]
     fn a_filter_for_what_no_rule_has_finds_nothing_and_an_unknown_number_is_refused() {
         let of_a_group = DeletedAclsFilter {
-            principal_filter: Some(Text::from_static("Group:staff")),
+            principal_filter: Some(Text::from_static("staff")),
             ..everything()
         };
         assert_eq!(filter(&of_a_group).unwrap(), None);

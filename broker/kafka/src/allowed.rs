@@ -33,6 +33,7 @@ mod tests {
             budget: ottla_broker_base::memory::CallBudget::of_stream(&lone.broker.unread, None),
             session: std::sync::Arc::default(),
             login: std::sync::Arc::default(),
+            is_cancellable: Default::default(),
             toll: std::sync::Arc::default(),
         };
         let all = |resource| operations(&call, resource, true);

@@ -46,7 +46,7 @@ async fn voter(
     id: i32,
     until: Instant,
 ) -> Result<Option<QuorumReplica>, Refusal> {
-    let controllers = quorum::controllers(&call.broker, &call.caller)?;
+    let controllers = quorum::controllers(&call.broker, &call.caller).await?;
     let own = cluster_id(&call.broker.image.current());
     if let Some(other) = cluster.filter(|it| **it != own) {
         let message = format!("this is cluster {own}, not {other}");

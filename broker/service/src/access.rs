@@ -27,6 +27,14 @@ pub enum Part {
 impl Part {
     pub const ALL: [Part; 3] = [Part::Rules, Part::Credentials, Part::Quotas];
 
+    /// What a change of the part needs on the cluster.
+    fn operation(self) -> Operation {
+        match self {
+            Part::Rules | Part::Credentials => Operation::Alter,
+            Part::Quotas => Operation::AlterConfigs,
+        }
+    }
+
     fn of(change: &AccessChange) -> Part {
         match change {
             AccessChange::AddRule(_) | AccessChange::RemoveRule(_) => Part::Rules,
@@ -38,11 +46,7 @@ impl Part {
 
 /// Refuses a caller that may not change a part.
 pub fn permit_alter(broker: &BrokerContext, caller: &Caller, part: Part) -> Result<(), ApiError> {
-    let operation = match part {
-        Part::Rules | Part::Credentials => Operation::Alter,
-        Part::Quotas => Operation::AlterConfigs,
-    };
-    broker.permit(caller, operation, Resource::cluster())
+    broker.permit(caller, part.operation(), Resource::cluster())
 }
 
 /// Refuses a caller that may not make all of these changes.
@@ -51,9 +55,16 @@ pub fn permit_changes(
     caller: &Caller,
     changes: &[AccessChange],
 ) -> Result<(), ApiError> {
+    let mut needs = needs_of_changes(changes).into_iter();
+    needs.try_for_each(|(operation, resource)| broker.permit(caller, operation, resource))
+}
+
+pub(crate) fn needs_of_changes(changes: &[AccessChange]) -> Vec<(Operation, Resource<'static>)> {
     let is_changed = |part: &Part| changes.iter().any(|change| Part::of(change) == *part);
-    let mut parts = Part::ALL.into_iter().filter(is_changed);
-    parts.try_for_each(|part| permit_alter(broker, caller, part))
+    let parts = Part::ALL.into_iter().filter(is_changed);
+    parts
+        .map(|it| (it.operation(), Resource::cluster()))
+        .collect()
 }
 
 /// Makes all changes or none. With `force`, also if the caller could not change permissions any
@@ -82,6 +93,9 @@ pub async fn alter(
     changed.map_err(|refused| refused.error)?;
     for change in changes {
         audit!(caller, %change, "access changed");
+        if let Err(reason) = change.check() {
+            tracing::warn!(%caller, change = ?change.to_string(), reason = ?reason.to_string(), "this ACL never matches");
+        }
     }
     Ok(())
 }

@@ -5,14 +5,15 @@ use futures::future::BoxFuture;
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::Caller;
 use ottla_broker_cluster::decisions::{Refused, decide};
+use ottla_metadata::LEVEL_0_4;
 use ottla_model::ErrorCode;
 use ottla_model::admin::{AdminReply, AdminRequest};
-use ottla_model::config::DEAD_LETTER_TOPIC;
+use ottla_model::config::{DEAD_LETTER_TOPIC, DeadLetterAuthor};
 use ottla_model::drill::{DrillRequest, DrillStep};
 use ottla_model::error::ApiError;
 use tokio::time::Instant;
 
-use super::access::permit_changes;
+use super::access::needs_of_changes;
 use super::audit::audit;
 use crate::BrokerContext;
 
@@ -33,7 +34,7 @@ pub fn change_permitted<'a>(
     broker: &'a BrokerContext,
     caller: &'a Caller,
     deadline: Instant,
-    request: AdminRequest,
+    mut request: AdminRequest,
 ) -> BoxFuture<'a, Result<AdminReply, Refused>> {
     Box::pin(async move {
         let name = match &request {
@@ -48,6 +49,10 @@ pub fn change_permitted<'a>(
                 .into());
         }
         super::tiered::check_request(broker, &request)?;
+        broker
+            .confirm_access(caller, deadline, &needs(broker, caller, &request))
+            .await?;
+        name_dead_letter_author(broker, caller, &mut request);
         let admitted = broker.admit_change(caller, &request)?;
         let change = change_in_words(&request);
         let author = caller.principal.as_ref();
@@ -71,12 +76,43 @@ pub fn change_permitted<'a>(
     })
 }
 
+/// Whoever changes a group's dead-letter settings becomes their author. No client can name another.
+fn name_dead_letter_author(broker: &BrokerContext, caller: &Caller, request: &mut AdminRequest) {
+    let (AdminRequest::AlterGroup(alter), Some(principal)) = (request, caller.principal.clone())
+    else {
+        return;
+    };
+    alter.set.retain(|it| it.0 != DeadLetterAuthor::KEY);
+    if alter.set.iter().any(|it| DeadLetterAuthor::follows(&it.0))
+        && broker.config.access.enforces_acls()
+        && broker.image.current().level() >= LEVEL_0_4
+    {
+        let author = DeadLetterAuthor {
+            principal,
+            address: caller.address,
+        };
+        alter
+            .set
+            .push((DeadLetterAuthor::KEY.to_owned(), author.value()));
+    }
+}
+
 /// Refuses a caller that may not make a change.
 pub fn permit_change(
     broker: &BrokerContext,
     caller: &Caller,
     request: &AdminRequest,
 ) -> Result<(), ApiError> {
+    let mut needs = needs(broker, caller, request).into_iter();
+    needs.try_for_each(|(operation, resource)| broker.permit(caller, operation, resource))
+}
+
+/// The ACLs that a change needs.
+fn needs<'a>(
+    broker: &BrokerContext,
+    caller: &Caller,
+    request: &'a AdminRequest,
+) -> Vec<(Operation, Resource<'a>)> {
     let cluster = Resource::cluster();
     let (operation, resource) = match request {
         // Whoever may create topics in the cluster may create each, and whoever may create this one
@@ -89,7 +125,7 @@ pub fn permit_change(
             }
         }
         // The broker needs it for its own records, whoever uses a group first.
-        AdminRequest::CreateInternalTopic(_) => return Ok(()),
+        AdminRequest::CreateInternalTopic(_) => return Vec::new(),
         AdminRequest::AlterTopic(alter) => {
             let topic = Resource::topic(alter.name.as_str());
             (Operation::AlterConfigs, topic)
@@ -105,11 +141,12 @@ pub fn permit_change(
             let group = Resource::group(&alter.group);
             // Brokers write the dead letters, on behalf of whoever names their topic.
             let named = alter.set.iter().filter(|it| it.0 == DEAD_LETTER_TOPIC);
-            for topic in named.map(|it| it.1.trim()).filter(|it| !it.is_empty()) {
-                broker.permit(caller, Operation::AlterConfigs, group)?;
-                broker.permit(caller, Operation::Write, Resource::topic(topic))?;
-            }
-            (Operation::AlterConfigs, group)
+            let topics = named.map(|it| it.1.trim()).filter(|it| !it.is_empty());
+            let writes = topics.map(|it| (Operation::Write, Resource::topic(it)));
+            return [(Operation::AlterConfigs, group)]
+                .into_iter()
+                .chain(writes)
+                .collect();
         }
         AdminRequest::UnregisterBroker(_)
         | AdminRequest::DrainBroker(_)
@@ -120,9 +157,9 @@ pub fn permit_change(
         | AdminRequest::Backup(_)
         | AdminRequest::ElectLeaders(_)
         | AdminRequest::Reassign(_) => (Operation::Alter, cluster),
-        AdminRequest::AlterAccess(changes) => return permit_changes(broker, caller, changes),
+        AdminRequest::AlterAccess(changes) => return needs_of_changes(changes),
     };
-    broker.permit(caller, operation, resource)
+    vec![(operation, resource)]
 }
 
 /// What a request changes. `None` for what is logged elsewhere, or changes nothing that people

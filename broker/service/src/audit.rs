@@ -1,11 +1,12 @@
 //! The audit log: who was refused, who changed what, and which rule decided. Records and passwords
 //! are never in it. Somebody who repeats a refused call costs one line in a while.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
+use std::net::IpAddr;
 use std::time::Duration;
 
-use ottla_access::{Because, Decision, Operation, Resource, ResourceKind};
+use ottla_access::{Because, Decision, Operation, Principal, Resource, ResourceKind};
 use ottla_broker_base::{Caller, Listener};
 use ottla_model::Instant;
 use parking_lot::Mutex;
@@ -31,34 +32,69 @@ pub use audit;
 
 /// How long a repeated refusal is not logged again.
 const SILENCE: Duration = Duration::from_secs(10);
-/// The most refusals that are remembered.
-const KNOWN_MAX: usize = 4_096;
+/// The most refusals of one source that are logged within that time.
+const REFUSALS_PER_SOURCE_MAX: usize = 100;
+/// The most sources of each kind that are remembered. Further ones share one allowance.
+const SOURCES_MAX: usize = 4_096;
+
+/// Whose allowance of lines a refusal uses.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+enum Source {
+    User(Principal),
+    /// A client that has not authenticated.
+    Address(Option<IpAddr>),
+    Others,
+}
+
+/// The refusals of a source since a time.
+#[derive(Debug)]
+struct Window {
+    began: Instant,
+    logged: HashSet<u64>,
+}
 
 /// The refusals that were logged lately.
 #[derive(Debug, Default)]
 pub struct Refusals {
     hasher: RandomState,
-    logged: Mutex<HashMap<u64, Instant>>,
+    /// Addresses and users, apart, so that no number of addresses crowds users out.
+    sources: Mutex<[HashMap<Source, Window>; 2]>,
 }
 
 impl Refusals {
-    /// Whether a refusal is to be logged now.
+    /// Whether a refusal is to be logged now. Logs when a source has used up its allowance.
     fn is_news(&self, what: (&Caller, Operation, Resource<'_>), now: Instant) -> bool {
         let (caller, operation, resource) = what;
         let who = (&caller.principal, caller.address, &caller.client_id);
         let about = (operation, resource.kind, resource.name);
         let key = self.hasher.hash_one((who, about));
-        let mut logged = self.logged.lock();
-        if logged.get(&key).is_some_and(|at| now.since(*at) < SILENCE) {
+        let user = caller.principal.clone().filter(|it| !it.is_anonymous());
+        let sources = &mut self.sources.lock()[usize::from(user.is_some())];
+        let mut source = user.map_or(Source::Address(caller.address), Source::User);
+        if sources
+            .get(&source)
+            .is_none_or(|it| now.since(it.began) >= SILENCE)
+        {
+            sources.retain(|_, it| now.since(it.began) < SILENCE);
+            if sources.len() >= SOURCES_MAX {
+                source = Source::Others;
+            }
+        }
+        let window = || Window {
+            began: now,
+            logged: HashSet::new(),
+        };
+        let logged = &mut sources.entry(source).or_insert_with(window).logged;
+        if logged.len() > REFUSALS_PER_SOURCE_MAX || !logged.insert(key) {
             return false;
         }
-        if logged.len() >= KNOWN_MAX {
-            logged.retain(|_, at| now.since(*at) < SILENCE);
-        }
-        // With too many at once, some are not logged.
-        let has_room = logged.len() < KNOWN_MAX;
-        if has_room {
-            logged.insert(key, now);
+        let has_room = logged.len() <= REFUSALS_PER_SOURCE_MAX;
+        if !has_room {
+            let seconds = SILENCE.as_secs();
+            audit!(
+                caller,
+                "too many refusals; further ones of this client are left out for up to {seconds} s"
+            );
         }
         has_room
     }
@@ -88,6 +124,16 @@ impl BrokerContext {
         };
         let what = (caller, Operation::All, user);
         self.refusals.is_news(what, self.clock.now())
+    }
+
+    /// Whether a warning about a caller is to be logged now.
+    pub fn is_new_problem(&self, caller: &Caller, problem: &str) -> bool {
+        let problem = Resource {
+            name: problem,
+            ..ADMISSION
+        };
+        self.refusals
+            .is_news((caller, Operation::All, problem), self.clock.now())
     }
 
     /// While a cluster is being closed, says which clients it will not serve then.
@@ -161,9 +207,12 @@ mod tests {
         assert!(news("b", now));
         now = now + SILENCE;
         assert!(news("a", now));
-        for name in 0..2 * KNOWN_MAX {
-            news(&name.to_string(), now);
-        }
-        assert_eq!(refusals.logged.lock().len(), KNOWN_MAX);
+        let logged = (0..5_000).filter(|it| news(&it.to_string(), now));
+        assert_eq!(logged.count(), REFUSALS_PER_SOURCE_MAX - 1);
+        let other = Caller {
+            principal: Some(Principal::user("ann")),
+            ..caller.clone()
+        };
+        assert!(refusals.is_news((&other, Operation::Read, Resource::topic("a")), now));
     }
 }

@@ -108,6 +108,7 @@ impl DataPlane {
             producer_ids: ProducerIds::new(image),
         });
         let groups = Arc::new(GroupCoordinator {
+            creators: Default::default(),
             context: Arc::clone(&context),
             shards: Coordinators::new(clock, image, manager),
             transactions: Arc::clone(&transactions),

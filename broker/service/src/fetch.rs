@@ -110,12 +110,6 @@ pub async fn fetch(
             None => budget.reserve(max_bytes).await?,
         };
         let room = max_bytes.min(unread.bytes());
-        // Only whole batches are returned, so with less room the response may stay below
-        // `min_bytes`.
-        let enough = match room == max_bytes {
-            true => min_bytes,
-            false => min_bytes.min(room / 2),
-        };
         let Pass {
             bytes,
             must_tell,
@@ -136,7 +130,9 @@ pub async fn fetch(
             };
             unread = reserved;
         }
-        if must_tell || bytes >= enough || Instant::now() >= deadline {
+        // Waiting adds nothing to a response that a limit has cut.
+        let is_enough = bytes >= min_bytes || bytes > 0 && !awaits_store && reading.is_cut();
+        if must_tell || is_enough || Instant::now() >= deadline {
             unread.answer(bytes);
             broker.measures.fetch.observe(began.elapsed());
             return Ok(reading.respond(unread, bytes));

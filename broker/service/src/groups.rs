@@ -38,6 +38,7 @@ pub struct GroupCoordinator {
     pub shards: Arc<Coordinators<Groups>>,
     /// Confirms the offsets that are committed in a transaction.
     pub transactions: Arc<TransactionCoordinator>,
+    pub(crate) creators: crate::group_limit::GroupCreators,
 }
 
 impl Deref for GroupCoordinator {
@@ -78,6 +79,20 @@ fn permit(
 ) -> Result<(), ErrorCode> {
     let permitted = broker.permit(caller, operation, Resource::group(group));
     permitted.map_err(|denied| denied.code)
+}
+
+async fn permit_deletion(
+    broker: &BrokerContext,
+    caller: &Caller,
+    group: &str,
+) -> Result<(), ErrorCode> {
+    let permitted = broker
+        .permit_confirmed(caller, Operation::Delete, Resource::group(group))
+        .await;
+    permitted.map_err(|error| match error.code.is_retriable() {
+        true => ErrorCode::CoordinatorNotAvailable,
+        false => error.code,
+    })
 }
 
 /// Whether a caller may do something with a topic.
@@ -130,7 +145,7 @@ pub async fn join(
     join: Join,
 ) -> Result<Joined, JoinRefused> {
     let (group, member) = (Name::clone(&join.group), Name::clone(&join.member));
-    if let Err(code) = permit(coordinator, caller, Operation::Read, &group) {
+    if let Err(ApiError { code, .. }) = coordinator.permit_use(caller, &group) {
         return Err(JoinRefused { code, member });
     }
     let request = |groups: &mut Groups, context: &Context<'_>, id, effects: &mut Effects| {
@@ -270,8 +285,7 @@ pub async fn beat(
     caller: &Caller,
     beat: &Beat,
 ) -> Result<Beaten, (ErrorCode, String)> {
-    permit(coordinator, caller, Operation::Read, &beat.group)
-        .map_err(|code| (code, String::new()))?;
+    (coordinator.permit_use(caller, &beat.group)).map_err(|it| (it.code, it.message))?;
     let topics = beat.topics.iter().flatten();
     for topic in topics {
         let permitted = coordinator.permit(caller, Operation::Describe, Resource::topic(topic));
@@ -292,7 +306,7 @@ pub async fn commit(
     caller: &Caller,
     mut commit: Commit,
 ) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
-    permit(coordinator, caller, Operation::Read, &commit.at.group)?;
+    (coordinator.permit_use(caller, &commit.at.group)).map_err(|it| it.code)?;
     let permitted = commit.offsets.iter();
     let permitted =
         permitted.map(|it| permits_topic(coordinator, caller, Operation::Read, &it.topic));
@@ -352,7 +366,9 @@ pub async fn commit_in_transaction(
     let group = Name::clone(&commit.at.group);
     transactions::permit_write(coordinator, caller, transaction.id)
         .map_err(|denied| denied.code)?;
-    permit(coordinator, caller, Operation::Read, &group)?;
+    coordinator
+        .permit_use(caller, &group)
+        .map_err(|it| it.code)?;
     let permitted = commit.offsets.iter();
     let permitted =
         permitted.map(|it| permits_topic(coordinator, caller, Operation::Read, &it.topic));
@@ -441,7 +457,7 @@ pub async fn delete_offsets(
     group: &Name,
     wanted: &NamedPartitions,
 ) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
-    permit(coordinator, caller, Operation::Delete, group)?;
+    permit_deletion(coordinator, caller, group).await?;
     let (mut permitted, mut kept) = (Vec::new(), NamedPartitions::new());
     for (topic, partitions) in wanted {
         let is_permitted = coordinator
@@ -462,7 +478,7 @@ pub async fn delete(
     caller: &Caller,
     group: &Name,
 ) -> Result<(), ErrorCode> {
-    permit(coordinator, caller, Operation::Delete, group)?;
+    permit_deletion(coordinator, caller, group).await?;
     decided(coordinator, caller, group, |groups, _, effects| {
         groups.delete(group, effects)
     })
@@ -515,6 +531,17 @@ pub fn describe(
         shard(coordinator, group)?.look(|groups| groups.describe(group, &topics))?;
     for entry in described.iter_mut().flat_map(|it| &mut it.history) {
         entry.hide_topics(|topic| !may_describe_topic(coordinator, caller, topic));
+    }
+    if let Some(reason) = described
+        .as_mut()
+        .and_then(|it| it.not_ready_reason.as_mut())
+    {
+        let streams = shard(coordinator, group)?.look(|it| it.describe_streams(group, &topics))?;
+        let mut named = streams.iter().flat_map(|it| it.topology.topics());
+        if !named.all(|it| may_describe_topic(coordinator, caller, it)) {
+            *reason =
+                "The reason is hidden: it needs Describe on all topics of the group.".to_owned();
+        }
     }
     Ok(described)
 }

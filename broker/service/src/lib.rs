@@ -11,6 +11,7 @@ mod data_plane;
 pub mod fetch;
 #[cfg(feature = "fixture")]
 pub mod fixture;
+mod group_limit;
 pub mod groups;
 pub mod joining;
 pub mod level;
@@ -24,6 +25,7 @@ pub mod producers;
 pub mod publish;
 pub mod quotas;
 pub mod records;
+mod revocation;
 pub mod schemas;
 pub mod subscribe;
 pub mod tiered;

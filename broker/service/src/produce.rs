@@ -23,7 +23,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::joining::{InTransaction, join};
 use super::lookup::{PartitionError, PartitionRef};
 use super::records::RefusedRecord;
-use super::schemas::check_batch;
+use super::schemas::BatchValidation;
 use super::traced::ProduceTrace;
 use crate::DataPlane;
 
@@ -240,24 +240,20 @@ async fn admit(
     });
     let batches = batches.collect();
     let now = broker.clock.wall();
-    let validated = broker.validators.validate(batches, now).await?;
+    let validated = broker.validators.validate(caller, batches, now).await?;
     let mut accepted = Vec::with_capacity(parts.len());
     // After one batch has waited for the schema registry in vain, the others do not.
     let mut registry_error: Option<ApiError> = None;
+    let mut schemas = None;
     for ((part, replica), valid) in parts.iter_mut().zip(replicas).zip(validated.batches) {
         let checked = async {
             let (batch, header, ids) = valid?;
             if let Some(ids) = ids {
                 registry_error.clone().map_or(Ok(()), Err)?;
                 let topic = super::lookup::topic(image, part.at.topic)?;
-                let checked = Box::pin(check_batch(
-                    &broker.schemas,
-                    caller,
-                    topic,
-                    (&batch, ids),
-                    now,
-                ))
-                .await;
+                let schemas =
+                    schemas.get_or_insert_with(|| BatchValidation::begin(&broker.schemas, caller));
+                let checked = Box::pin(schemas.check(topic, &batch, ids)).await;
                 registry_error = checked
                     .as_ref()
                     .err()

@@ -1,5 +1,5 @@
 //! Counts what clients use of their quotas. Whoever used more is served all the same, and then has
-//! to pause. Only changes of topics are refused, as in Kafka.
+//! to pause. Changes of topics are refused, as in Kafka, and so are requests of the schema registry.
 //!
 //! The broker that a client is connected to counts. Calls that it forwards are not counted again.
 
@@ -79,6 +79,23 @@ impl BrokerContext {
         }
     }
 
+    /// Waits until a caller may go on, and refuses the call if that takes longer than `wait_max`.
+    pub async fn pause_or_refuse(
+        &self,
+        caller: &Caller,
+        key: LimitKey,
+        wait_max: Duration,
+    ) -> Result<(), ApiError> {
+        let pause = self.pause_of(caller, key);
+        if !pause.is_zero() {
+            tokio::time::sleep(pause.min(wait_max)).await;
+        }
+        match pause > wait_max {
+            true => Err(used_up(key, pause - wait_max)),
+            false => Ok(()),
+        }
+    }
+
     /// The most bytes of one response to a consumer, so that the pause after it is short.
     pub fn fetch_bytes_max(&self, caller: &Caller) -> usize {
         let key = LimitKey::ConsumerByteRate;
@@ -115,11 +132,7 @@ impl BrokerContext {
         }
         let pause = self.pause_of(caller, key);
         if !pause.is_zero() {
-            let message = format!(
-                "the quota {key} is used up; retry in {:.1} seconds",
-                pause.as_secs_f64().max(0.1)
-            );
-            return Err(ApiError::new(ErrorCode::ThrottlingQuotaExceeded, message));
+            return Err(used_up(key, pause));
         }
         let amount = partitions as f64;
         self.count_use(caller, key, amount);
@@ -132,6 +145,12 @@ impl BrokerContext {
             self.count_use(caller, LimitKey::ControllerMutationRate, -amount);
         }
     }
+}
+
+fn used_up(key: LimitKey, pause: Duration) -> ApiError {
+    let seconds = pause.as_secs_f64().max(0.1);
+    let message = format!("the quota {key} is used up; retry in {seconds:.1} seconds");
+    ApiError::new(ErrorCode::ThrottlingQuotaExceeded, message)
 }
 
 /// A pause as responses tell it, in milliseconds. One that is shorter is told as one.

@@ -35,8 +35,22 @@ pub fn trim<'a>(
 ) -> BoxFuture<'a, Vec<Result<Offset, PartitionError>>> {
     Box::pin(async move {
         let image = broker.image.current();
+        let names = parts
+            .iter()
+            .filter_map(|it| topic(&image, it.at.topic).ok());
+        let needs = names.map(|it| {
+            (
+                Operation::Delete,
+                ottla_access::Resource::topic(it.name.as_str()),
+            )
+        });
+        let needs = Vec::from_iter(needs.filter(|it| broker.permits(caller, it.0, it.1)));
+        let confirmed = broker
+            .confirm_access(caller, tokio::time::Instant::now() + patience, &needs)
+            .await;
         let check = |part: &TrimPart<'_>| {
             broker.permit_topic(caller, Operation::Delete, part.at.topic)?;
+            confirmed.clone()?;
             check_not_internal(&topic(&image, part.at.topic)?.name)?;
             let replica = broker.replica(&image, part.at)?;
             if topic(&image, part.at.topic)?.read_only().is_some() {

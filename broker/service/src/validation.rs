@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_broker_base::Caller;
 use ottla_model::batch::{BatchHeader, is_costly_to_validate};
 use ottla_model::config::TopicConfig;
 use ottla_model::error::ApiError;
@@ -13,12 +14,12 @@ use ottla_model::limits::PRODUCE_MESSAGE_BYTES_MAX;
 use ottla_model::{ErrorCode, TimestampMs};
 use ottla_schema::validation::Ids;
 use ottla_shell::env::{self, BlockingError};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use ottla_shell::{FairPermit, FairSemaphore};
 
 use super::lookup::PartitionError;
 use super::records::validate;
 
-/// The most requests that are validated at once on any machine. Each may hold a decompressed batch.
+/// The most requests of one tenant that are validated at once. Each may hold a decompressed batch.
 const WORKERS_MAX: usize = 8;
 /// How long a request waits for a worker.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,23 +33,24 @@ pub type Valid = Result<(Bytes, BatchHeader, Option<Ids>), PartitionError>;
 pub struct Validated {
     pub batches: Vec<Valid>,
     /// Bounds the memory of batches that have grown, until the request's budget counts them.
-    pub worker: Option<OwnedSemaphorePermit>,
+    pub worker: Option<FairPermit>,
 }
 
 /// The threads that decompress and recompress batches.
-pub struct Validators(Arc<Semaphore>);
+pub struct Validators(FairSemaphore);
 
 impl Default for Validators {
     fn default() -> Validators {
         let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let workers = env::scheduler().threads(cores.min(WORKERS_MAX));
-        Validators(Arc::new(Semaphore::new(workers)))
+        Validators(FairSemaphore::new(workers + 1, workers))
     }
 }
 
 impl Validators {
     pub async fn validate(
         &self,
+        caller: &Caller,
         batches: Vec<Unvalidated>,
         now: TimestampMs,
     ) -> Result<Validated, ApiError> {
@@ -56,22 +58,14 @@ impl Validators {
         if !candidates.any(|(batch, config)| is_costly_to_validate(batch, config)) {
             return Ok(validate_all(batches, now, None));
         }
-        self.run(move |worker| validate_all(batches, now, Some(worker)))
-            .await
-    }
-
-    /// Runs work on a thread that may block, once a worker is free.
-    pub async fn run<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(OwnedSemaphorePermit) -> T + Send + 'static,
-    ) -> Result<T, ApiError> {
-        let worker = tokio::time::timeout(WORKER_TIMEOUT, Arc::clone(&self.0).acquire_owned());
-        let Ok(Ok(worker)) = worker.await else {
-            let message = "too many batches or schemas are waiting to be validated; nothing was \
+        let tenant = caller.tenant();
+        let Ok(worker) = tokio::time::timeout(WORKER_TIMEOUT, self.0.acquire(&[&tenant])).await
+        else {
+            let message = "too many batches are waiting to be validated; nothing was \
                            written, try again in a moment";
             return Err(ApiError::new(ErrorCode::ThrottlingQuotaExceeded, message));
         };
-        env::spawn_blocking(move || work(worker))
+        env::spawn_blocking(move || validate_all(batches, now, Some(worker)))
             .await
             .map_err(|error| match error {
                 BlockingError::Panicked(_) => ApiError::new(
@@ -88,7 +82,7 @@ impl Validators {
 fn validate_all(
     batches: Vec<Unvalidated>,
     now: TimestampMs,
-    worker: Option<OwnedSemaphorePermit>,
+    worker: Option<FairPermit>,
 ) -> Validated {
     let (mut sent, mut stored) = (0, 0);
     let batches = batches.into_iter().map(|batch| {
@@ -142,14 +136,16 @@ mod tests {
 
     #[tokio::test]
     async fn only_compressed_batches_wait_for_a_worker() {
-        let validators = Validators(Arc::new(Semaphore::new(1)));
-        let validate =
-            |compression| validators.validate(vec![batch(compression, 999)], TimestampMs(0));
+        let validators = Validators(FairSemaphore::new(1, 1));
+        let caller = Caller::this_broker("test");
+        let validate = |compression| {
+            validators.validate(&caller, vec![batch(compression, 999)], TimestampMs(0))
+        };
         let grown = validate(Compression::Lz4).await.unwrap();
         assert!(validate(Compression::None).now_or_never().is_some());
         let mut waiting = Box::pin(validate(Compression::Lz4));
         assert!(waiting.as_mut().now_or_never().is_none());
-        assert_eq!(validators.0.available_permits(), 0);
+        assert!(validators.0.acquire(&[]).now_or_never().is_none());
         drop(grown);
         assert!(waiting.await.unwrap().batches[0].is_ok());
     }

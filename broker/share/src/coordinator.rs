@@ -100,7 +100,7 @@ pub(super) async fn decide_heartbeat(
     caller: &Caller,
     heartbeat: &ShareHeartbeat,
 ) -> Result<Beaten, ApiError> {
-    shares.permit(caller, Operation::Read, Resource::group(&heartbeat.group))?;
+    shares.groups.permit_use(caller, &heartbeat.group)?;
     for topic in heartbeat.topics.iter().flatten() {
         shares.permit(caller, Operation::Describe, Resource::topic(topic))?;
     }
@@ -276,7 +276,7 @@ pub fn alter_offsets<'a>(
     offsets: &'a [(Name, i32, i64)],
 ) -> BoxFuture<'a, Result<Results, ApiError>> {
     Box::pin(async move {
-        shares.permit(caller, Operation::Read, Resource::group(group))?;
+        shares.groups.permit_use(caller, group)?;
         change_permitted(
             (shares, caller),
             (group, "set"),
@@ -296,7 +296,9 @@ pub fn delete_offsets<'a>(
     topics: &'a [Name],
 ) -> BoxFuture<'a, Result<Results, ApiError>> {
     Box::pin(async move {
-        shares.permit(caller, Operation::Delete, Resource::group(group))?;
+        shares
+            .permit_confirmed(caller, Operation::Delete, Resource::group(group))
+            .await?;
         change_permitted(
             (shares, caller),
             (group, "deleted"),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use ottla_access::{Operation, Resource};
 use ottla_broker_base::blocking::read_blocking;
 use ottla_broker_base::memory::CallBudget;
 use ottla_broker_base::{Caller, Isolation, Listener};
@@ -93,6 +94,12 @@ async fn write_all(shares: &Arc<ShareGroups>, leader: &SharePartitionHandle) -> 
     if leader.await_stored(due.version).await.is_err() {
         return Ok(());
     }
+    check_author(
+        shares,
+        &leader.group.name,
+        name,
+        config.copies_dead_letters.then_some(source.name.as_str()),
+    )?;
     let topic = dead_letter_topic(shares, name, source.name.as_str()).await?;
     let mut round = leader.inspect(|core| {
         DeadLetterRound::new(&due.result, core.last_dead_letters(), room_in_batch(&topic))
@@ -116,6 +123,45 @@ async fn write_all(shares: &Arc<ShareGroups>, leader: &SharePartitionHandle) -> 
             DeadLetterEffect::End { error } => return error.map_or(Ok(()), Err),
         };
     }
+}
+
+/// Fails unless the author of the group's settings could write the dead letters itself. `copied` is
+/// the topic whose records the dead letters contain.
+fn check_author(
+    shares: &ShareGroups,
+    group: &str,
+    topic: &str,
+    copied: Option<&str>,
+) -> Result<(), String> {
+    let image = shares.image.current();
+    let Some(author) = image.dead_letter_author(group) else {
+        return Ok(());
+    };
+    shares.check_metadata_is_fresh().map_err(|it| it.message)?;
+    let author = Caller {
+        principal: Some(author.principal),
+        address: author.address,
+        ..caller()
+    };
+    let needs_create = image.topic_by_name(topic).is_none()
+        && image.cluster_config().creates_dead_letter_topics
+        && !shares.permits(&author, Operation::Create, Resource::cluster());
+    let needs = [
+        (Operation::Write, Some(topic)),
+        (Operation::Read, copied),
+        (Operation::Create, needs_create.then_some(topic)),
+    ];
+    let mut needs = needs
+        .into_iter()
+        .filter_map(|(operation, name)| Some((operation, Resource::topic(name?))));
+    let permitted =
+        needs.try_for_each(|(operation, topic)| shares.permit(&author, operation, topic));
+    permitted.map_err(|it| {
+        format!(
+            "{}; grant that, or set the group's dead-letter topic again as another user",
+            it.message
+        )
+    })
 }
 
 struct DeadLetterWriter<'a> {

@@ -105,7 +105,7 @@ pub fn begin(shares: &ShareGroups, caller: &Caller, request: Request) -> Result<
     };
     let in_session = updated.map_err(|code| {
         let message = match code {
-            ErrorCode::ShareSessionLimitReached => format!("this broker has no room for a share session; group.share.max.share.sessions is {sessions_max}"),
+            ErrorCode::ShareSessionLimitReached => format!("this broker or this connection has no room for a share session; group.share.max.share.sessions is {sessions_max}"),
             ErrorCode::ShareSessionNotFound => "the member has no share session here".to_owned(),
             _ => format!("the share session does not expect the epoch {epoch}"),
         };

@@ -57,7 +57,7 @@ impl Visit {
 
     /// The schema registry, with the visitor's permissions.
     pub fn schema_registry(self) -> Arc<dyn ottla_schema_rest::Registry> {
-        schemas::rest::registry(&self.broker.schemas, self.caller)
+        schemas::rest::timed_registry(&self.broker.schemas, self.caller)
     }
 
     /// Opens a session, and says how long it lasts, in seconds.
@@ -217,7 +217,7 @@ impl BrokerNode {
         match (standing.epoch, standing.fenced) {
             (None, _) => Err("the broker is not registered with the controllers yet".to_owned()),
             (Some(_), true) => Err("the controllers do not count the broker as active".to_owned()),
-            (Some(_), false) => Ok(()),
+            (Some(_), false) => broker.check_metadata_is_fresh().map_err(|it| it.message),
         }
     }
 

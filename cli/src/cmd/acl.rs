@@ -249,7 +249,7 @@ impl Named {
         for pattern in &patterns {
             for &(permission, who) in &subjects {
                 for &operation in operations {
-                    rules.extend(hosts.iter().map(|&host| Rule {
+                    rules.extend(hosts.iter().cloned().map(|host| Rule {
                         pattern: pattern.clone(),
                         who: who.clone(),
                         host,

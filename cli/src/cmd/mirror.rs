@@ -144,7 +144,20 @@ pub async fn run(command: MirrorCommand) -> CommandResult {
         MirrorCommand::Create(CreateArgs { mirror, settings }) => {
             let configs = settings.with_source()?;
             let mirrors = session::open(&mirror.request).await?.mirrors();
+            let value = |name: &str| {
+                configs
+                    .iter()
+                    .find(|it| it.0 == name)
+                    .map(|it| it.1.to_lowercase())
+            };
+            let copies_foreign_acls =
+                value("topics.include").is_some() && value("sync.acls.enabled").is_none();
             mirrors.create(&mirror.name, configs).await?;
+            if copies_foreign_acls {
+                output::note(
+                    "warning: ACLs of the source on '*' or a prefix are copied, too, and then apply to this cluster's own topics; sync.acls.enabled=false prevents that",
+                );
+            }
             done(&mirror, "created")
         }
         MirrorCommand::Alter(args) => alter(args).await,

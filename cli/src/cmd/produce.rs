@@ -329,7 +329,11 @@ impl Sending {
                 self.tally.refused += u64::from(error.number().is_some());
             })?;
             for input in chunk {
+                let has_key = input.key.is_some();
                 let mut record = args.record(input);
+                if !has_key && encoding.is_blank_line(&record) {
+                    continue;
+                }
                 if let Err(error) = encoding.encode(&mut record) {
                     self.tally.refused += 1;
                     return Err(error

@@ -131,6 +131,12 @@ pub fn hooks() -> Hooks {
         }),
         console_drills: Some(drill::of_cluster),
         crash: None,
+        // Without its own path, the program is looked for in PATH.
+        schema_worker: Some(
+            ottla_platform::platform()
+                .own_program()
+                .unwrap_or_else(|_| "ottla".into()),
+        ),
     }
 }
 
@@ -192,6 +198,7 @@ fn settings(config: &NodeConfig) -> Vec<(&'static str, Value)> {
     settings.push(("drills.enabled", config.allows_drills.into()));
     settings.extend(trace_settings(&config.traces));
     settings.extend(config.security.iter().flat_map(security_settings));
+    settings.extend(policy_settings(config));
     if config.roles.broker && (config.listeners.len() > 1 || config.kafka.is_some()) {
         settings.extend(
             described_listeners(config)
@@ -321,13 +328,40 @@ fn trace_settings(traces: &TraceSettings) -> [(&'static str, Value); 2] {
     ]
 }
 
-fn security_settings(security: &SecuritySettings) -> [(&'static str, Value); 11] {
+/// What the node enforces, from whichever source it comes.
+fn policy_settings(config: &NodeConfig) -> [(&'static str, Value); 4] {
+    let policy = config.acl_policy();
+    let acls = match (policy.enforces_acls(), policy.only_reports) {
+        (true, _) => "enforced",
+        (false, true) => "only logged",
+        (false, false) => "not enforced",
+    };
+    [
+        ("security.acls", acls.into()),
+        (
+            "security.super_users",
+            policy.super_users.iter().map(ToString::to_string).collect(),
+        ),
+        (
+            "security.open_without_rules",
+            policy.opens_resources_without_rules.into(),
+        ),
+        (
+            "tls.crl",
+            config
+                .crl
+                .as_ref()
+                .map(|it| it.display().to_string())
+                .into(),
+        ),
+    ]
+}
+
+fn security_settings(security: &SecuritySettings) -> [(&'static str, Value); 10] {
     let file = |file: &Option<PathBuf>| {
         let shown = file.as_ref().map(|file| file.display().to_string());
         Value::from(shown)
     };
-    let super_users = security.policy.super_users.iter();
-    let super_users: Vec<String> = super_users.map(ToString::to_string).collect();
     let clients = &security.clients;
     let mapping = security.principal_mapping.as_ref().map(ToString::to_string);
     [
@@ -346,7 +380,6 @@ fn security_settings(security: &SecuritySettings) -> [(&'static str, Value); 11]
             security.anonymous_clients.into(),
         ),
         ("security.principal_mapping_rules", mapping.into()),
-        ("security.super_users", super_users.into()),
         (
             "security.tokens.issuer",
             security.tokens.as_ref().map(|it| it.issuer.clone()).into(),
@@ -460,6 +493,10 @@ mod tests {
             "controller.snapshot_interval_entries",
             "broker.beat_interval_ms",
             "drills.enabled",
+            "security.acls",
+            "security.super_users",
+            "security.open_without_rules",
+            "tls.crl",
         ];
         assert_eq!(keys, expected);
     }

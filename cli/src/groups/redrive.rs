@@ -13,7 +13,9 @@ use futures::FutureExt as _;
 use ottla_client::{
     Client, ConsumedRecord, ProduceError, Producer, ProducerConfig, ProducerRecord,
 };
+use ottla_model::ErrorCode;
 use ottla_model::compression::Compression;
+use ottla_model::config::DeadLetterAuthor;
 use ottla_views::groups::partitions;
 use ottla_views::place::places;
 use ottla_views::position::Position;
@@ -36,7 +38,9 @@ pub struct Report {
     pub executed: bool,
     /// The number of records, by the topic that they go to.
     pub records: BTreeMap<String, u64>,
-    /// Dead letters whose record is gone, or whose headers are malformed.
+    /// The number of records, by the topic that their dead letters name as the source.
+    pub sources: BTreeMap<String, u64>,
+    /// Dead letters whose record is gone or denied to the author, or whose headers are malformed.
     pub skipped: u64,
 }
 
@@ -45,8 +49,18 @@ pub fn text(report: &Report) -> String {
     for (topic, count) in &report.records {
         table.row([topic.clone(), count.to_string()]);
     }
+    let mut sources = Table::new(["FROM TOPIC", "RECORDS"]);
+    for (topic, count) in &report.sources {
+        sources.row([topic.escape_debug().to_string(), count.to_string()]);
+    }
+    let is_redirected = !report.sources.keys().eq(report.records.keys());
+    let sources = if is_redirected {
+        sources.render() + "\n"
+    } else {
+        String::new()
+    };
     format!(
-        "{}\nTotal: {} of group {} in {} {}, {} skipped\n",
+        "{sources}{}\nTotal: {} of group {} in {} {}, {} skipped\n",
         table.render(),
         counted(report.records.values().sum::<u64>(), "dead letter"),
         report.group,
@@ -63,6 +77,9 @@ pub struct Redrive<'a> {
     position_group: String,
     /// For each partition of the dead-letter topic, the position and the end at the start.
     partitions: BTreeMap<i32, (Progress, i64)>,
+    author: Option<DeadLetterAuthor>,
+    /// For each source topic so far: why the author may not read it, if so.
+    denials: BTreeMap<std::sync::Arc<str>, Option<String>>,
     pub report: Report,
 }
 
@@ -74,6 +91,8 @@ impl<'a> Redrive<'a> {
         to_topic: Option<String>,
     ) -> CommandResult<Redrive<'a>> {
         let configs = client.admin().group_configs(&group).await?;
+        let author = configs.iter().find(|it| it.name == DeadLetterAuthor::KEY);
+        let author = author.and_then(|it| DeadLetterAuthor::parse(&it.value));
         let setting = configs.into_iter().find(|it| it.name == TOPIC_SETTING);
         let Some(topic) = setting.map(|it| it.value).filter(|it| !it.is_empty()) else {
             let reason = anyhow!("group {group} has no dead-letter topic");
@@ -110,6 +129,7 @@ impl<'a> Redrive<'a> {
             dead_letter_topic: topic,
             executed: false,
             records: BTreeMap::new(),
+            sources: BTreeMap::new(),
             skipped: 0,
         };
         let redrive = Redrive {
@@ -117,6 +137,8 @@ impl<'a> Redrive<'a> {
             to_topic,
             position_group,
             partitions,
+            author,
+            denials: BTreeMap::new(),
             report,
         };
         redrive.check_targets().await?;
@@ -199,16 +221,54 @@ impl<'a> Redrive<'a> {
         Ok(())
     }
 
+    /// Why no record of a topic may be moved. The author of the group's dead-letter settings can
+    /// forge dead letters, so its ACLs apply besides those of whoever redrives.
+    async fn denial(&self, topic: &str) -> CommandResult<Option<String>> {
+        let Some(DeadLetterAuthor { principal, address }) = &self.author else {
+            return Ok(None);
+        };
+        let question = ottla_client::v1::ExplainAccessRequest {
+            principal: principal.to_string(),
+            host: address.map(|it| it.to_string()).unwrap_or_default(),
+            operation: "read".to_owned(),
+            resource: "topic".to_owned(),
+            name: topic.to_owned(),
+        };
+        let topic = topic.escape_debug();
+        match self.client.access().explain(question).await {
+            Ok(answer) => Ok((!answer.allowed).then(|| {
+                format!("{principal}, who set the dead-letter topic, may not read {topic}")
+            })),
+            Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                output::note(format_args!(
+                    "warning: checking that {principal} may read {topic} needs Describe on the cluster; only your own ACLs apply"
+                ));
+                Ok(None)
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// The records to produce, with the offsets of their dead letters. Reports those without one.
     async fn records(
         &mut self,
         letters: &[ConsumedRecord],
     ) -> CommandResult<Vec<(i64, ProducerRecord)>> {
+        for Source { topic, .. } in letters.iter().filter_map(letter::source) {
+            if !self.denials.contains_key(&topic) {
+                let denial = self.denial(&topic).await?;
+                self.denials.insert(topic, denial);
+            }
+        }
         let bare = letters.iter().filter(|it| !letter::is_copy(it));
-        let sources: Vec<Source> = bare.filter_map(letter::source).collect();
+        let sources: Vec<Source> = bare
+            .filter_map(letter::source)
+            .filter(|it| self.denials[&it.topic].is_none())
+            .collect();
         let originals = scan::originals(self.client, sources.iter()).await?;
         let record = |letter: &ConsumedRecord| {
             let source = letter::source(letter).ok_or("its headers do not name its source")?;
+            self.denials[&source.topic].clone().map_or(Ok(()), Err)?;
             let content = match letter::is_copy(letter) {
                 true => letter,
                 false => originals.get(&source).ok_or_else(|| {
@@ -220,12 +280,18 @@ impl<'a> Redrive<'a> {
                     format!("it has no copy, and offset {offset} of {topic}-{partition} is gone")
                 })?,
             };
-            Ok::<_, String>(letter::resent(content, &source, self.to_topic.as_deref()))
+            Ok::<_, String>((
+                letter::resent(content, &source, self.to_topic.as_deref()),
+                source.topic,
+            ))
         };
         let mut records = Vec::new();
         for letter in letters {
             match record(letter) {
-                Ok(record) => records.push((letter.offset.0, record)),
+                Ok((record, source)) => {
+                    *self.report.sources.entry(source.to_string()).or_default() += 1;
+                    records.push((letter.offset.0, record));
+                }
                 Err(reason) => {
                     self.report.skipped += 1;
                     output::note(format_args!(

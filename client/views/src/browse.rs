@@ -1,21 +1,24 @@
 //! Reads a few records for people to look at: from a position, in the order of their timestamps,
 //! and only those that contain a text or have a field with a value.
 
-use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::time::Duration;
 
 use ottla_client::{Client, ConsumeError, ConsumedRecord, Consumer, ConsumerConfig};
 use ottla_model::{Offset, PartitionIndex};
+use ottla_schema::decoding::{Matches, Search};
+use ottla_schema::worker::Workers;
 use tokio::time::{Instant, timeout_at};
 
 use crate::place::{Place, places};
 use crate::position::{Extent, Position};
-use crate::schemas::{Decoded, Decoder, FieldFilter};
+use crate::schemas::{Decoder, FieldFilter};
 
 /// The most bytes of records that are kept while they are sorted.
 const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// How long after the timeout the records of the last poll may still be searched.
+const SEARCH_GRACE: Duration = Duration::from_secs(1);
 const BUFFER_BYTES: usize = 8 * 1024 * 1024;
 const PARTITION_BYTES: u32 = 256 * 1024;
 
@@ -71,6 +74,8 @@ pub struct Found {
     pub is_complete: bool,
     /// Whether the time was over while there were records to read.
     pub has_timed_out: bool,
+    /// Why some records were searched only as bytes.
+    pub undecoded: Option<String>,
 }
 
 /// Reads records.
@@ -81,6 +86,7 @@ pub async fn browse(
     client: &Client,
     wanted: &Wanted,
     decoder: &mut Decoder,
+    workers: &dyn Workers,
 ) -> Result<Found, ConsumeError> {
     let position = match &wanted.from {
         From::Position(position) => *position,
@@ -111,7 +117,9 @@ pub async fn browse(
         (PartitionIndex(*partition), Offset(at.unwrap_or_default()))
     });
     consumer.resume(&wanted.topic, starts.collect()).await?;
-    reading.read(&mut consumer, wanted, decoder).await?;
+    reading
+        .read(&mut consumer, wanted, decoder, workers)
+        .await?;
     Ok(reading.found(wanted))
 }
 
@@ -146,6 +154,7 @@ struct Reading {
     has_older: bool,
     /// Whether records were left out.
     is_cut: bool,
+    undecoded: Option<String>,
     has_timed_out: bool,
 }
 
@@ -155,6 +164,7 @@ impl Reading {
         consumer: &mut Consumer,
         wanted: &Wanted,
         decoder: &mut Decoder,
+        workers: &dyn Workers,
     ) -> Result<(), ConsumeError> {
         let deadline = Instant::now() + wanted.patience;
         while !self.open.is_empty() && self.kept_bytes < KEPT_BYTES_MAX {
@@ -164,13 +174,12 @@ impl Reading {
             }
             match consumer.poll(left).await {
                 Ok(records) => {
-                    if wanted.filter.is_some() || wanted.field.is_some() {
-                        // Without the registry, records are searched as bytes.
-                        let _ = timeout_at(deadline, decoder.learn(&mut records.iter())).await;
+                    let found = search(wanted, decoder, workers, &records, deadline).await;
+                    let found = found.map_err(|reason| self.undecoded = Some(reason));
+                    let mut found = found.into_iter().flatten();
+                    for record in records {
+                        self.take(record, wanted, found.next().unwrap_or_default());
                     }
-                    records
-                        .into_iter()
-                        .for_each(|it| self.take(it, wanted, &|it| decoder.decode(it)));
                 }
                 // What was read until then is of use.
                 Err(_) if !self.matching.is_empty() => break,
@@ -184,12 +193,7 @@ impl Reading {
         Ok(())
     }
 
-    fn take(
-        &mut self,
-        record: ConsumedRecord,
-        wanted: &Wanted,
-        decode: &dyn Fn(&ConsumedRecord) -> Decoded,
-    ) {
+    fn take(&mut self, record: ConsumedRecord, wanted: &Wanted, decoded: Matches) {
         let partition = record.partition.0;
         if let From::Before(offsets) = &wanted.from
             && offsets
@@ -204,15 +208,11 @@ impl Reading {
         }
         self.examined += 1;
         self.examined_to.insert(partition, record.offset.next().0);
-        let decoded = LazyCell::new(|| decode(&record));
         if wanted
             .filter
             .as_ref()
-            .is_none_or(|text| contains(&record, text) || has_text(&decoded, text))
-            && wanted
-                .field
-                .as_ref()
-                .is_none_or(|it| it.matches(&record, &decoded))
+            .is_none_or(|text| contains(&record, text) || decoded.text)
+            && (wanted.field.is_none() || decoded.field)
         {
             let bytes = |part: &Option<bytes::Bytes>| part.as_ref().map_or(0, |it| it.len());
             self.kept_bytes += bytes(&record.key) + bytes(&record.value);
@@ -279,6 +279,7 @@ impl Reading {
             previous: self.has_older.then_some(previous),
             examined: self.examined,
             has_timed_out: self.has_timed_out,
+            undecoded: self.undecoded,
             is_complete: !self.is_cut && (excess == 0 || is_newest),
         }
     }
@@ -307,12 +308,35 @@ fn merged(
     taken
 }
 
-fn has_text(decoded: &Decoded, text: &[u8]) -> bool {
-    let parts = [&decoded.key, &decoded.value].into_iter().flatten();
-    let text = String::from_utf8_lossy(text);
-    parts
-        .flat_map(|it| &it.json)
-        .any(|it| it.to_string().contains(&*text))
+/// Searches the decoded records. The list is empty if nothing is searched for.
+async fn search(
+    wanted: &Wanted,
+    decoder: &mut Decoder,
+    workers: &dyn Workers,
+    records: &[ConsumedRecord],
+    deadline: Instant,
+) -> Result<Vec<Matches>, String> {
+    if records.is_empty() || wanted.filter.is_none() && wanted.field.is_none() {
+        return Ok(Vec::new());
+    }
+    // Without the registry, records are searched as bytes.
+    let _ = timeout_at(deadline, decoder.learn(&mut records.iter())).await;
+    let search = Search {
+        text: wanted
+            .filter
+            .as_ref()
+            .map(|it| String::from_utf8_lossy(it).into_owned()),
+        field: wanted.field.clone(),
+    };
+    match timeout_at(
+        deadline + SEARCH_GRACE,
+        decoder.search(workers, search, records),
+    )
+    .await
+    {
+        Ok(found) => found.map_err(|it| it.message),
+        Err(_) => Err("decoding them timed out".to_owned()),
+    }
 }
 
 fn contains(record: &ConsumedRecord, text: &[u8]) -> bool {
@@ -374,7 +398,7 @@ mod tests {
         let wanted = wanted(From::Position(Position::Earliest), 2);
         let mut reading = Reading::default();
         all.iter()
-            .for_each(|it| reading.take(it.clone(), &wanted, &|_| Decoded::default()));
+            .for_each(|it| reading.take(it.clone(), &wanted, Matches::default()));
         let found = reading.found(&wanted);
         assert_eq!(offsets(&found), [(0, 0), (1, 0)]);
         assert_eq!(found.next, BTreeMap::from([(0, 1), (1, 1)]));
@@ -386,7 +410,7 @@ mod tests {
         let wanted = wanted(From::Position(Position::Earliest), 2);
         let mut reading = Reading::default();
         for it in [record(0, 0, 50), record(0, 1, 10), record(1, 0, 60)] {
-            reading.take(it, &wanted, &|_| Decoded::default());
+            reading.take(it, &wanted, Matches::default());
         }
         let found = reading.found(&wanted);
         assert_eq!(offsets(&found), [(0, 0), (0, 1)]);
@@ -403,7 +427,7 @@ mod tests {
             record(1, 7, 20),
             record(1, 8, 30),
         ] {
-            reading.take(it, &wanted, &|_| Decoded::default());
+            reading.take(it, &wanted, Matches::default());
         }
         let found = reading.found(&wanted);
         assert_eq!(offsets(&found), [(1, 8), (0, 6)]);
@@ -438,7 +462,7 @@ mod tests {
                 let here = all.iter().filter(|it| it.partition.0 == partition);
                 // The last poll returns more than what is wanted.
                 let polled = here.filter(|it| it.offset >= at && it.offset.0 < end.0 + 2);
-                polled.for_each(|it| reading.take(it.clone(), &wanted, &|_| Decoded::default()));
+                polled.for_each(|it| reading.take(it.clone(), &wanted, Matches::default()));
             }
             let found = reading.found(&wanted);
             read.extend(offsets(&found));

@@ -34,6 +34,14 @@ pub(crate) fn alter(
         {
             check_nodes(draft.image(), LEVEL_0_3, "ACLs on subjects")?;
         }
+        if matches!(&change, AccessChange::AddRule(it) if it.check_names().is_ok() && it.check().is_err())
+        {
+            check_nodes(
+                draft.image(),
+                ottla_metadata::LEVEL_0_4,
+                "ACLs that never match",
+            )?;
+        }
         let access = &draft.image().access;
         check(access, &change).map_err(refused)?;
         if access.has(&change) {
@@ -59,7 +67,10 @@ pub(crate) fn check_count(changes: &[AccessChange]) -> Result<(), ApiError> {
 
 /// Refuses a change that is invalid, or for which there is no room.
 pub(crate) fn check(access: &Access, change: &AccessChange) -> Result<(), String> {
-    change.check().map_err(|error| error.to_string())?;
+    match change {
+        AccessChange::AddRule(acl) => acl.check_names().map_err(|error| error.to_string())?,
+        _ => change.check().map_err(|error| error.to_string())?,
+    }
     let adds = matches!(change, AccessChange::AddRule(_)) && !access.has(change);
     match adds && access.rules.len() >= RULES_MAX {
         true => Err(format!("a cluster has at most {RULES_MAX} ACLs")),

@@ -21,6 +21,10 @@ pub(crate) fn alter_cluster(
     gone: &BTreeSet<NodeId>,
     request: &AlterCluster,
 ) -> Result<AdminReply, ApiError> {
+    // Brokers send an empty change to learn the end of the metadata.
+    if request.set.is_empty() && request.unset.is_empty() {
+        return Ok(AdminReply::Done);
+    }
     let image = draft.image();
     let changes = Changes::check(image, Scope::Cluster, &request.set, &request.unset)?;
     let before = overrides(&image.configs);

@@ -3,19 +3,26 @@
 use ottla_metadata::ConfigResource;
 use ottla_model::ErrorCode;
 use ottla_model::admin::{AdminReply, AlterGroup};
-use ottla_model::config::{GroupConfig, Scope};
+use ottla_model::config::{DeadLetterAuthor, GroupConfig, Scope};
 use ottla_model::error::ApiError;
 use ottla_model::limits::CONFIGURED_GROUPS_MAX;
 
 use crate::draft::Draft;
 use crate::settings::{Changes, invalid};
 
-pub(crate) fn alter_group(draft: &mut Draft, request: AlterGroup) -> Result<AdminReply, ApiError> {
+pub(crate) fn alter_group(
+    draft: &mut Draft,
+    mut request: AlterGroup,
+) -> Result<AdminReply, ApiError> {
     let (image, group) = (draft.image(), request.group);
     if !(1..=i16::MAX as usize).contains(&group.len()) {
         let message = "a group id must have 1 to 32767 bytes";
         return Err(ApiError::new(ErrorCode::InvalidRequest, message).in_field("group"));
     }
+    let author = request
+        .set
+        .extract_if(.., |it| it.0 == DeadLetterAuthor::KEY)
+        .last();
     let changes = Changes::check(image, Scope::Group, &request.set, &request.unset)?;
     for (name, value) in changes.values() {
         let bounded = GroupConfig::check_bounds(name, value, &image.cluster_overrides());
@@ -34,7 +41,16 @@ pub(crate) fn alter_group(draft: &mut Draft, request: AlterGroup) -> Result<Admi
         );
         return Err(ApiError::new(ErrorCode::PolicyViolation, message));
     }
-    let records = changes.records(&ConfigResource::Group(group), &before);
+    let resource = ConfigResource::Group(group);
+    let mut records = changes.records(&resource, &before);
+    let known = before.get(DeadLetterAuthor::KEY).map(|it| (*it).to_owned());
+    let author = author.map(|it| it.1).or(known.clone());
+    let author = author.filter(|_| config.dead_letter_topic.is_some());
+    records.extend((author != known).then(|| ottla_metadata::ConfigChanged {
+        resource,
+        name: DeadLetterAuthor::KEY.to_owned(),
+        value: author,
+    }));
     for record in records.into_iter().filter(|_| !request.validate_only) {
         draft.push(record)?;
     }

@@ -1,6 +1,6 @@
 //! The history of the cluster: what the metadata records changed, by time and object. A thread of
-//! its own writes it after the records are applied. The history is optional, so on any error the
-//! database is set aside and created again.
+//! its own writes it after the records are applied. The history is optional, so a corrupt database
+//! is set aside and created again. On a full disk, writing pauses instead.
 
 mod access;
 mod event;
@@ -12,9 +12,12 @@ mod object;
 mod store;
 mod words;
 
+use std::collections::VecDeque;
+use std::io::ErrorKind;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::mpsc::RecvTimeoutError;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::task::Waker;
 use std::thread;
@@ -40,6 +43,9 @@ const THREAD: &str = "history";
 /// The maximum number of batches that wait to be written. Further batches are left out.
 const QUEUE_MAX: usize = 1_024;
 
+/// So many written batches are written again after a full disk, because sled reports errors late.
+const REPEATED_MAX: usize = 64;
+const REOPEN_INTERVAL: Duration = Duration::from_millis(500);
 /// The priority of the thread, as `nice` has it.
 const NICENESS: i32 = 10;
 
@@ -54,6 +60,7 @@ pub struct History {
     _lock: Option<DirLock>,
 }
 
+#[derive(Clone)]
 enum Work {
     /// A batch, and the image that it was decided on.
     Batch(CommittedBatch, Arc<MetadataImage>),
@@ -73,6 +80,8 @@ impl History {
             retention_ms,
             store: Arc::clone(&store),
             images: None,
+            is_paused: false,
+            repeated: VecDeque::new(),
             written,
             _lock: lock.clone(),
         };
@@ -181,6 +190,10 @@ struct Writer {
     retention_ms: i64,
     store: Arc<Mutex<Option<Store>>>,
     images: Option<ImageSaver>,
+    /// Whether the database is closed until its disk has space.
+    is_paused: bool,
+    /// The latest work, and all work since the pause began.
+    repeated: VecDeque<Work>,
     written: watch::Sender<MetadataOffset>,
     _lock: Option<DirLock>,
 }
@@ -193,9 +206,56 @@ impl Writer {
             tracing::debug!(%error, "the history is written with the usual priority");
         }
         tasks::step(env, THREAD, Waker::noop(), || self.open());
-        while let Ok(work) = receiver.recv() {
-            tasks::step(env, THREAD, Waker::noop(), || self.perform(work));
+        loop {
+            let wait = if self.is_paused {
+                REOPEN_INTERVAL
+            } else {
+                Duration::MAX
+            };
+            let work = match receiver.recv_timeout(wait) {
+                Err(RecvTimeoutError::Disconnected) => return,
+                work => work.ok(),
+            };
+            tasks::step(env, THREAD, Waker::noop(), || self.step(work));
         }
+    }
+
+    fn step(&mut self, work: Option<Work>) {
+        if self.is_paused && self.has_space() {
+            self.open();
+            self.repeated
+                .clone()
+                .into_iter()
+                .for_each(|it| self.perform(it));
+        }
+        let Some(work) = work else { return };
+        if let Work::Batch(..) = work {
+            let kept = if self.is_paused {
+                QUEUE_MAX
+            } else {
+                REPEATED_MAX
+            };
+            self.repeated.push_back(work.clone());
+            self.repeated
+                .drain(..self.repeated.len().saturating_sub(kept));
+        }
+        self.perform(work);
+    }
+
+    /// Whether a small file can be written. Opening the database costs far more.
+    fn has_space(&self) -> bool {
+        let probe = self.dir.with_extension("probe");
+        let written = std::fs::write(&probe, vec![0; 1 << 20]);
+        drop(std::fs::remove_file(probe));
+        written.is_ok()
+    }
+
+    fn pause(&mut self, error: &sled::Error) {
+        if !std::mem::replace(&mut self.is_paused, true) {
+            tracing::warn!(%error, "the metadata history pauses until its disk has space");
+        }
+        self.images = None;
+        *self.store.lock() = None;
     }
 
     fn perform(&mut self, work: Work) {
@@ -217,6 +277,7 @@ impl Writer {
                 self.written.send_replace(applied);
                 return;
             }
+            Ok(Some(Err(error))) if is_disk_full(&error) => return self.pause(&error),
             Ok(Some(Err(error))) => error.to_string(),
             Err(panic) => tasks::panic_message(&*panic).to_owned(),
         };
@@ -228,7 +289,15 @@ impl Writer {
     }
 
     fn open(&mut self) {
-        let store = open_or_set_aside(&self.dir);
+        let store = match Store::open(&self.dir) {
+            Ok(store) => Some(store),
+            // After a pause, a reader may still hold the lock of the database.
+            Err(error) if is_disk_full(&error) || self.is_paused && is_locked(&error) => {
+                return self.pause(&error);
+            }
+            Err(error) => create_again(&self.dir, &error),
+        };
+        self.is_paused = false;
         let opened = store.as_ref();
         self.images = opened.map(|store| ImageSaver::open(&self.dir, store));
         let applied = opened.and_then(|store| store.applied().ok());
@@ -276,13 +345,16 @@ impl Writer {
     }
 }
 
-fn open_or_set_aside(dir: &Path) -> Option<Store> {
-    match Store::open(dir) {
-        Ok(store) => return Some(store),
-        Err(error) => {
-            tracing::warn!(path = %dir.display(), %error, "cannot read the metadata history; creating it again");
-        }
-    }
+fn is_disk_full(error: &sled::Error) -> bool {
+    matches!(error, sled::Error::Io(it) if matches!(it.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
+}
+
+fn is_locked(error: &sled::Error) -> bool {
+    error.to_string().contains("could not acquire lock")
+}
+
+fn create_again(dir: &Path, error: &sled::Error) -> Option<Store> {
+    tracing::warn!(path = %dir.display(), %error, "cannot read the metadata history; creating it again");
     set_aside(dir);
     Store::open(dir)
         .inspect_err(|error| tracing::warn!(%error, "continuing without metadata history"))

@@ -67,6 +67,9 @@ pub const LEVELS: &[Level] = &[
         gains: &[
             "planned leader moves keep the records of `acks=1`",
             "a node with a slow disk or link steps aside, and drills for that",
+            "dead letters need the ACLs of whoever configured them",
+            "Burrow can read the members of classic groups",
+            "Kafka's clients can store ACLs that never match",
         ],
     },
 ];

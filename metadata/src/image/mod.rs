@@ -19,7 +19,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use ottla_access::Access;
 use ottla_model::backup::{Backup, PointId};
-use ottla_model::config::{ClusterConfig, GroupConfig, Overrides, TopicConfig};
+use ottla_model::config::{ClusterConfig, DeadLetterAuthor, GroupConfig, Overrides, TopicConfig};
 use ottla_model::latency::Degradation;
 use ottla_model::tier::Tier;
 use ottla_model::{BrokerEpoch, ClusterId, IncarnationId, MetadataOffset, NodeId, ProducerId};
@@ -268,6 +268,11 @@ impl MetadataImage {
             .get(group)
             .map(overrides)
             .unwrap_or_default()
+    }
+
+    /// `None` unless a client has set the group's dead-letter topic under ACLs, at feature level 4.
+    pub fn dead_letter_author(&self, group: &str) -> Option<DeadLetterAuthor> {
+        DeadLetterAuthor::parse(self.group_configs.get(group)?.get(DeadLetterAuthor::KEY)?)
     }
 
     /// The effective settings of a group.

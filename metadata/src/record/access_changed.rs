@@ -177,8 +177,8 @@ fn rule(wire: RuleWire) -> Result<Rule, RecordError> {
             kind: numbered("pattern", wire.pattern, PatternKind::from_number)?,
             name: wire.name,
         },
-        who: Who::parse(&wire.who).ok_or_else(|| field("who"))?,
-        host: Host::parse(&wire.host).ok_or_else(|| field("host"))?,
+        who: Who::parse_any(&wire.who).ok_or_else(|| field("who"))?,
+        host: Host::parse_any(&wire.host).ok_or_else(|| field("host"))?,
         operation: numbered("operation", wire.operation, Operation::from_number)?,
         permission: numbered("permission", wire.permission, Permission::from_number)?,
     })

@@ -25,6 +25,7 @@ pub use headers::first_headers;
 pub use marker::{Ending, Marker};
 pub use produced::{
     ProducedError, TimestampWindow, is_costly_to_validate, validate_and_visit, validate_produced,
+    visit_records,
 };
 pub use read::{StoredBatchError, UnpackableBatch, read_stored_batch};
 pub use records::{Header, Record, RecordsError, decode_records};

@@ -236,8 +236,13 @@ pub fn validate_and_visit(
     let codec = recompression(&header, config);
     let mut records = batch.slice(HEADER_BYTES..);
     if walk.is_none() && (codec.is_some() || must_decompress(&header, config)) {
-        let (walked, kept) =
-            walk_compressed(&records, &header, config, codec.is_some(), &mut visitor)?;
+        let (walked, kept) = walk_compressed(
+            &records,
+            &header,
+            config.max_decompressed_record_bytes,
+            codec.is_some(),
+            &mut visitor,
+        )?;
         walk = Some(walked);
         records = kept.map_or(records, Bytes::from);
     }
@@ -264,6 +269,27 @@ pub fn validate_and_visit(
     Ok(header)
 }
 
+/// Shows each record of a produced batch to `visit`, whatever the topic's settings.
+///
+/// # Errors
+/// If the batch is malformed.
+pub fn visit_records(
+    batch: &[u8],
+    visit: &mut dyn FnMut(&super::ProducedRecord<'_>),
+) -> Result<(), ProducedError> {
+    let mut visitor: RecordVisitor<'_> = Some(visit);
+    if let (header, None) = examine(batch, &mut visitor)? {
+        walk_compressed(
+            &batch[HEADER_BYTES..],
+            &header,
+            usize::MAX,
+            false,
+            &mut visitor,
+        )?;
+    }
+    Ok(())
+}
+
 fn check_size(bytes: usize, config: &TopicConfig, when: &'static str) -> Result<(), ProducedError> {
     let limit = config.max_message_bytes;
     match bytes > limit {
@@ -277,7 +303,7 @@ fn check_size(bytes: usize, config: &TopicConfig, when: &'static str) -> Result<
 fn walk_compressed(
     records: &[u8],
     header: &BatchHeader,
-    config: &TopicConfig,
+    record_bytes_max: usize,
     keeps: bool,
     visitor: &mut RecordVisitor<'_>,
 ) -> Result<(RecordWalk, Option<Vec<u8>>), ProducedError> {
@@ -299,7 +325,7 @@ fn walk_compressed(
         left = walk
             .take(&buffer[buffer.len() - left - read..], header, visitor)?
             .len();
-        let (bytes, limit) = (walk.largest, config.max_decompressed_record_bytes);
+        let (bytes, limit) = (walk.largest, record_bytes_max);
         if bytes > limit {
             return Err(ProducedError::RecordTooLarge { bytes, limit });
         }

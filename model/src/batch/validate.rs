@@ -79,6 +79,12 @@ pub struct ProducedRecord<'a> {
 }
 
 impl<'a> ProducedRecord<'a> {
+    /// Of the key, the value and the headers.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.key.map_or(0, <[u8]>::len) + self.value.map_or(0, <[u8]>::len) + self.headers.len()
+    }
+
     /// The value of the last header with this name.
     #[inline]
     pub fn header(&self, name: &str) -> Option<&'a [u8]> {

@@ -117,6 +117,11 @@ registry! {
             "How long an empty classic group waits for a further member after each one that \
              joins; in all at most six times as long.");
 
+        groups_per_user_max: usize = number,
+        key("group.max.groups.per.user", "100000", int_from(1),
+            "The most groups that one user may create at one broker. An id counts once more for \
+             each KiB. Kafka has no such setting.");
+
         session_timeout_max: Duration = millis,
         key("group.max.session.timeout.ms", "1800000", int_from(1),
             "The longest `session.timeout.ms` of a classic member.");
@@ -155,6 +160,13 @@ registry! {
             |value| entries(value).filter_map(address_limit).collect(),
         key("max.connections.per.ip.overrides", "", Kind::AddressLimits,
             "Other limits for some addresses.");
+
+        metadata_staleness_max: Option<Duration> =
+            |value| optional(value).map(Duration::from_millis),
+        key("metadata.max.staleness.ms", "600000", Kind::Timeout,
+            "How long a secured broker serves clients after the active controller last confirmed \
+             its users and ACLs; -1 for no limit. Values below 5000 count as 5000. Kafka has no \
+             such limit.");
 
         partitions: i32 = number,
         key("num.partitions", "1", between(1, PARTITIONS_PER_TOPIC_MAX as i64),

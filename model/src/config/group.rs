@@ -10,6 +10,37 @@ use super::{OffsetReset, Overrides, Scope};
 /// Names the dead-letter topic of a share group.
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
+/// The user who last changed a group's dead-letter settings. Dead letters and redrives need that
+/// user's ACLs. The author is stored among the group's settings, but no client can set it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeadLetterAuthor {
+    pub principal: ottla_access::Principal,
+    /// For ACLs that name a host.
+    pub address: Option<std::net::IpAddr>,
+}
+
+impl DeadLetterAuthor {
+    pub const KEY: &str = "errors.deadletterqueue.author";
+
+    /// Whether a change of this setting gives the group a new author.
+    pub fn follows(setting: &str) -> bool {
+        setting.starts_with("errors.deadletterqueue.")
+    }
+
+    pub fn parse(value: &str) -> Option<DeadLetterAuthor> {
+        let (principal, address) = value.rsplit_once(" from ")?;
+        Some(DeadLetterAuthor {
+            principal: ottla_access::Principal::parse(principal)?,
+            address: address.parse().ok(),
+        })
+    }
+
+    pub fn value(&self) -> String {
+        let address = self.address.map_or("*".to_owned(), |it| it.to_string());
+        format!("{} from {address}", self.principal)
+    }
+}
+
 registry! {
     /// The settings in effect for a group that does not use the classic protocol.
     GroupConfig in Scope::Group {

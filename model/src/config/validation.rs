@@ -9,7 +9,9 @@ const RECORD_NAME: &str = "io.confluent.kafka.serializers.subject.RecordNameStra
 const BOTH_NAMES: &str = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy";
 pub(super) const STRATEGIES: Kind = Kind::OneOf(&[TOPIC_NAME, RECORD_NAME, BOTH_NAMES]);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
 pub enum SchemaValidation {
     Off,
     /// Checks as `Payload` does, and refuses nothing.
@@ -32,7 +34,7 @@ impl SchemaValidation {
 }
 
 /// How the subject of a record is named.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum SubjectStrategy {
     Topic,
     Record,

@@ -17,16 +17,16 @@ use ottla_client::ClientConfig;
 use ottla_shell::listener::ServeHttp;
 use ottla_shell::metrics::{Metrics, product};
 use ottla_shell::tasks::Task;
-use ottla_shell::transport::Unserved;
-use ottla_shell::{Connection, HeldStream, Place};
+use ottla_shell::transport::{Transport, Unserved};
+use ottla_shell::{Connection, FairPermit, HeldStream, Place};
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::service::Routes;
 
+use crate::admission::{Admission, SMALL_BODY_BYTES_MAX, is_small};
 use crate::answer::{Answer, Failure};
 use crate::console::Consoles;
 use crate::drills::Drills;
@@ -44,10 +44,21 @@ const CONNECTION_MAX: Duration = Duration::from_secs(3600);
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 /// The largest head of a request, in bytes.
 const HEAD_BYTES_MAX: usize = 32 * 1024;
-/// The largest body of a client that has not authenticated, in bytes. The login form fits.
-const LOGIN_BYTES_MAX: usize = 32 * 1024;
-/// The most requests that are answered at once. Further requests wait, except those of probes.
+/// The most requests of one tenant that the console answers at once.
 const REQUESTS_MAX: usize = 32;
+/// The most scrapes from one address at once.
+const SCRAPES_MAX: usize = 8;
+/// Enough for the method and the path of a probe or a scrape.
+const OPENING_BYTES: usize = 32;
+
+/// Where HTTP is served, so that it delays no producer or consumer.
+#[derive(Clone)]
+pub struct HttpRuntimes {
+    /// Probes and metrics, which no page may delay.
+    pub monitoring: Handle,
+    /// The console and the schema registry.
+    pub pages: Handle,
+}
 
 /// What the door asks its node.
 pub trait Node: Send + Sync {
@@ -93,9 +104,10 @@ pub struct Site {
     pub(crate) hosts: Hosts,
     /// Whether requests may change something.
     pub(crate) is_writable: bool,
-    requests: Semaphore,
+    requests: Admission,
+    scrapes: Admission,
     /// `None` on a port without the schema registry.
-    registry_requests: Option<Semaphore>,
+    registry_requests: Option<Admission>,
 }
 
 impl Site {
@@ -108,7 +120,8 @@ impl Site {
             drills: None,
             hosts: Hosts::new(names),
             is_writable: true,
-            requests: Semaphore::new(REQUESTS_MAX),
+            requests: Admission::new(REQUESTS_MAX),
+            scrapes: Admission::new(SCRAPES_MAX),
             registry_requests: None,
         }
     }
@@ -117,7 +130,7 @@ impl Site {
     #[must_use]
     pub fn with_schema_registry(self) -> Site {
         Site {
-            registry_requests: Some(Semaphore::new(registry::REQUESTS_MAX)),
+            registry_requests: Some(Admission::new(registry::REQUESTS_MAX)),
             ..self
         }
     }
@@ -150,34 +163,45 @@ impl Site {
         }
     }
 
-    /// Reads a request and takes its permit. A client that has not authenticated holds no permit
-    /// while its body arrives, and the body must be small.
+    /// Reads a request and takes its permits. A client that has not authenticated may send only a
+    /// small body.
     async fn read(
         &self,
         visitor: &Visitor,
         request: hyper::Request<Body>,
-    ) -> Result<(Request, Option<SemaphorePermit<'_>>), Answer> {
+    ) -> Result<(Request, Vec<FairPermit>), Answer> {
         let read = async |request, bytes_max| {
             let read = Request::read(request, bytes_max).await;
             read.map_err(|failure| Answer::failed(&failure, false))
         };
         // Probes do not wait for people who wait for records.
         if node::is_probe(request.method(), request.uri().path()) {
-            return Ok((read(request, 0).await?, None));
+            return Ok((read(request, 0).await?, Vec::new()));
         }
-        let size = request.body().size_hint();
-        if size.upper().is_none_or(|it| it > LOGIN_BYTES_MAX as u64) {
-            let permit = self.requests.acquire().await.ok();
-            match self.node.identify(visitor).await {
-                Ok(_) => return Ok((read(request, BODY_BYTES_MAX).await?, permit)),
-                Err(Denied::Unknown(message)) if size.lower() > LOGIN_BYTES_MAX as u64 => {
-                    return Err(login::unauthorized(&message));
-                }
-                Err(_) => {}
-            }
+        let address = format!("{:?}", visitor.connection.peer());
+        if node::is_monitoring(request.method(), request.uri().path()) {
+            let request = read(request, SMALL_BODY_BYTES_MAX).await?;
+            return Ok((request, vec![self.scrapes.request(&address).await]));
         }
-        let request = read(request, LOGIN_BYTES_MAX).await?;
-        Ok((request, self.requests.acquire().await.ok()))
+        let is_large = request.body().size_hint().lower() > SMALL_BODY_BYTES_MAX as u64;
+        let (user, is_small) = match self.node.identify(visitor).await {
+            Ok(user) => (user, is_small(request.body())),
+            Err(Denied::Unknown(message)) if is_large => return Err(login::unauthorized(&message)),
+            Err(_) => (None, true),
+        };
+        let tenant = user.map_or(address, |it| format!("User:{it}"));
+        let mut permits = Vec::from_iter(self.requests.upload(&tenant, is_small).await);
+        let request = read(
+            request,
+            if is_small {
+                SMALL_BODY_BYTES_MAX
+            } else {
+                BODY_BYTES_MAX
+            },
+        )
+        .await?;
+        permits.push(self.requests.request(&tenant).await);
+        Ok((request, permits))
     }
 
     async fn answer(
@@ -214,16 +238,17 @@ impl Site {
     }
 }
 
-/// Serves HTTP connections on `runtime`, so that no page delays producers and consumers.
-pub fn door(site: Arc<Site>, runtime: Handle) -> ServeHttp {
+/// Serves HTTP/1 connections, each on the runtime that its first request belongs to.
+pub fn door(site: Arc<Site>, runtimes: HttpRuntimes) -> ServeHttp {
     Arc::new(move |stream, place| {
-        Task::request(serve(Arc::clone(&site), stream, place)).start_on(&runtime);
+        let opening = open(Arc::clone(&site), runtimes.pages.clone(), stream, place);
+        Task::request(opening).start_on(&runtimes.monitoring);
     })
 }
 
 /// Serves the site beside gRPC. Browsers and gRPC proxies offer the same protocols by ALPN, so only
 /// their requests tell them apart.
-pub fn with_http2(routes: Routes, site: Arc<Site>, runtime: Handle) -> Routes {
+pub fn with_http2(routes: Routes, site: Arc<Site>, runtimes: HttpRuntimes) -> Routes {
     let serve = move |mut request: hyper::Request<Body>| {
         let kind = request.headers().get(CONTENT_TYPE);
         let is_grpc = kind.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
@@ -234,25 +259,34 @@ pub fn with_http2(routes: Routes, site: Arc<Site>, runtime: Handle) -> Routes {
         if let Some(Ok(host)) = request.uri().authority().map(|it| it.as_str().parse()) {
             request.headers_mut().insert(HOST, host);
         }
-        // The task ends when the client resets its stream.
-        let mut task = JoinSet::new();
-        Task::request(respond(Arc::clone(&site), connection, request))
-            .start_in_on(&mut task, &runtime);
-        let response = async move {
-            let response = task.join_next().await.and_then(Result::ok);
-            response.unwrap_or_else(|| {
-                let failure = Failure::unavailable("the request was aborted");
-                Answer::failed(&failure, false)
-                    .into_response()
-                    .map(Body::new)
-            })
+        let runtime = match node::is_monitoring(request.method(), request.uri().path()) {
+            true => &runtimes.monitoring,
+            false => &runtimes.pages,
         };
-        response.right_future()
+        respond_on(runtime.clone(), Arc::clone(&site), connection, request).right_future()
     };
     let service = tower::service_fn(move |request: hyper::Request<_>| {
         serve(request.map(Body::new)).map(Ok::<_, Infallible>)
     });
     routes.into_axum_router().fallback_service(service).into()
+}
+
+/// The task on the other runtime ends when the client has gone.
+async fn respond_on(
+    runtime: Handle,
+    site: Arc<Site>,
+    connection: Connection,
+    request: hyper::Request<Body>,
+) -> hyper::Response<Body> {
+    let mut task = JoinSet::new();
+    Task::request(respond(site, connection, request)).start_in_on(&mut task, &runtime);
+    let response = task.join_next().await.and_then(Result::ok);
+    response.unwrap_or_else(|| {
+        let failure = Failure::unavailable("the request was aborted");
+        Answer::failed(&failure, false)
+            .into_response()
+            .map(Body::new)
+    })
 }
 
 async fn respond(
@@ -279,19 +313,37 @@ async fn respond(
     })
 }
 
-async fn serve(site: Arc<Site>, stream: Unserved, place: Place) {
-    let stream = match stream.serve().await {
-        Ok(stream) => stream,
-        Err(error) => {
-            tracing::debug!(%error, "cannot serve an HTTP connection");
-            return;
-        }
+async fn open(site: Arc<Site>, pages: Handle, stream: Unserved, place: Place) {
+    let opened = async {
+        let (mut stream, mut opening) = (stream.serve().await?, [0; OPENING_BYTES]);
+        timeout(IDLE_MAX, stream.peek(&mut opening)).await??;
+        std::io::Result::Ok((stream, node::begins_with_monitoring(&opening)))
     };
+    match opened.await {
+        Ok((stream, true)) => serve(site, stream, place, Some(pages)).await,
+        Ok((stream, false)) => {
+            drop(Task::request(serve(site, stream, place, None)).start_on(&pages))
+        }
+        Err(error) => tracing::debug!(%error, "cannot serve an HTTP connection"),
+    }
+}
+
+/// With `pages`, only probes and scrapes are answered on the current runtime.
+async fn serve(site: Arc<Site>, mut stream: Transport, place: Place, pages: Option<Handle>) {
+    if let Err(error) = stream.reattach() {
+        return tracing::debug!(%error, "cannot serve an HTTP connection");
+    }
     let stream = HeldStream::accepted(stream, place);
     let visiting = stream.connection().clone();
     let service = service_fn(|request: hyper::Request<Incoming>| {
-        respond(Arc::clone(&site), visiting.clone(), request.map(Body::new))
-            .map(Ok::<_, Infallible>)
+        let is_page = !node::is_monitoring(request.method(), request.uri().path());
+        let (site, connection, request) =
+            (Arc::clone(&site), visiting.clone(), request.map(Body::new));
+        let response = match pages.clone().filter(|_| is_page) {
+            Some(pages) => respond_on(pages, site, connection, request).left_future(),
+            None => respond(site, connection, request).right_future(),
+        };
+        response.map(Ok::<_, Infallible>)
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

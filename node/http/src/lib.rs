@@ -3,6 +3,7 @@
 //! of its own, and drills through [`Drills`]. Reads need no JavaScript, and every page is also
 //! there as JSON.
 
+mod admission;
 mod answer;
 mod console;
 mod door;
@@ -17,6 +18,6 @@ mod router;
 mod visit;
 mod visitor;
 
-pub use door::{Node, Site, door, with_http2};
+pub use door::{HttpRuntimes, Node, Site, door, with_http2};
 pub use drills::Drills;
 pub use visitor::{Denied, Session, Visitor};

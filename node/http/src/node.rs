@@ -41,6 +41,16 @@ pub fn is_monitoring(method: &Method, path: &str) -> bool {
     is_scrape || is_probe(method, path)
 }
 
+/// Whether a connection begins with a probe or a scrape.
+pub fn begins_with_monitoring(opening: &[u8]) -> bool {
+    let target = opening.strip_prefix(b"GET ").unwrap_or_default();
+    let path = target
+        .split(|it| b" ?".contains(it))
+        .next()
+        .unwrap_or_default();
+    is_monitoring(&Method::GET, &String::from_utf8_lossy(path))
+}
+
 pub async fn metrics(site: &Site, text: fn(&Metrics) -> String) -> Result<Answer, Failure> {
     let metrics = site.node.metrics().clone();
     // Gathering reads the state of all partitions.

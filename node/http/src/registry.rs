@@ -7,9 +7,9 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use ottla_schema::limits::{ANNEX_BYTES_MAX, SCHEMA_BYTES_MAX};
 use ottla_schema::{Code, Error};
 use ottla_schema_rest::{CONTENT_TYPE, failure, is_route, serve};
-use tokio::sync::Semaphore;
 use tonic::body::Body;
 
+use crate::admission::{Admission, is_small};
 use crate::answer::Answer;
 use crate::door::Site;
 use crate::login::CHALLENGE;
@@ -17,7 +17,7 @@ use crate::visitor::{Denied, Visitor};
 
 /// Escaping makes a schema longer.
 const BODY_BYTES_MAX: usize = 2 * (SCHEMA_BYTES_MAX + ANNEX_BYTES_MAX);
-/// The most requests that are served at once. They do not wait for the console's.
+/// The most requests of one tenant that are served at once. They do not wait for the console's.
 pub const REQUESTS_MAX: usize = 64;
 
 /// By its path, or by what it accepts: then even an unknown path gets an error that it can read.
@@ -31,13 +31,13 @@ pub fn is_meant(request: &hyper::Request<Body>) -> bool {
 
 pub async fn answer(
     site: &Site,
-    permits: &Semaphore,
+    admission: &Admission,
     visitor: &Visitor,
     request: hyper::Request<Body>,
 ) -> Answer {
     let requests = site.node.metrics().requests();
     requests.of("http", "registry").inc();
-    let response = respond(site, permits, visitor, request).await;
+    let response = respond(site, admission, visitor, request).await;
     let (head, body) = response.unwrap_or_else(|it| failure(&it)).into_parts();
     if !head.status.is_success() {
         requests.failed("http", "registry", head.status.as_str());
@@ -53,7 +53,7 @@ pub async fn answer(
 
 async fn respond(
     site: &Site,
-    permits: &Semaphore,
+    admission: &Admission,
     visitor: &Visitor,
     request: hyper::Request<Body>,
 ) -> Result<Response<Bytes>, Error> {
@@ -70,7 +70,8 @@ async fn respond(
             Denied::Forbidden(message) => Code::FORBIDDEN.with(message),
             Denied::Unavailable(message) => Code::NO_LEADER.with(message),
         })?;
-    let _permit = permits.acquire().await;
+    let tenant = registry.tenant();
+    let _upload = admission.upload(&tenant, is_small(&body)).await;
     let body = Limited::new(body, BODY_BYTES_MAX)
         .collect()
         .await
@@ -80,6 +81,7 @@ async fn respond(
             )),
             false => Code::BAD_REQUEST.with(format!("the request cannot be read: {error}")),
         })?;
+    let _place = admission.request(&tenant).await;
     let target = head.uri.path_and_query().map_or("/", |it| it.as_str());
     Ok(serve(registry, head.method, target, body.to_bytes()).await)
 }

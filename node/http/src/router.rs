@@ -87,7 +87,7 @@ const ROUTES: &[(&[MethodFilter], &[&str], Handler)] = routes! {
     GET "/topics" => Page |it| it.page(&topics::list(it.client, it.query())?);
     GET "/topics/{name}" => Page |it| it.with_charts(Scope::Topic(it.name().into())).await;
     GET "/topics/{name}/charts" => Page |it| it.charts(Scope::Topic(it.name().into())).await;
-    GET "/topics/{name}/messages" => Page |it| it.page(&messages::load(it.client, it.name(), it.query()).await?);
+    GET "/topics/{name}/messages" => Page |it| it.page(&messages::load(it.client, &*it.workers().await?, it.name(), it.query()).await?);
     GET "/topics/{name}/messages/{partition}/{offset}" => Page |it| it.page(&it.message().await?);
     GET "/topics/{name}/messages/{partition}/{offset}/value" => Page |it| it.download().await;
     GET "/groups" => Page |it| it.page(&groups::list(it.client, it.query()).await?);
@@ -251,6 +251,7 @@ async fn admit(handler: Handler, call: &Call, path: Fields) -> Outcome {
     layout::for_user(
         user,
         serve(&Visit {
+            node: &*site.node,
             console,
             client,
             visitor,

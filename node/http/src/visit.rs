@@ -1,13 +1,17 @@
 //! A request for a page of the console, or for a change that one of its forms makes.
 
+use std::sync::Arc;
+
 use http::header::{CONTENT_DISPOSITION, HeaderValue};
 use http::{Method, StatusCode};
 use ottla_client::Client;
 use ottla_model::ErrorCode;
+use ottla_schema::worker::Workers;
 use ottla_views::timeseries::Scope;
 
 use crate::answer::{Answer, Failure, Page};
 use crate::console::Console;
+use crate::door::Node;
 use crate::node::state;
 use crate::pages::layout::segment;
 use crate::pages::{
@@ -15,11 +19,12 @@ use crate::pages::{
     transactions,
 };
 use crate::request::{Fields, Request};
-use crate::visitor::Visitor;
+use crate::visitor::{Denied, Visitor};
 
 type Outcome = Result<Answer, Failure>;
 
 pub struct Visit<'a> {
+    pub node: &'a dyn Node,
     pub console: &'a Console,
     pub client: &'a Client,
     pub visitor: &'a Visitor,
@@ -104,9 +109,21 @@ impl Visit<'_> {
         }
     }
 
+    /// The schema workers, on the visitor's account.
+    pub async fn workers(&self) -> Result<Arc<dyn Workers>, Failure> {
+        match self.node.schema_registry(self.visitor).await {
+            Ok(registry) => Ok(registry),
+            Err(Denied::Unavailable(reason)) => Err(Failure::unavailable(&reason)),
+            Err(Denied::Unknown(reason) | Denied::Forbidden(reason)) => {
+                Err(Failure::refused(reason))
+            }
+        }
+    }
+
     pub async fn message(&self) -> Result<messages::Message, Failure> {
         messages::one(
             self.client,
+            &*self.workers().await?,
             self.name(),
             self.number("partition")?,
             self.number("offset")?,

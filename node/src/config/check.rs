@@ -83,6 +83,7 @@ pub(super) fn check(file: &ConfigFile) -> Result<NodeConfig, Problem> {
         log: log(file, machine)?,
         limits: client_limits(file)?,
         console: file.console.clone(),
+        crl: file.tls.as_ref().and_then(|it| it.crl.clone()),
         allows_drills: file.drills.as_ref().is_some_and(|it| it.enabled),
         mirror_config_dir: file.mirrors.as_ref().map(|it| it.config_dir.clone()),
         tiered_storage: file.tiered_storage.clone(),

@@ -39,6 +39,8 @@ pub struct ConfigFile {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drills: Option<DrillsSection>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<TlsSection>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mirrors: Option<MirrorsSection>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tiered_storage: Option<TieredStorageSection>,
@@ -291,6 +293,15 @@ impl Default for ConsoleSection {
     }
 }
 
+/// `[tls]`: what holds for all ports with TLS.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct TlsSection {
+    /// A file of certificate revocation lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub crl: Option<PathBuf>,
+}
+
 /// `[drills]`: drills on the running cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -497,6 +508,7 @@ impl ConfigFile {
             console: ConsoleSection::default(),
             mirrors: None,
             tiered_storage: None,
+            tls: None,
             drills: None,
             traces: TracesSection::default(),
             security: None,

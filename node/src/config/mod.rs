@@ -23,7 +23,7 @@ pub use endpoint::Endpoint;
 pub use error::ConfigError;
 pub use file::{
     ClientTlsMode, ConfigFile, ControllerEntry, DrillsSection, MirrorsSection, NodeSection,
-    RoleName, SecurityMode, SecuritySection, TieredStorageSection, TokensSection,
+    RoleName, SecurityMode, SecuritySection, TieredStorageSection, TlsSection, TokensSection,
 };
 pub use kafka::{FromKafka, Outcome, Sources};
 pub use listener::{ClientAuth, Listener, ListenerSecurity, Protocol};
@@ -39,6 +39,19 @@ pub struct Overrides {
 }
 
 impl NodeConfig {
+    /// How the node treats ACLs. Without security it cannot know who its clients are, so ACLs would
+    /// only lock everybody out.
+    pub fn acl_policy(&self) -> ottla_access::Policy {
+        match (&self.kafka, &self.security) {
+            (Some(kafka), _) => kafka.policy.clone(),
+            (None, Some(security)) => security.policy.clone(),
+            (None, None) => ottla_access::Policy {
+                ignores_rules: true,
+                ..Default::default()
+            },
+        }
+    }
+
     /// Reads and checks the file at `path`.
     pub fn load(path: &Path, overrides: Overrides) -> Result<NodeConfig, ConfigError> {
         let bytes = std::fs::read(path).map_err(|source| ConfigError::Read {
@@ -54,6 +67,9 @@ impl NodeConfig {
         }
         for dir in &mut config.log.dirs {
             *dir = data_dir::resolve(path, std::mem::take(dir));
+        }
+        if let (Some(crl), Some(home)) = (&mut config.crl, path.parent()) {
+            *crl = home.join(&*crl);
         }
         if let (Some(cluster), Some(home)) = (&mut config.console.drills, path.parent()) {
             *cluster = home.join(&*cluster);

@@ -38,6 +38,8 @@ pub struct NodeConfig {
     pub log: LogSettings,
     pub limits: Limits,
     pub console: ConsoleSection,
+    /// The file of certificate revocation lists.
+    pub crl: Option<PathBuf>,
     pub allows_drills: bool,
     pub mirror_config_dir: Option<PathBuf>,
     pub tiered_storage: Option<super::TieredStorageSection>,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_broker::LoginPolicy;
 use ottla_client::ClientConfig;
-use ottla_tls::{ClientCertificates, Files, ServerOptions, ServerTls};
+use ottla_tls::{ClientCertificates, Files, RevocationList, ServerOptions, ServerTls};
 
 use crate::config::{ClientAuth, ClientTlsMode, Listener, ListenerSecurity, NodeConfig, Protocol};
 
@@ -29,6 +29,7 @@ impl Protection {
         config: &NodeConfig,
         listener: &Listener,
         usual: &Protection,
+        revoked: &Arc<RevocationList>,
     ) -> Result<Protection, String> {
         let Some(own) = &listener.security else {
             return Ok(usual.clone());
@@ -44,6 +45,7 @@ impl Protection {
             prefers_http2: true,
             ignores_subjects: has_sasl,
             ignores_nodes: !identifies_nodes,
+            revoked: Arc::clone(revoked),
         };
         let tls = own
             .tls

@@ -12,7 +12,9 @@ use ottla_broker::{CertificateExpiries, LoginPolicy};
 use ottla_model::NodeId;
 use ottla_shell::Dialer;
 use ottla_shell::env::spawn_blocking;
-use ottla_tls::{ClientCertificates, Files, NodeRef, NodeTls, ServerOptions, ServerTls, TlsError};
+use ottla_tls::{
+    ClientCertificates, Files, NodeRef, NodeTls, RevocationList, ServerOptions, ServerTls, TlsError,
+};
 use tokio::time::sleep;
 
 use super::listeners::Protection;
@@ -28,6 +30,7 @@ const EXPIRY_ROUNDS: u64 = 3_600 / 5;
 #[derive(Default)]
 pub struct Security {
     closed: Option<Closed>,
+    revoked: Arc<RevocationList>,
     pub dialer: Dialer,
     pub policy: Policy,
     /// What `[security]` asks of clients.
@@ -45,26 +48,13 @@ struct Closed {
 }
 
 impl Security {
-    /// A node without `[security]`. It cannot know who its clients are, so that rules about users
-    /// would only lock everybody out.
-    fn open() -> Security {
-        let policy = Policy {
-            ignores_rules: true,
-            ..Policy::default()
-        };
-        Security {
-            policy,
-            ..Security::default()
-        }
-    }
-
     /// Reads the files that the configuration names.
     pub fn load(config: &NodeConfig) -> Result<Security, String> {
-        let mut security = Security::of_section(config)?;
+        let revoked =
+            RevocationList::load(config.crl.clone()).map_err(|it| format!("tls.crl: {it}"))?;
+        let mut security = Security::of_section(config, revoked)?;
         security.login.request_bytes_max = config.limits.sasl_max_receive_bytes;
-        if let Some(kafka) = &config.kafka {
-            security.policy.clone_from(&kafka.policy);
-        }
+        security.policy = config.acl_policy();
         let mode = config.security.as_ref().map(|it| it.client_tls);
         let tls = security.closed.as_ref().map(|it| Arc::clone(&it.clients));
         let usual = Protection {
@@ -75,15 +65,18 @@ impl Security {
         let listeners = config
             .listeners
             .iter()
-            .map(|it| Protection::of(config, it, &usual));
+            .map(|it| Protection::of(config, it, &usual, &security.revoked));
         security.listeners = listeners.collect::<Result<_, _>>()?;
         security.note_expiries();
         Ok(security)
     }
 
-    fn of_section(config: &NodeConfig) -> Result<Security, String> {
+    fn of_section(config: &NodeConfig, revoked: Arc<RevocationList>) -> Result<Security, String> {
         let Some(settings) = config.security.clone() else {
-            return Ok(Security::open());
+            return Ok(Security {
+                revoked,
+                ..Security::default()
+            });
         };
         let failed = |error: TlsError| format!("[security]: {error}");
         let is_closed = settings.mode == SecurityMode::Closed;
@@ -93,6 +86,7 @@ impl Security {
             let options = ServerOptions {
                 principal_mapping: settings.principal_mapping.clone(),
                 prefers_http2,
+                revoked: Arc::clone(&revoked),
                 ..ServerOptions::default()
             };
             ServerTls::load_with(files.clone(), ClientCertificates::Accepted, options)
@@ -105,7 +99,8 @@ impl Security {
             .map(|section| first_tokens(section, &settings));
         let tokens = tokens.transpose()?;
         Ok(Security {
-            dialer: Dialer::encrypted(Arc::clone(&dialing), is_closed),
+            dialer: Dialer::encrypted(Arc::clone(&dialing), is_closed, Arc::clone(&revoked)),
+            revoked,
             policy: settings.policy.clone(),
             login: LoginPolicy {
                 is_required: !settings.anonymous_clients,
@@ -251,8 +246,17 @@ impl Security {
         self.expiries.send_replace(by_file);
     }
 
-    /// Compares all files with what is in use.
+    /// Compares all files with what is in use. A broken CRL and a broken certificate do not keep
+    /// each other from being used.
     fn reload(&self) -> Result<bool, String> {
+        let (revoked, others) = (self.revoked.reload(), self.reload_certificates());
+        if let Ok(true) = revoked {
+            tracing::info!("a new certificate revocation list is in use");
+        }
+        revoked.map_err(|it| format!("tls.crl: {it}")).and(others)
+    }
+
+    fn reload_certificates(&self) -> Result<bool, String> {
         let mut is_new = false;
         for tls in self.listeners.iter().filter_map(|it| it.tls.as_ref()) {
             is_new |= tls.reload().map_err(|error| error.to_string())?;

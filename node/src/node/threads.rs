@@ -10,7 +10,9 @@ use crate::config::NodeConfig;
 pub struct Threads {
     /// The internal port with the calls to a controller, and a broker's heartbeats.
     pub internal: Handle,
-    /// Health, metrics and the console, and following certificates and keys.
+    /// Probes and metrics.
+    monitoring: Handle,
+    /// The console and the schema registry, and following certificates and keys.
     pub http: Handle,
     /// `None` unless the node is a broker.
     pub broker: Option<Runtimes>,
@@ -28,8 +30,10 @@ impl Threads {
             Ok::<_, NodeError>(handle)
         };
         let (internal, http) = (start("internal".into())?, start("http".into())?);
+        let mut monitoring = http.clone();
         let (mut broker, mut clients) = (None, Vec::new());
         if config.roles.broker {
+            monitoring = start("monitoring".into())?;
             let background = start("background".into())?;
             let tiering = has_object_store
                 .then(|| start("tiered-storage".into()))
@@ -48,10 +52,18 @@ impl Threads {
         Ok(Threads {
             internal,
             http,
+            monitoring,
             broker,
             clients,
             all,
         })
+    }
+
+    pub fn for_http(&self) -> ottla_http::HttpRuntimes {
+        ottla_http::HttpRuntimes {
+            monitoring: self.monitoring.clone(),
+            pages: self.http.clone(),
+        }
     }
 
     pub async fn stop(self) {

@@ -107,6 +107,17 @@ parts! {
         0+ partitions_pending_revocation: Vec<RecordedPartitions>,
     }
 
+    /// Follows a classic group of version 3, with what version 4 has in tags. Burrow reads no
+    /// version 4, and Kafka's tools stop before these bytes.
+    ClassicGroupTrailer {
+        0+ phase: i8,
+        0+ members: Vec<ClassicMemberTrailer>,
+    }
+
+    ClassicMemberTrailer {
+        0+ protocols: Vec<ClassicProtocol>,
+    }
+
     EventKey {
         0+ group: Text,
         0+ place: i32,
@@ -183,7 +194,55 @@ pub(crate) fn read_value<T: Wire>(
     T::read(&mut reader, version(number, number >= flexible_from)).map(Some)
 }
 
+impl ClassicGroupValue {
+    fn has_extensions(&self) -> bool {
+        self.phase != 0 || self.members.iter().any(|it| !it.protocols.is_empty())
+    }
+
+    fn with_trailer(&self) -> Bytes {
+        let member = |it: &ClassicGroupMember| ClassicMemberTrailer {
+            protocols: it.protocols.clone(),
+        };
+        let trailer = ClassicGroupTrailer {
+            phase: self.phase,
+            members: self.members.iter().map(member).collect(),
+        };
+        let at = classic(false);
+        [
+            written(at.number, at, self),
+            written(CONSUMER.number, CONSUMER, &trailer),
+        ]
+        .concat()
+        .into()
+    }
+
+    fn read_with_trailer(value: &Bytes) -> Result<ClassicGroupValue, DecodeError> {
+        let mut reader = Reader::new(value.clone());
+        let number = i16::read(&mut reader, KEY)?;
+        let mut group = ClassicGroupValue::read(&mut reader, version(number, number >= 4))?;
+        if let Ok(number) = i16::read(&mut reader, KEY) {
+            let trailer = ClassicGroupTrailer::read(&mut reader, version(number, true))?;
+            group.phase = trailer.phase;
+            for (member, more) in group.members.iter_mut().zip(trailer.members) {
+                member.protocols = more.protocols;
+            }
+        }
+        Ok(group)
+    }
+}
+
 impl GroupRecord {
+    /// Like [`GroupRecord::encode`], but a classic group always has version 3. Versions of Ottla
+    /// before 0.4 would not read its trailer.
+    pub fn encode_with_trailer(&self) -> (Bytes, Option<Bytes>) {
+        match self {
+            GroupRecord::Classic(key, Some(it)) if it.has_extensions() => {
+                (written(2, KEY, key), Some(it.with_trailer()))
+            }
+            _ => self.encode(),
+        }
+    }
+
     /// The key and the value.
     pub fn encode(&self) -> (Bytes, Option<Bytes>) {
         match self {
@@ -192,9 +251,7 @@ impl GroupRecord {
                 (written(1, KEY, key), value(classic(has_tags), it.as_ref()))
             }
             GroupRecord::Classic(key, it) => {
-                let has_tags = it.as_ref().is_some_and(|it| {
-                    it.phase != 0 || it.members.iter().any(|it| !it.protocols.is_empty())
-                });
+                let has_tags = it.as_ref().is_some_and(ClassicGroupValue::has_extensions);
                 (written(2, KEY, key), value(classic(has_tags), it.as_ref()))
             }
             GroupRecord::Epoch(key, it) => (written(3, KEY, key), value(CONSUMER, it.as_ref())),
@@ -231,7 +288,12 @@ impl GroupRecord {
         let key = &mut reader;
         Ok(Some(match kind {
             0 | 1 => GroupRecord::Offset(Wire::read(key, KEY)?, read_value(value, 4)?),
-            2 => GroupRecord::Classic(Wire::read(key, KEY)?, read_value(value, 4)?),
+            2 => GroupRecord::Classic(
+                Wire::read(key, KEY)?,
+                value
+                    .map(ClassicGroupValue::read_with_trailer)
+                    .transpose()?,
+            ),
             3 => GroupRecord::Epoch(Wire::read(key, KEY)?, read_value(value, 0)?),
             5 => GroupRecord::Consumer(Wire::read(key, KEY)?, read_value(value, 0)?),
             6 => GroupRecord::TargetEpoch(Wire::read(key, KEY)?, read_value(value, 0)?),
@@ -309,5 +371,38 @@ mod tests {
         let key = Bytes::from_static(b"\0\x09\0\x01g");
         assert_eq!(GroupRecord::decode(&key, None), Ok(None));
         assert!(GroupRecord::decode(&Bytes::from_static(b"\0\x01\0\x09g"), None).is_err());
+    }
+
+    #[test]
+    fn a_trailer_follows_kafkas_version_3_and_reads_back() {
+        let group = |phase, protocols| {
+            let members = vec![ClassicGroupMember {
+                protocols,
+                ..Default::default()
+            }];
+            GroupRecord::Classic(
+                GroupKey::default(),
+                Some(ClassicGroupValue {
+                    phase,
+                    members,
+                    ..Default::default()
+                }),
+            )
+        };
+        let extended = group(2, vec![ClassicProtocol::default()]);
+        let ((key, value), plain) = (
+            extended.encode_with_trailer(),
+            group(0, Vec::new()).encode().1.unwrap(),
+        );
+        assert_eq!(
+            value.clone().unwrap(),
+            [&plain, &b"\0\0\x02\x02\x02\x01\x01\0\0\0"[..]].concat()
+        );
+        for value in [value, extended.encode().1] {
+            assert_eq!(
+                GroupRecord::decode(&key, value.as_ref()).unwrap().as_ref(),
+                Some(&extended)
+            );
+        }
     }
 }

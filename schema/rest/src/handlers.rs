@@ -6,7 +6,7 @@ use ottla_schema::registry::{
     Config, Found, Intent, Mode, Reply, Request, Selector, Submit, Version,
 };
 use ottla_schema::wire::SchemaId;
-use ottla_schema::{Code, Definition, Format, Guid, Result};
+use ottla_schema::{Code, Definition, Format, Guid, Rendering, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -90,6 +90,9 @@ impl Call {
 
     pub async fn schemas(&self) -> Output {
         let (prefix, deleted, page) = (self.prefix(), self.deleted(), self.page()?);
+        if self.all("ruleType").any(|it| !it.is_empty()) {
+            return Err(Code::BAD_REQUEST.with("the parameter ruleType is not supported"));
+        }
         let latest_only = self.flag("latestOnly");
         json(&ask!(self, Request::Schemas { prefix, deleted, latest_only, page } => Versions))
     }
@@ -100,12 +103,18 @@ impl Call {
     }
 
     async fn format(&self, id: i32, definition: &mut Arc<Definition>) -> Result<()> {
-        if definition.schema_type == Format::Protobuf
-            && self.all("format").any(|it| it == "serialized")
-        {
-            Arc::make_mut(definition).schema =
-                self.registry.serialized(SchemaId::Number(id)).await?;
-        }
+        let wants = |format| self.all("format").any(|it| it == format);
+        let rendering = match definition.schema_type {
+            Format::Protobuf if wants("serialized") => Rendering::Serialized,
+            Format::Avro if wants("resolved") && !definition.references.is_empty() => {
+                Rendering::Resolved
+            }
+            _ => return Ok(()),
+        };
+        Arc::make_mut(definition).schema = self
+            .registry
+            .render(SchemaId::Number(id), rendering)
+            .await?;
         Ok(())
     }
 
@@ -225,6 +234,9 @@ impl Call {
             .find(|it| body.contains_key(**it))
         {
             return Err(code.with(format!("the setting {name} is not supported")));
+        }
+        if body.get("validateFields") == Some(&Value::Bool(true)) {
+            return Err(code.with("the setting validateFields is not supported"));
         }
         let level = body.remove("compatibility");
         body.extend(level.map(|it| ("compatibilityLevel".to_owned(), it)));

@@ -43,7 +43,7 @@ impl Url {
     /// Of several, separated by commas, the first one counts.
     pub fn parse(text: &str) -> Result<Url, String> {
         let first = text.split(',').next().unwrap_or_default().trim();
-        if first.contains('@') {
+        if text.contains('@') {
             return Err("the URL of a schema registry must not have credentials".to_owned());
         }
         let url = first.parse::<Uri>().ok().and_then(|uri| {

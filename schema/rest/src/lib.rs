@@ -12,4 +12,4 @@ pub use client::{Client, Transport, segment};
 pub use copy::{Copier, Wanted};
 pub use http::Method;
 pub use http1::{Connect, Http, Socket, Url};
-pub use routes::{CONTENT_TYPE, Registry, failure, is_route, serve};
+pub use routes::{CONTENT_TYPE, Registry, Serving, failure, is_route, serve};

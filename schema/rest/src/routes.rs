@@ -12,7 +12,8 @@ use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Response, StatusCode, header};
 use ottla_schema::registry::{self, Reply};
 use ottla_schema::wire::SchemaId;
-use ottla_schema::{Code, Error, Result};
+use ottla_schema::worker::Workers;
+use ottla_schema::{Code, Error, Rendering, Result};
 use serde_json::json;
 use tower::ServiceExt as _;
 
@@ -34,11 +35,17 @@ const ROOTS: [&str; 10] = [
     "v1",
 ];
 
-/// The registry, for one caller.
-pub trait Registry: Send + Sync {
+/// The work on a request.
+pub type Serving<'a> = BoxFuture<'a, Response<Bytes>>;
+
+/// The registry and its workers, for one caller.
+pub trait Registry: Workers {
     fn call(&self, request: registry::Request) -> BoxFuture<'_, Result<Reply>>;
-    /// See [`ottla_schema::Schema::serialized`].
-    fn serialized(&self, id: SchemaId) -> BoxFuture<'_, Result<String>>;
+    fn render(&self, id: SchemaId, rendering: Rendering) -> BoxFuture<'_, Result<String>>;
+    /// Delays or refuses a request whose caller is over its quota, and counts the request's time.
+    fn within_quota<'a>(&'a self, serving: Serving<'a>) -> Serving<'a>;
+    /// Whom the caller's requests are counted for.
+    fn tenant(&self) -> String;
     fn cluster_id(&self) -> String;
 }
 
@@ -159,6 +166,16 @@ pub fn is_route(path: &str) -> bool {
 
 /// Serves a request. `target` is the path with its query; empty segments do not count.
 pub async fn serve(
+    registry: Arc<dyn Registry>,
+    method: Method,
+    target: &str,
+    body: Bytes,
+) -> Response<Bytes> {
+    let serving = Box::pin(route(Arc::clone(&registry), method, target, body));
+    registry.within_quota(serving).await
+}
+
+async fn route(
     registry: Arc<dyn Registry>,
     method: Method,
     target: &str,

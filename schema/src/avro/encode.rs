@@ -1,12 +1,11 @@
 //! Encodes JSON as an Avro record. It takes what `decode.rs` writes, and also unions that are
 //! wrapped as in Avro's own JSON encoding.
 
-use apache_avro::types::Value;
-use apache_avro::writer::datum::GenericDatumWriter;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
-use super::{Avro, Body, Decimal, Field, Kind, Type};
+use super::binary::Reader;
+use super::{Avro, Body, Decimal, Field, Kind, Type, binary};
 use crate::json::Json;
 use crate::limits::TYPE_DEPTH_MAX;
 
@@ -29,17 +28,14 @@ impl Avro {
             depth: 0,
             is_default: false,
         };
-        match self.to_value(&self.root, json, at)? {
-            Value::Bytes(bytes) => Ok(bytes),
-            value => GenericDatumWriter::builder(self.codec()?)
-                .validate(false)
-                .build()
-                .and_then(|it| it.write_value_to_vec(value))
-                .map_err(|it| it.to_string()),
+        let encoded = self.encode_value(&self.root, json, at)?;
+        match self.is_raw() {
+            true => Ok(Reader(&encoded).bytes()?.to_vec()),
+            false => Ok(encoded),
         }
     }
 
-    fn to_value(&self, of: &Type, json: &Json, at: At<'_>) -> Result<Value, String> {
+    fn encode_value(&self, of: &Type, json: &Json, at: At<'_>) -> Result<Vec<u8>, String> {
         if at.depth > TYPE_DEPTH_MAX {
             return Err(format!("{} is nested too deeply", at.field));
         }
@@ -48,29 +44,33 @@ impl Avro {
             ..at
         };
         let value = match (&of.kind, json) {
-            (Kind::Primitive("bytes"), _) => self.bytes(of, json, None, at).map(Value::Bytes),
+            (Kind::Primitive("bytes"), _) => {
+                self.bytes(of, json, None, at).map(|it| binary::bytes(&it))
+            }
             (Kind::Primitive(name), _) => primitive(name, json),
             (Kind::Array(of), Json::Array(all)) => {
-                let all = all.iter().map(|it| self.to_value(of, it, inner));
-                Some(Value::Array(all.collect::<Result<_, _>>()?))
+                let all = all.iter().map(|it| self.encode_value(of, it, inner));
+                Some(binary::blocks(&all.collect::<Result<Vec<_>, _>>()?))
             }
             (Kind::Map(of), Json::Object(all)) => {
-                let all = all
-                    .iter()
-                    .map(|(key, it)| Ok((key.clone(), self.to_value(of, it, inner)?)));
-                Some(Value::Map(all.collect::<Result<_, String>>()?))
+                let all = all.iter().map(|(key, it)| {
+                    Ok([
+                        binary::bytes(key.as_bytes()),
+                        self.encode_value(of, it, inner)?,
+                    ]
+                    .concat())
+                });
+                Some(binary::blocks(&all.collect::<Result<Vec<_>, String>>()?))
             }
-            (Kind::Union(branches), _) => self.branch(branches, json, inner)?,
+            (Kind::Union(branches), _) => self.branch(branches, json, at)?,
             (Kind::Named(index), _) => match (&self.named[*index].body, json) {
                 (Body::Fixed(size), _) => {
                     let bytes = self.bytes(of, json, Some(*size as usize), at);
-                    bytes
-                        .filter(|it| it.len() as u64 == *size)
-                        .map(|it| Value::Fixed(it.len(), it))
+                    bytes.filter(|it| it.len() as u64 == *size)
                 }
                 (Body::Enum { symbols, .. }, Json::String(symbol)) => {
                     let index = symbols.iter().position(|it| it == symbol);
-                    index.map(|it| Value::Enum(it as u32, format!("s{it}")))
+                    index.map(|it| binary::long(it as i64))
                 }
                 (Body::Record { fields, .. }, Json::Object(_)) => {
                     Some(self.record(fields, json, inner)?)
@@ -88,13 +88,18 @@ impl Avro {
         })
     }
 
-    /// The first branch that takes the value; those that round come last. If only one is not null,
-    /// its error says most.
-    fn branch(&self, branches: &[Type], json: &Json, at: At<'_>) -> Result<Option<Value>, String> {
-        let union = |index: usize, value| Some(Value::Union(index as u32, Box::new(value)));
+    /// The first branch that takes the value; those that round or add defaults come last. If only
+    /// one is not null, its error says most.
+    fn branch(
+        &self,
+        branches: &[Type],
+        json: &Json,
+        at: At<'_>,
+    ) -> Result<Option<Vec<u8>>, String> {
+        let union = |index: usize, value: Vec<u8>| Some(binary::prefixed(index, &value));
         if let [(name, wrapped)] = json.members()
             && let Some(index) = branches.iter().position(|it| self.branch_name(it) == *name)
-            && let Ok(value) = self.to_value(&branches[index], wrapped, at)
+            && let Ok(value) = self.encode_value(&branches[index], wrapped, at)
         {
             return Ok(union(index, value));
         }
@@ -103,10 +108,14 @@ impl Avro {
         ordered.sort_by_key(|it| match it.1.kind {
             Kind::Primitive("double") if !at.is_default => 1,
             Kind::Primitive("float") if !at.is_default => 2,
-            _ => 0,
+            _ => i32::from(
+                self.fields(it.1)
+                    .is_some_and(|it| it.len() != json.members().len())
+                    && !at.is_default,
+            ),
         });
         for (index, branch) in ordered {
-            match self.to_value(branch, json, at) {
+            match self.encode_value(branch, json, at) {
                 Ok(value) => return Ok(union(index, value)),
                 Err(_) if matches!(branch.kind, Kind::Primitive("null")) => {}
                 Err(error) => errors.push(error),
@@ -115,19 +124,19 @@ impl Avro {
         <[String; 1]>::try_from(errors).map_or(Ok(None), |[error]| Err(error))
     }
 
-    fn record(&self, fields: &[Field], json: &Json, at: At<'_>) -> Result<Value, String> {
+    fn record(&self, fields: &[Field], json: &Json, at: At<'_>) -> Result<Vec<u8>, String> {
         let is_known = |name: &String| fields.iter().any(|it| it.name == *name);
         if let Some((name, _)) = json.members().iter().find(|it| !is_known(&it.0)) {
             return Err(format!("the schema has no field {name}"));
         }
-        let values = fields.iter().enumerate().map(|(number, it)| {
+        let values = fields.iter().map(|it| {
             let field = &format!("the field {}", it.name);
             let (json, field, is_default) = match (json.get(&it.name), &it.default) {
                 (Some(json), _) => (json, field, at.is_default),
                 (None, Some(default)) => (default, &format!("the default of {field}"), true),
                 (None, None) => return Err(format!("{field} is missing, and has no default")),
             };
-            let value = self.to_value(
+            self.encode_value(
                 &it.of,
                 json,
                 At {
@@ -135,10 +144,9 @@ impl Avro {
                     is_default,
                     ..at
                 },
-            )?;
-            Ok((format!("f{number}"), value))
+            )
         });
-        values.collect::<Result<_, _>>().map(Value::Record)
+        Ok(values.collect::<Result<Vec<_>, _>>()?.concat())
     }
 
     fn bytes(&self, of: &Type, json: &Json, size: Option<usize>, at: At<'_>) -> Option<Vec<u8>> {
@@ -148,54 +156,34 @@ impl Avro {
                 .chars()
                 .map(|it| u8::try_from(it).ok())
                 .collect(),
-            (Some(of), Json::String(text)) => decimal(text, of, size),
+            (Some(of), Json::String(text)) => of.encode(text, size),
             (Some(of), Json::Number(number)) => {
                 let text = number.to_string();
                 let digits = text.trim_start_matches(['-', '0', '.']).replace('.', "");
                 let is_exact = !number.is_f64() || digits.len() <= EXACT_DIGITS_MAX;
-                decimal(&text, of, size).filter(|_| is_exact)
+                of.encode(&text, size).filter(|_| is_exact)
             }
             _ => BASE64_STANDARD.decode(json.as_str()?).ok(),
         }
     }
 }
 
-fn primitive(name: &str, json: &Json) -> Option<Value> {
+fn primitive(name: &str, json: &Json) -> Option<Vec<u8>> {
     let float = || match json.as_str() {
         Some(text @ ("NaN" | "Infinity" | "-Infinity")) => text.parse().ok(),
         _ => json.as_number()?.as_f64(),
     };
     Some(match (name, json) {
-        ("null", Json::Null) => Value::Null,
-        ("boolean", Json::Bool(it)) => Value::Boolean(*it),
-        ("int", Json::Number(it)) => Value::Int(it.as_i64()?.try_into().ok()?),
-        ("long", Json::Number(it)) => Value::Long(it.as_i64()?),
+        ("null", Json::Null) => Vec::new(),
+        ("boolean", Json::Bool(it)) => vec![u8::from(*it)],
+        ("int", Json::Number(it)) => binary::long(i32::try_from(it.as_i64()?).ok()?.into()),
+        ("long", Json::Number(it)) => binary::long(it.as_i64()?),
         ("float", _) => {
             let fits = |it: &f64| (*it as f32).is_finite() == it.is_finite();
-            Value::Float(float().filter(fits)? as f32)
+            (float().filter(fits)? as f32).to_le_bytes().into()
         }
-        ("double", _) => Value::Double(float()?),
-        ("string", Json::String(it)) => Value::String(it.clone()),
+        ("double", _) => float()?.to_le_bytes().into(),
+        ("string", Json::String(it)) => binary::bytes(it.as_bytes()),
         _ => return None,
     })
-}
-
-/// Two's complement, in `size` bytes or the fewest. `None` if it has too many digits.
-fn decimal(text: &str, of: Decimal, size: Option<usize>) -> Option<Vec<u8>> {
-    let Decimal { precision, scale } = of;
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let fraction = Some(fraction.trim_end_matches('0')).filter(|it| it.len() <= scale)?;
-    whole.chars().find(char::is_ascii_digit)?;
-    let unscaled: i128 = format!("{whole}{fraction:0<scale$}").parse().ok()?;
-    if unscaled.unsigned_abs().to_string().len() > precision {
-        return None;
-    }
-    let spare_bits = unscaled.leading_zeros().max(unscaled.leading_ones()) - 1;
-    let needed = 16 - spare_bits as usize / 8;
-    let padding = size
-        .unwrap_or(needed)
-        .checked_sub(needed)
-        .filter(|it| *it <= 1_024)?;
-    let padding = vec![if unscaled < 0 { 0xff } else { 0 }; padding];
-    Some([&padding, &unscaled.to_be_bytes()[16 - needed..]].concat())
 }

@@ -1,15 +1,18 @@
 //! Avro. Schemas are accepted, printed and compared as Apache's Java library does, for which they
-//! are kept as they were written. `apache-avro` decodes and encodes their records.
+//! are kept as they were written.
 
+mod binary;
 mod compatibility;
+mod decimal;
 mod decode;
 mod encode;
 mod parse;
 mod print;
+mod validate;
 
-use std::sync::OnceLock;
-
+use self::decimal::Decimal;
 use crate::json::Json;
+use crate::limits::DECIMAL_DIGITS_MAX;
 
 /// Attributes that the specification does not define, such as `logicalType`.
 type Properties = Vec<(String, Json)>;
@@ -20,7 +23,6 @@ pub struct Avro {
     named: Vec<Named>,
     /// How many of them the references define.
     imported: usize,
-    codec: OnceLock<Result<apache_avro::Schema, String>>,
 }
 
 struct Type {
@@ -70,13 +72,6 @@ struct Field {
     properties: Properties,
 }
 
-#[derive(Clone, Copy)]
-struct Decimal {
-    /// The most digits, with those after the point.
-    precision: usize,
-    scale: usize,
-}
-
 fn full_name(namespace: &str, name: &str) -> String {
     match namespace {
         "" => name.to_owned(),
@@ -109,6 +104,21 @@ impl Avro {
         }
     }
 
+    fn fields(&self, of: &Type) -> Option<&[Field]> {
+        let Kind::Named(index) = of.kind else {
+            return None;
+        };
+        match &self.named[index].body {
+            Body::Record { fields, .. } => Some(fields),
+            _ => None,
+        }
+    }
+
+    /// Confluent's serializers write a record of the type `bytes` without its length.
+    fn is_raw(&self) -> bool {
+        matches!(self.root.kind, Kind::Primitive("bytes"))
+    }
+
     /// A type, for messages.
     fn describe(&self, of: &Type) -> String {
         match &of.kind {
@@ -131,7 +141,7 @@ impl Avro {
             None => Some(default),
         };
         let (precision, scale) = (digits("precision", 38)?, digits("scale", 0)?);
-        (get("logicalType")?.as_str() == Some("decimal") && scale <= 38)
+        (get("logicalType")?.as_str() == Some("decimal") && scale <= DECIMAL_DIGITS_MAX)
             .then_some(Decimal { precision, scale })
     }
 }

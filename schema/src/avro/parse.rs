@@ -1,7 +1,6 @@
 //! Reads an Avro schema. As in Confluent's registry, defaults and namespaces are not validated.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::OnceLock;
 
 use super::{Avro, Body, Field, Kind, Named, Properties, Type, full_name};
 use crate::definition::Bundle;
@@ -35,7 +34,6 @@ impl Avro {
             root: plain(Kind::Primitive("null")),
             named: Vec::new(),
             imported: 0,
-            codec: OnceLock::new(),
         };
         let mut parser = Parser {
             avro,

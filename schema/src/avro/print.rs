@@ -12,7 +12,17 @@ struct Printer<'a> {
 
 impl Avro {
     pub fn text(&self, normalizes: bool) -> String {
-        let is_defined = (0..self.named.len()).map(|it| it < self.imported).collect();
+        self.print(normalizes, self.imported)
+    }
+
+    /// With the definitions of the types that references provide.
+    pub fn resolved(&self) -> String {
+        self.print(false, 0)
+    }
+
+    /// The first `known` named types are only referred to.
+    fn print(&self, normalizes: bool, known: usize) -> String {
+        let is_defined = (0..self.named.len()).map(|it| it < known).collect();
         let mut printer = Printer {
             avro: self,
             is_defined,

@@ -203,7 +203,10 @@ impl Checker<'_> {
             };
             let is_near =
                 |it: &Id| !self.are_disjoint(&Values::of(self.reader, [*it]), &written, 0);
-            let near = Vec::from_iter(read.ids(keyword).filter(is_near));
+            let mut near = Vec::from_iter(read.ids(keyword).filter(is_near));
+            if keyword == "oneOf" && near.len() > 1 {
+                near.retain(|it| !self.is_other_branch(*it, &written));
+            }
             match near[..] {
                 [only] => self.check(only, &written, at),
                 _ if keyword == "anyOf"
@@ -213,10 +216,25 @@ impl Checker<'_> {
                 {
                     Vec::new()
                 }
-                _ => vec![self.stricter(keyword, at)],
+                _ => vec![Incompatibility {
+                    help: "keep a branch for each earlier branch, and let the branches differ in a required property".to_owned(),
+                    ..self.stricter(keyword, at)
+                }],
             }
         });
         each.collect()
+    }
+
+    /// Whether the values come from a branch of the writer's `oneOf`, and this branch of the reader
+    /// stands for another one.
+    fn is_other_branch(&mut self, read: Id, written: &Values) -> bool {
+        let branches = Vec::from_iter(written.nodes(self.writer).flat_map(|it| it.ids("oneOf")));
+        let mut others = branches.iter().filter(|it| !written.ids.contains(it));
+        let is_event = Values::of(self.writer, written.ids.clone()).kinds == OBJECT;
+        is_event
+            && !branches.is_empty()
+            && self.is_other_event_type(&Values::of(self.reader, [read]), written)
+            || others.any(|it| self.is_same(read, *it))
     }
 
     fn check_items(&mut self, read: &Node, written: &Values, at: &str) -> Found {

@@ -86,6 +86,7 @@ pub type Id = usize;
 #[derive(Debug, Default)]
 pub struct Node {
     pub facts: Map<String, Value>,
+    pub has_default: bool,
     /// By keyword. The names are empty outside of maps, which are sorted by them.
     pub children: BTreeMap<&'static str, Vec<(String, Id)>>,
 }
@@ -137,6 +138,7 @@ impl Graph {
         while let Some((value, resolver, draft)) = open.get(nodes.len()).cloned() {
             let mut node = Node {
                 facts: facts(value, draft),
+                has_default: value.get("default").is_some(),
                 ..Node::default()
             };
             for (keyword, name, child) in subschemas(value, draft) {
@@ -152,7 +154,9 @@ impl Graph {
                 };
                 let id = *ids.entry(std::ptr::from_ref(found.0)).or_insert(open.len());
                 open.extend((id == open.len()).then_some(found));
-                let keyword = if keyword == "$ref" { "allOf" } else { keyword };
+                // No scope lies outside the root, so a dynamic reference to it is static.
+                let is_static = keyword == "$ref" || id == 0 && DYNAMIC.contains(&keyword);
+                let keyword = if is_static { "allOf" } else { keyword };
                 node.children
                     .entry(keyword)
                     .or_default()
@@ -164,6 +168,43 @@ impl Graph {
         let mut known = vec![None; graph.0.len()];
         (0..graph.0.len()).try_for_each(|id| graph.extent(id, 0, &mut known).map(drop))?;
         Ok(graph)
+    }
+
+    /// Whether at most `steps` subschemas apply to the value and its parts within the branches of
+    /// `oneOf` and `anyOf`, if every branch is followed.
+    pub fn has_few_branch_steps(&self, value: &Value, mut steps: usize) -> bool {
+        let mut open = vec![(0, value, false)];
+        while let Some((id, value, is_in_branch)) = open.pop() {
+            let Some(left) = steps.checked_sub(usize::from(is_in_branch)) else {
+                return false;
+            };
+            steps = left;
+            let node = &self.0[id];
+            let members = || value.as_object().into_iter().flatten();
+            let items = || value.as_array().into_iter().flatten();
+            for (keyword, children) in &node.children {
+                let is_in_branch = is_in_branch || matches!(*keyword, "oneOf" | "anyOf");
+                let mut visit = |id, part| open.push((id, part, is_in_branch));
+                for (index, (name, id)) in children.iter().enumerate() {
+                    match *keyword {
+                        "properties" => value.get(name).into_iter().for_each(|it| visit(*id, it)),
+                        "prefixItems" => value.get(index).into_iter().for_each(|it| visit(*id, it)),
+                        "items" | "contains" | "unevaluatedItems" => {
+                            items().for_each(|it| visit(*id, it))
+                        }
+                        "patternProperties" => members().for_each(|it| visit(*id, it.1)),
+                        "additionalProperties" | "unevaluatedProperties" => {
+                            let others =
+                                members().filter(|it| node.named("properties", it.0).is_none());
+                            others.for_each(|it| visit(*id, it.1));
+                        }
+                        "propertyNames" => {}
+                        _ => visit(*id, value),
+                    }
+                }
+            }
+        }
+        true
     }
 
     /// How many subschemas apply to a value together with this one, and how deep they are nested.

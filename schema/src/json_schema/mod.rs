@@ -2,6 +2,7 @@
 //! `format` is only an annotation.
 
 mod compatibility;
+mod dialects;
 mod graph;
 mod objects;
 mod writer;
@@ -17,6 +18,10 @@ use crate::json::Json;
 
 /// The most steps back that a pattern takes for one string.
 const BACKTRACKING_MAX: usize = 100_000;
+/// The most subschemas that are applied to name the fault of a record: for each of its bytes, and
+/// in all.
+const EXPLANATION_STEPS_PER_BYTE: usize = 8;
+const EXPLANATION_STEPS_MAX: usize = 10_000;
 const DRAFTS: [(&str, Draft, &str); 5] = [
     (
         "draft-04",
@@ -81,6 +86,7 @@ fn document(definition: &Definition) -> Result<(Json, Value, Draft), String> {
     if let Some(named) = value.get_mut("$schema") {
         *named = uri.into();
     }
+    dialects::standardize(&mut value);
     Ok((written, value, draft))
 }
 
@@ -102,8 +108,13 @@ impl JsonSchema {
         // First, because it refuses what the validator would not end on.
         let graph = Graph::of(&root, draft, imports.clone())?;
         let validator = options(draft).with_retriever(imports).build(&root);
-        let validator =
-            validator.map_err(|it| format!("at '{}': {}", it.instance_path(), it.masked()))?;
+        let validator = validator.map_err(|error| {
+            let reason = error.masked().to_string().replace(
+                "value is not a \"regex\"",
+                "the pattern is too large, or no regular expression in the syntax of ECMAScript",
+            );
+            format!("at '{}': {reason}", error.instance_path())
+        })?;
         Ok(JsonSchema {
             written,
             graph,
@@ -125,6 +136,14 @@ impl JsonSchema {
     pub fn validate(&self, payload: &[u8]) -> Result<(), String> {
         let value: Value =
             serde_json::from_slice(payload).map_err(|it| format!("invalid JSON: {it}"))?;
+        if self.validator.is_valid(&value) {
+            return Ok(());
+        }
+        // To name a fault, the library descends into every branch of every `oneOf` and `anyOf`.
+        let steps = (EXPLANATION_STEPS_PER_BYTE * payload.len()).min(EXPLANATION_STEPS_MAX);
+        if !self.graph.has_few_branch_steps(&value, steps) {
+            return Err("the schema has too many branches to name the field at fault".to_owned());
+        }
         let result = self.validator.validate(&value);
         result.map_err(|it| format!("at '{}': {}", it.instance_path(), it.masked()))
     }

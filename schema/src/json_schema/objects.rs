@@ -58,15 +58,20 @@ impl Values {
 impl Checker<'_> {
     pub fn check_object(&mut self, read: &Node, written: &Values, at: &str) -> Found {
         let Sides { reader, writer } = self.sides;
+        // As in Confluent's registry, a reader is trusted to fill in a default.
+        let has_default = |name| {
+            let property = Values::of(self.reader, read.named("properties", name));
+            property.nodes(self.reader).any(|it| it.has_default)
+        };
         let lacking = read
             .required()
-            .filter(|it| !written.requires(self.writer, it));
+            .filter(|it| !written.requires(self.writer, it) && !has_default(it));
         let mut found = Vec::from_iter(lacking.map(|name| {
             let reason = format!("{reader} requires it, and {writer} need not write it");
             Incompatibility::new(
                 &format!("{at}/{name}"),
                 reason,
-                "add and remove only optional properties",
+                "add and remove only properties that are optional or have a default",
             )
         }));
         let nodes = Vec::from_iter(written.nodes(self.writer).chain([read]));
@@ -176,6 +181,22 @@ impl Checker<'_> {
         let ours = read.one("additionalProperties");
         of_patterns
             && ours.is_none_or(|id| accepts(id, rest) && dropped.all(|it| accepts(id, Some(it.1))))
+    }
+
+    /// Whether a branch of the reader is for another event type: the branch refuses a record that
+    /// has exactly the properties that the writer declares.
+    pub fn is_other_event_type(&self, read: &Values, written: &Values) -> bool {
+        let declared = written
+            .nodes(self.writer)
+            .flat_map(|it| it.list("properties"));
+        let declared = BTreeSet::from_iter(declared.map(|it| it.0.as_str()));
+        let mut required = read.nodes(self.reader).flat_map(Node::required);
+        written.kinds == OBJECT
+            && !declared.is_empty()
+            && (required.any(|it| !declared.contains(it))
+                || declared
+                    .iter()
+                    .any(|it| read.declared(self.reader, it).kinds == 0))
     }
 
     /// Whether no value fits both: by their types, their listed values, or a required property.

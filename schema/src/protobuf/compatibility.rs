@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 
 use super::Protobuf;
+use super::aliases::declared_name;
 use crate::incompatibility::{Incompatibility, Sides};
 
 const NEW_FIELD: &str = "keep the field as it is, and add one with a new number";
@@ -96,7 +97,11 @@ impl Checker<'_> {
             let theirs = written.get_field(field.number());
             if field.is_required() && !theirs.as_ref().is_some_and(FieldDescriptor::is_required) {
                 let reason = format!("{reader} requires it, and {writer} need not write it");
-                self.note(field.full_name(), reason, "add only optional fields");
+                self.note(
+                    declared_name(field.full_name()),
+                    reason,
+                    "add only optional fields",
+                );
             }
             if let Some(theirs) = theirs {
                 self.check_field(&field, &theirs);
@@ -116,7 +121,7 @@ impl Checker<'_> {
                 };
                 let reason = format!("{writer} has it {what}, and {reader} lacks it");
                 self.note(
-                    field.full_name(),
+                    declared_name(field.full_name()),
                     reason,
                     "keep the field, and mark it as deprecated",
                 );
@@ -130,7 +135,7 @@ impl Checker<'_> {
                 oneof(&pair[0]).is_none() || oneof(&pair[0]) != oneof(&pair[1])
             };
             if let Some(pair) = theirs.windows(2).find(is_apart) {
-                let (a, b) = (pair[0].name(), pair[1].name());
+                let (a, b) = (declared_name(pair[0].name()), declared_name(pair[1].name()));
                 let reason = format!("{writer} may set both {a} and {b}, and {reader} keeps one");
                 self.note(
                     of.full_name(),
@@ -157,11 +162,11 @@ impl Checker<'_> {
             let reason = format!(
                 "{writer} writes field {number} as {theirs}, which {reader} cannot read as {ours}"
             );
-            self.note(read.full_name(), reason, NEW_FIELD);
+            self.note(declared_name(read.full_name()), reason, NEW_FIELD);
         } else if read.is_list() != written.is_list() && class(&read.kind()) < class(&Kind::String)
         {
             let reason = format!("field {number} is repeated in only one of {reader} and {writer}");
-            self.note(read.full_name(), reason, NEW_FIELD);
+            self.note(declared_name(read.full_name()), reason, NEW_FIELD);
         }
     }
 }

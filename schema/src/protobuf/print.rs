@@ -10,6 +10,8 @@ use prost_reflect::{
     MessageDescriptor, ServiceDescriptor, Syntax, Value,
 };
 
+use super::aliases::{camel_case, declared_json_name, declared_name};
+
 const FIELD_NUMBER_MAX: u32 = (1 << 29) - 1;
 
 struct Printer<'a> {
@@ -139,16 +141,6 @@ fn numbers(it: Range<u32>) -> String {
         i64::from(it.end) - 1,
         FIELD_NUMBER_MAX.into(),
     )
-}
-
-/// The JSON name of a field that sets none.
-fn camel_case(name: &str) -> String {
-    let mut words = name.split('_');
-    let first = words.next().unwrap_or_default().to_owned();
-    words.fold(first, |all, word| {
-        let (initial, rest) = word.split_at_checked(1).unwrap_or(("", word));
-        all + &initial.to_uppercase() + rest
-    })
 }
 
 impl Printer<'_> {
@@ -369,10 +361,9 @@ impl Printer<'_> {
             Type::Bytes => format!("default = \"{it}\""),
             _ => format!("default = {it}"),
         });
-        let json_name = field
-            .json_name
-            .as_ref()
-            .filter(|it| **it != camel_case(field.name()) && field.extendee.is_none());
+        let name = declared_name(field.name());
+        let json_name = Some(declared_json_name(field))
+            .filter(|it| *it != camel_case(name) && field.extendee.is_none());
         let json_name = json_name.map(|it| format!("json_name = {}", quoted(it.as_bytes())));
         let all = Vec::from_iter(default.into_iter().chain(json_name).chain(options(set)));
         let rest = format!("= {}{}", field.number(), bracketed(&all));
@@ -382,9 +373,8 @@ impl Printer<'_> {
                 self.block(&head, Some(group.options()), &mut |it| it.members(group));
             }
             None => self.line(&format!(
-                "{label}{} {} {rest};",
-                self.kind_name(kind, scope),
-                field.name()
+                "{label}{} {name} {rest};",
+                self.kind_name(kind, scope)
             )),
         }
     }

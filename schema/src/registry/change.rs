@@ -173,7 +173,7 @@ impl Registry {
             })
         });
         let mut records = Vec::from_iter(retired);
-        if is_permanent && selector.is_none() {
+        if !self.subjects.contains_key(subject) {
             records.push(Record::Config {
                 subject: subject.to_owned(),
                 config: None,

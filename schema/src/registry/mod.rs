@@ -46,7 +46,7 @@ struct Stored {
     guid: Guid,
     definition: Arc<Definition>,
     /// Hashes of its structure, as it is and normalized. `None` if it cannot be parsed.
-    fingerprints: OnceLock<Option<[Guid; 2]>>,
+    fingerprints: [OnceLock<Option<Guid>>; 2],
 }
 
 type Versions = BTreeMap<i32, VersionValue>;
@@ -109,7 +109,7 @@ impl Registry {
         let references = definition.references.iter();
         self.referrers
             .extend(references.map(|it| (it.subject.clone(), it.version, id)));
-        let fingerprints = OnceLock::new();
+        let fingerprints = Default::default();
         self.schemas.insert(
             id,
             Arc::new(Stored {

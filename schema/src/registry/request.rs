@@ -235,6 +235,17 @@ impl Request {
         vec![(operation, Resource::subject(subject))]
     }
 
+    /// Whether it deletes, imports or changes settings.
+    pub fn is_administrative(&self) -> bool {
+        matches!(
+            self,
+            Request::Delete { .. }
+                | Request::SetConfig { .. }
+                | Request::SetMode { .. }
+                | Request::Import { .. }
+        )
+    }
+
     /// Whether it may be sent again when its outcome is unknown.
     pub fn is_repeatable(&self) -> bool {
         !matches!(
@@ -258,6 +269,12 @@ impl Submit {
             Intent::Register { .. } => vec![(Operation::Write, own)],
             Intent::Lookup(_) | Intent::Check(_) => vec![(Operation::Read, own)],
         };
+        // The reply has the text of the latest schema.
+        needs.extend(
+            self.definition
+                .amends_latest()
+                .then_some((Operation::Read, own)),
+        );
         let references = self.definition.references.iter();
         needs.extend(references.map(|it| (Operation::Read, Resource::subject(&it.subject))));
         needs

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use serde_json::Value;
+
 use super::read::{no_schema, no_subject};
 use super::request::{Deleted, Intent, Reply, Selector, Submit, Version, check_subject};
 use super::{Config, Context, Mode, Policy, Record, Registry, Stored};
 use crate::definition::{Bundle, Definition, Guid};
 use crate::error::{Code, Error, Result};
-use crate::incompatibility::Sides;
 use crate::limits::INCOMPATIBILITIES_MAX;
-use crate::schema::Schema;
+use crate::worker::{Comparison, Job, JobRecords, Output, Workers, protocol_error};
 
 /// All that the outcome depends on. Equal schemas compare quickly, by their pointers.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,9 +45,29 @@ enum Outcome {
     Add(Definition),
 }
 
-fn fingerprints(schema: &Schema) -> [Guid; 2] {
-    [false, true]
-        .map(|normalize| Definition::new(schema.format(), schema.identity(normalize)).guid())
+/// The text to store, and the fingerprint.
+async fn parse(workers: &dyn Workers, bundle: &Bundle, normalize: bool) -> Result<(String, Guid)> {
+    let job = Job::Parse {
+        source: bundle.into(),
+        normalize,
+    };
+    match workers.run(job, JobRecords::default()).await? {
+        Output::Parsed { text, fingerprint } => Ok((text, fingerprint)),
+        _ => Err(protocol_error()),
+    }
+}
+
+/// Whether sent metadata or rules are absent, or equal the stored ones but for empty members.
+fn agrees(sent: Option<&Value>, stored: Option<&Value>) -> bool {
+    fn members(of: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
+        let all = of.and_then(Value::as_object).into_iter().flatten();
+        all.filter(|(_, value)| match value {
+            Value::Array(items) => !items.is_empty(),
+            Value::Object(members) => !members.is_empty(),
+            other => !other.is_null(),
+        })
+    }
+    sent.is_none() || members(sent).eq(members(stored))
 }
 
 impl Registry {
@@ -62,6 +83,19 @@ impl Registry {
         }
         submit.definition.check_size()?;
         let mut definition = submit.definition.clone();
+        if (definition.metadata.iter().chain(&definition.rule_set)).any(|it| !it.is_object()) {
+            return Err(Code::INVALID_SCHEMA.with("metadata and ruleSet must be JSON objects"));
+        }
+        if definition.amends_latest()
+            && let Ok(latest) = self.select(subject, Selector::Latest, Deleted::No)
+        {
+            let latest = self.version(subject, latest)?.definition;
+            definition = Definition {
+                metadata: definition.metadata.or_else(|| latest.metadata.clone()),
+                rule_set: definition.rule_set.or_else(|| latest.rule_set.clone()),
+                ..Definition::clone(&latest)
+            };
+        }
         for it in definition
             .references
             .iter_mut()
@@ -194,9 +228,9 @@ impl Registry {
 }
 
 impl Prepared {
-    /// Parses and compares, which may take long.
-    pub fn evaluate(self) -> Evaluated {
-        let outcome = self.outcome();
+    /// Has workers parse and compare, which may take long.
+    pub async fn evaluate(self, workers: &dyn Workers) -> Evaluated {
+        let outcome = self.outcome(workers).await;
         Evaluated {
             submit: self.submit,
             basis: self.basis,
@@ -204,7 +238,7 @@ impl Prepared {
         }
     }
 
-    fn outcome(&self) -> Result<Outcome> {
+    async fn outcome(&self, workers: &dyn Workers) -> Result<Outcome> {
         let Basis {
             submitted,
             config,
@@ -216,24 +250,24 @@ impl Prepared {
             Intent::Check(_) => Ok(Outcome::Reply(Reply::Incompatibilities(Vec::new()))),
             _ => Ok(Outcome::Reply(Reply::Version(it.clone()))),
         };
-        if let Some(found) = self.existing(
-            |it| it.0.definition.schema == submitted.definition.schema,
-            None,
-        ) {
+        let candidates = self.candidates();
+        let version = |index: &usize| &self.basis.versions[*index].0;
+        let has_text = |it: &&Version| it.definition.schema == submitted.definition.schema;
+        if let Some(found) = candidates.iter().map(version).find(has_text) {
             return reply(found);
         }
-        let schema = Schema::parse(submitted)?;
         let normalize = self.submit.normalize || config.normalize == Some(true);
-        let wanted = (
-            usize::from(normalize),
-            fingerprints(&schema)[usize::from(normalize)],
-        );
-        if let Some(found) = self.existing(|_| false, Some(wanted)) {
-            return reply(found);
+        let (text, fingerprint) = parse(workers, submitted, normalize).await?;
+        for index in &candidates {
+            if version(index).definition.schema == text
+                || self.fingerprint(workers, *index, normalize).await? == Some(fingerprint)
+            {
+                return reply(version(index));
+            }
         }
         let mut definition = Definition::clone(&submitted.definition);
         if *mode != Mode::Import {
-            definition.schema = schema.text(normalize);
+            definition.schema = text;
             self.inherit(&mut definition);
         }
         match intent {
@@ -247,16 +281,16 @@ impl Prepared {
                 Err(no_schema())
             }
             Intent::Lookup(_) => Err(no_subject(&self.submit.subject)),
-            Intent::Check(selector) => Ok(Outcome::Reply(Reply::Incompatibilities(self.compare(
-                &schema,
-                &definition,
-                selector,
-            )))),
+            Intent::Check(selector) => Ok(Outcome::Reply(Reply::Incompatibilities(
+                self.compare(workers, &definition, selector).await?,
+            ))),
             Intent::Register { .. } if *mode != Mode::Readwrite => Ok(Outcome::Add(definition)),
-            Intent::Register { .. } => match self.compare(&schema, &definition, None).join(". ") {
-                found if found.is_empty() => Ok(Outcome::Add(definition)),
-                found => Err(self.incompatible(&found)),
-            },
+            Intent::Register { .. } => {
+                match self.compare(workers, &definition, None).await?.join(". ") {
+                    found if found.is_empty() => Ok(Outcome::Add(definition)),
+                    found => Err(self.incompatible(&found)),
+                }
+            }
         }
     }
 
@@ -269,45 +303,52 @@ impl Prepared {
         ))
     }
 
-    /// The latest version that is the submitted schema: by its text, or by a fingerprint.
-    fn existing(
+    /// Of the version at this index; `None` if the version cannot be parsed.
+    async fn fingerprint(
         &self,
-        has_text: impl Fn(&(Version, Option<Bundle>)) -> bool,
-        fingerprint: Option<(usize, Guid)>,
-    ) -> Option<&Version> {
+        workers: &dyn Workers,
+        index: usize,
+        normalize: bool,
+    ) -> Result<Option<Guid>> {
+        let known = &self.stored[index].fingerprints[usize::from(normalize)];
+        let (None, Some(bundle)) = (known.get(), &self.basis.versions[index].1) else {
+            return Ok(known.get().copied().flatten());
+        };
+        let found = match parse(workers, bundle, normalize).await {
+            Ok((_, fingerprint)) => Some(fingerprint),
+            Err(error) if matches!(error.error_code, Code::INVALID_SCHEMA | Code::TOO_LARGE) => {
+                None
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(*known.get_or_init(|| found))
+    }
+
+    /// The indexes of the versions that match the request apart from their text, the latest first.
+    fn candidates(&self) -> Vec<usize> {
         let sent = &self.basis.submitted.definition;
         let (deleted, id, number) = match self.submit.intent {
             Intent::Register { id, version, .. } => (Deleted::No, id, version),
             Intent::Lookup(deleted) => (deleted, None, None),
             Intent::Check(None) => (Deleted::No, None, None),
-            Intent::Check(Some(_)) => return None,
+            Intent::Check(Some(_)) => return Vec::new(),
         };
         let sorted = |it: &Definition| std::collections::BTreeSet::from_iter(it.references.clone());
-        let found = self
-            .basis
-            .versions
-            .iter()
-            .zip(&self.stored)
+        let matches = |index: &usize| {
+            let version = &self.basis.versions[*index].0;
+            let definition = &version.definition;
+            deleted.admits(version.deleted)
+                && id.is_none_or(|it| it == version.id)
+                && number.is_none_or(|it| it == version.version)
+                && definition.schema_type == sent.schema_type
+                && agrees(sent.metadata.as_ref(), definition.metadata.as_ref())
+                && agrees(sent.rule_set.as_ref(), definition.rule_set.as_ref())
+                && sorted(definition) == sorted(sent)
+        };
+        (0..self.basis.versions.len())
             .rev()
-            .find(|(entry, stored)| {
-                let (Version { definition, .. }, bundle) = entry;
-                let has_fingerprint = |(which, wanted): (usize, Guid)| {
-                    let parsed = || Some(fingerprints(&Schema::parse(bundle.as_ref()?).ok()?));
-                    stored
-                        .fingerprints
-                        .get_or_init(parsed)
-                        .is_some_and(|it| it[which] == wanted)
-                };
-                deleted.admits(entry.0.deleted)
-                    && id.is_none_or(|it| it == entry.0.id)
-                    && number.is_none_or(|it| it == entry.0.version)
-                    && definition.schema_type == sent.schema_type
-                    && (sent.metadata.is_none() || sent.metadata == definition.metadata)
-                    && (sent.rule_set.is_none() || sent.rule_set == definition.rule_set)
-                    && sorted(definition) == sorted(sent)
-                    && (has_text(entry) || fingerprint.is_some_and(has_fingerprint))
-            });
-        found.map(|(entry, _)| &entry.0)
+            .filter(matches)
+            .collect()
     }
 
     fn live(&self) -> impl Iterator<Item = &(Version, Option<Bundle>)> {
@@ -328,18 +369,14 @@ impl Prepared {
         }
     }
 
-    fn compare(
+    async fn compare(
         &self,
-        schema: &Schema,
+        workers: &dyn Workers,
         definition: &Definition,
         selector: Option<Selector>,
-    ) -> Vec<String> {
+    ) -> Result<Vec<String>> {
         let config = &self.basis.config;
         let level = config.compatibility_level.unwrap_or_default();
-        let cannot_read = match config.compatibility_policy {
-            Some(Policy::Lenient) => Schema::cannot_read_leniently,
-            _ => Schema::cannot_read,
-        };
         let count = match level {
             super::Level::None => 0,
             _ if level.is_transitive() && selector.is_none() => usize::MAX,
@@ -352,41 +389,25 @@ impl Prepared {
                 (_, Some(group)) => it.definition.property(group) == definition.property(group),
                 _ => true,
             });
-        let found = earlier.take(count).flat_map(|(version, bundle)| {
-            let (old, new) = (&format!("version {}", version.version), "the new schema");
-            let parsed = bundle.as_ref().map(Schema::parse);
-            let Some(Ok(earlier)) = parsed else {
-                return vec![format!(
-                    "{old} cannot be parsed, or lacks a reference; delete it, or set the level NONE"
-                )];
-            };
-            let backward = level.is_backward().then(|| {
-                cannot_read(
-                    schema,
-                    &earlier,
-                    Sides {
-                        reader: new,
-                        writer: old,
-                    },
-                )
+        let (earlier, mut found) = (Vec::from_iter(earlier.take(count)), Vec::new());
+        for (version, bundle) in earlier {
+            let job = Job::Compare(Comparison {
+                new: (&self.basis.submitted).into(),
+                old: bundle.as_ref().map(Into::into),
+                old_version: version.version,
+                is_backward: level.is_backward(),
+                is_forward: level.is_forward(),
+                is_lenient: config.compatibility_policy == Some(Policy::Lenient),
             });
-            let forward = level.is_forward().then(|| {
-                cannot_read(
-                    &earlier,
-                    schema,
-                    Sides {
-                        reader: old,
-                        writer: new,
-                    },
-                )
-            });
-            backward
-                .into_iter()
-                .chain(forward)
-                .flatten()
-                .map(|it| it.to_string())
-                .collect()
-        });
-        found.take(INCOMPATIBILITIES_MAX).collect()
+            match workers.run(job, JobRecords::default()).await? {
+                Output::Incompatibilities(more) => found.extend(more),
+                _ => return Err(protocol_error()),
+            }
+            if found.len() >= INCOMPATIBILITIES_MAX {
+                break;
+            }
+        }
+        found.truncate(INCOMPATIBILITIES_MAX);
+        Ok(found)
     }
 }

@@ -192,3 +192,95 @@ fn a_long_chain_of_types_ends_in_a_refusal() {
             .contains("nested deeper")
     );
 }
+
+#[test]
+fn apaches_library_writes_the_same_bytes_and_refuses_the_same_records() {
+    use apache_avro::reader::datum::GenericDatumReader;
+    use apache_avro::writer::datum::GenericDatumWriter;
+    let schema = record(
+        r#"{"name":"i","type":"int"},{"name":"l","type":"long"},{"name":"f","type":"float"},{"name":"d","type":"double"},
+        {"name":"b","type":"boolean"},{"name":"y","type":"bytes"},{"name":"x","type":{"type":"fixed","name":"F","size":1}},
+        {"name":"a","type":{"type":"array","items":["null","string",{"type":"map","values":{"type":"enum","name":"E","symbols":["X","Y"]}}]}}"#,
+    );
+    let json = r#"{"i":-2147483648,"l":9223372036854775807,"f":1.5,"d":-0.1,"b":true,"y":"/w==","x":"AA==","a":[null,"ö",{"k":"Y"},{}]}"#;
+    assert_eq!(round_trip(&schema, json, None).unwrap(), json);
+    let bytes = schema.encode(1, json.as_bytes(), None).unwrap();
+    let theirs = apache_avro::Schema::parse_str(&schema.text(false)).unwrap();
+    let reader = GenericDatumReader::builder(&theirs).build().unwrap();
+    let read = |mut rest: &[u8]| {
+        reader
+            .read_value(&mut rest)
+            .ok()
+            .filter(|_| rest.is_empty())
+    };
+    let writer = GenericDatumWriter::builder(&theirs).build().unwrap();
+    assert_eq!(
+        writer
+            .write_value_to_vec(read(&bytes[5..]).unwrap())
+            .unwrap(),
+        bytes[5..]
+    );
+    for at in 5..bytes.len() {
+        for byte in [0, 1, 0x80, 0xff] {
+            let mut changed = bytes.clone();
+            changed[at] = byte;
+            assert_eq!(
+                schema.validate(&framed(&changed)).is_ok(),
+                read(&changed[5..]).is_some(),
+                "{byte} at {at}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_cost_of_a_record_is_in_proportion_to_its_bytes() {
+    let nulls = parse(Avro, r#"{"type":"array","items":"null"}"#);
+    assert_eq!(
+        round_trip(&nulls, "[null,null]", None).unwrap(),
+        "[null,null]"
+    );
+    let million = nulls.validate(&framed(b"\0\0\0\0\x01\x80\x89\x7a\0"));
+    assert!(million.unwrap_err().contains("too many empty values"));
+    let symbol = "A".repeat(500_000);
+    let named = parse(
+        Avro,
+        &format!(
+            r#"{{"type":"array","items":{{"type":"enum","name":"E","symbols":["{symbol}"]}}}}"#
+        ),
+    );
+    let bytes = [&b"\0\0\0\0\x01\x64"[..], &[0; 51]].concat();
+    assert!(
+        named
+            .decode(&framed(&bytes))
+            .unwrap_err()
+            .contains("too much JSON")
+    );
+}
+
+#[test]
+fn large_decimals_equal_records_and_long_lists_survive_a_round_trip() {
+    let decimal = |of| format!(r#"{{{of},"logicalType":"decimal","precision":77,"scale":38}}"#);
+    let event = |name| {
+        format!(r#"{{"type":"record","name":"{name}","fields":[{{"name":"id","type":"int"}}]}}"#)
+    };
+    let number = format!("\"-25.{:0<38}\"", 5);
+    for (of, value) in [
+        (decimal(r#""type":"bytes""#), number.clone()),
+        (decimal(r#""type":"fixed","name":"F","size":33"#), number),
+        (
+            format!("[{},{}]", event("Created"), event("Deleted")),
+            r#"{"Deleted":{"id":1}}"#.to_owned(),
+        ),
+        (
+            r#"["null","R"]"#.to_owned(),
+            r#"{"n":"#.repeat(90) + "null" + &"}".repeat(90),
+        ),
+    ] {
+        let (schema, json) = (
+            record(&format!(r#"{{"name":"n","type":{of}}}"#)),
+            format!(r#"{{"n":{value}}}"#),
+        );
+        assert_eq!(round_trip(&schema, &json, None), Ok(json));
+    }
+}

@@ -268,3 +268,86 @@ fn what_is_called_compatible_accepts_generated_values() {
     }
     assert!((2_000..4_500).contains(&compatible), "{compatible}");
 }
+
+#[test]
+fn evolutions_that_other_registries_allow_are_compatible() {
+    let event = |names: &[&str]| json!({"type": "object", "additionalProperties": false, "properties": Value::from_iter(names.iter().map(|it| (*it, json!({"type": "string"}))))});
+    let (a, b, c) = (
+        event(&["id", "a"]),
+        event(&["id", "b"]),
+        event(&["id", "c"]),
+    );
+    let is_compatible = |old: &Value, new: Value| problems(&of(&new), &of(old)).is_empty();
+    let old = json!({"oneOf": [a, b]});
+    for branches in [
+        json!([b, a]),
+        json!([event(&["id", "a", "mail"]), b]),
+        json!([a, b, c]),
+    ] {
+        assert!(
+            is_compatible(&old, json!({"oneOf": branches})),
+            "{branches}"
+        );
+    }
+    for branches in [
+        json!([a, c]),
+        json!([a, b, b]),
+        json!([a, b, {"type": "object"}]),
+    ] {
+        assert!(
+            !is_compatible(&old, json!({"oneOf": branches})),
+            "{branches}"
+        );
+    }
+    let mut required = a.clone();
+    required["required"] = json!(["a"]);
+    assert!(!is_compatible(&event(&["id"]), required.clone()));
+    required["properties"]["a"]["default"] = json!("x");
+    assert!(is_compatible(&event(&["id"]), required));
+    let tree = |mut node: Value| {
+        node["$schema"] = json!("https://json-schema.org/draft/2019-09/schema");
+        node["$recursiveAnchor"] = json!(true);
+        node["properties"]["next"] = json!({"$recursiveRef": "#"});
+        node
+    };
+    assert!(is_compatible(&tree(event(&["id"])), tree(a)));
+}
+
+#[test]
+fn javas_patterns_and_generated_names_are_taken() {
+    for (pattern, matching, other) in [
+        (r"^[\w-.]+$", "a-b.c", "a,b"),
+        ("(?i)^ab$", "aB", "ac"),
+        (r"\Aa\z", "a", "ba"),
+        (r"^\Qa.b\E$", "a.b", "axb"),
+        ("^(?i)ö", "Ö", "o"),
+    ] {
+        let written = json!({"$ref": "#/definitions/Page<A b>", "definitions": {"Page<A b>": {"pattern": pattern}}});
+        let schema = of(&written);
+        assert_eq!(schema.text(false), written.to_string());
+        let is_valid = |it: &str| round_trip(&schema, &json!(it).to_string(), None).is_ok();
+        assert!(is_valid(matching) && !is_valid(other), "{pattern}");
+    }
+    assert!(refusal(Json, r#"{"pattern": "("}"#).contains("regular expression"));
+}
+
+#[test]
+fn a_wrong_leaf_of_a_recursive_record_is_refused_without_visiting_every_branch() {
+    let branch = |op| json!({"type": "object", "required": ["op"], "properties": {"op": {"const": op}, "args": {"items": {"$ref": "#"}}}});
+    let schema =
+        of(&json!({"oneOf": [{"type": "string"}, branch("and"), branch("or"), branch("not")]}));
+    let check = |levels, leaf| {
+        let record = (0..levels).fold(
+            leaf,
+            |inner: Value, _| json!({"op": "and", "args": [inner]}),
+        );
+        round_trip(&schema, &record.to_string(), None)
+    };
+    assert!(check(30, json!("leaf")).is_ok());
+    assert!(check(1, json!(1)).unwrap_err().contains("oneOf"));
+    assert!(
+        check(30, json!(1))
+            .unwrap_err()
+            .contains("too many branches")
+    );
+}

@@ -261,3 +261,128 @@ fn what_is_called_compatible_reads_generated_records() {
     }
     assert!((300..1_200).contains(&compatible), "{compatible}");
 }
+
+#[test]
+fn connects_options_need_no_import() {
+    let field = r#"int32 a = 1 [(confluent.field_meta) = { params: [ { key: "connect.type", value: "int16" } ] }];"#;
+    let printed = message(field).text(false);
+    assert!(printed.contains("int16") && printed.contains("confluent/meta.proto"));
+    parse(
+        Protobuf,
+        &format!(
+            "syntax = 'proto3'; import 'confluent/type/decimal.proto'; message M {{ {field} }}"
+        ),
+    );
+    assert!(refusal(Protobuf, "option (other_meta) = 1;").contains("not defined"));
+}
+
+#[test]
+fn field_names_may_differ_only_in_case_and_underscores() {
+    for (syntax, a, b) in [
+        ("proto3", "_id", "id"),
+        ("proto3", "id", "ID"),
+        ("proto3", "username", "user_name"),
+        ("proto2", "foo_bar", "fooBar"),
+    ] {
+        let of = |kind| {
+            parse(
+                Protobuf,
+                &format!(
+                    "syntax = '{syntax}'; message O {{ message M {{ optional int32 {a} = 1 [(confluent.field_meta).doc = 'kept']; optional {kind} {b} = 2; }} }}"
+                ),
+            )
+        };
+        let (schema, json) = (of("int32"), format!(r#"{{"{a}":1,"{b}":2}}"#));
+        assert_eq!(round_trip(&schema, &json, Some("M")), Ok(json));
+        let printed = schema.text(false);
+        assert!(
+            printed.contains(&format!(" {b} = 2;")) && printed.contains("kept"),
+            "{printed}"
+        );
+        assert_eq!(
+            descriptor(&schema).message_type[0].nested_type[0].field[1].name(),
+            b
+        );
+        assert_eq!(parse(Protobuf, &schema.serialized()).text(false), printed);
+        assert!(problems(&of("string"), &schema).starts_with(&format!("O.M.{b}: ")));
+    }
+    refusal(
+        Protobuf,
+        "syntax = 'proto3'; message M { int32 foo_bar = 1; int32 fooBar = 2; }",
+    );
+}
+
+#[test]
+fn a_part_without_a_json_form_does_not_hide_its_record() {
+    let schema = parse(Protobuf, "syntax = 'proto3'; import 'google/protobuf/any.proto'; import 'google/protobuf/timestamp.proto';
+        message M { google.protobuf.Any any = 1; google.protobuf.Timestamp at = 2; }");
+    let field =
+        |number: u8, content: &[u8]| [&[number << 3 | 2, content.len() as u8], content].concat();
+    let any = |url: &str, value| field(1, &[field(1, url.as_bytes()), field(2, value)].concat());
+    for (payload, json) in [
+        (
+            any("t/shop.Order", b"\x08\x01"),
+            r#"{"any":{"@type":"t/shop.Order","value":"CAE="}}"#,
+        ),
+        (
+            any("t/google.protobuf.StringValue", b"\x0a\x01x"),
+            r#"{"any":{"@type":"t/google.protobuf.StringValue","value":"x"}}"#,
+        ),
+        (
+            any("t/M", b"\x12\0"),
+            r#"{"any":{"@type":"t/M","at":"1970-01-01T00:00:00Z"}}"#,
+        ),
+        (any("", b""), r#"{"any":{}}"#),
+        (
+            field(2, b"\x08\x80\x80\x80\x80\x80\x80\x01"),
+            r#"{"at":{"seconds":4398046511104,"nanos":0}}"#,
+        ),
+    ] {
+        let bytes = [&b"\0\0\0\0\x01\0"[..], &payload].concat();
+        assert_eq!(schema.decode(&framed(&bytes)).unwrap().to_string(), json);
+    }
+}
+
+#[test]
+fn a_missing_required_field_is_refused_at_any_depth() {
+    let schema = parse(
+        Protobuf,
+        "message M { repeated N n = 1; } message N { required int32 a = 1; }",
+    );
+    let missing = "the required field N.a is missing";
+    assert_eq!(
+        schema
+            .validate(&framed(b"\0\0\0\0\x01\0\x0a\0"))
+            .unwrap_err(),
+        missing
+    );
+    assert_eq!(
+        schema.encode(1, br#"{"n":[{}]}"#, None).unwrap_err(),
+        missing
+    );
+    assert!(round_trip(&schema, r#"{"n":[{"a":0}]}"#, None).is_ok());
+}
+
+#[test]
+fn an_index_after_a_map_means_the_message_that_fits() {
+    let schema = message(
+        "map<int32, int32> m = 1; message Created { int32 a = 1; } message Deleted { int32 b = 2; }",
+    );
+    let name = |tag| {
+        schema
+            .record_name(&framed(&[0, 0, 0, 0, 1, 4, 0, 2, tag, 1]))
+            .unwrap()
+    };
+    assert_eq!([name(8), name(16)], ["M.Created", "M.Deleted"]);
+}
+
+#[test]
+fn long_dotted_names_are_refused() {
+    let path = " . /* x */ a".repeat(3_000);
+    for text in [
+        format!("package a{path};"),
+        format!("option (n){path} = 1;"),
+    ] {
+        assert!(refusal(Protobuf, &text).contains("more than 64 dots"));
+    }
+}

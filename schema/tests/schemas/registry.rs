@@ -1,8 +1,11 @@
 use std::collections::BTreeMap;
+use std::pin::{Pin, pin};
+use std::task::{self, Poll, Waker};
 
 use ottla_access::Operation;
 use ottla_schema::registry::*;
 use ottla_schema::wire::SchemaId;
+use ottla_schema::worker::{self, Job, JobRecords, Output, Worker, Workers};
 use ottla_schema::{Code, Reference};
 use serde_json::json;
 
@@ -17,6 +20,23 @@ const NEW: Intent = Intent::Register {
     version: None,
     guid: None,
 };
+
+struct InProcess;
+
+impl Workers for InProcess {
+    fn run(&self, job: Job, _: JobRecords) -> Pin<Box<dyn Future<Output = Result<Output>> + Send>> {
+        Box::pin(
+            async move { worker::decode(&Worker::default().answer(&worker::encode(&job), &[]))? },
+        )
+    }
+}
+
+fn finished<T>(future: impl Future<Output = T>) -> T {
+    match pin!(future).poll(&mut task::Context::from_waker(Waker::noop())) {
+        Poll::Ready(output) => output,
+        Poll::Pending => panic!("nothing waits"),
+    }
+}
 
 #[derive(Default)]
 struct Logged {
@@ -62,7 +82,8 @@ impl Logged {
             .registry
             .prepare(&submit(subject, intent, definition))
             .map_err(|it| it.error_code)?
-            .evaluate();
+            .evaluate(&InProcess);
+        let evaluated = finished(evaluated);
         let before = self.log.len();
         let reply = self.registry.commit(evaluated, CONTEXT, &mut self.log);
         self.registry.check_step(&self.log[before..]);
@@ -230,7 +251,8 @@ fn a_verdict_counts_only_if_its_subject_has_not_changed() {
         .registry
         .prepare(&submit("s", NEW, Definition::new(Format::Avro, "\"int\"")))
         .unwrap()
-        .evaluate();
+        .evaluate(&InProcess);
+    let evaluated = finished(evaluated);
     it.submit("s", NEW, avro(1)).unwrap();
     assert!(
         it.registry
@@ -481,7 +503,8 @@ fn a_full_registry_refuses_more_and_a_schema_needs_read_on_one_of_its_subjects()
         .registry
         .prepare(&submit("a", NEW, avro(2)))
         .unwrap()
-        .evaluate();
+        .evaluate(&InProcess);
+    let evaluated = finished(evaluated);
     let full = it.registry.commit(
         evaluated,
         Context {

@@ -6,6 +6,7 @@ use ottla_model::compression::Compression;
 use ottla_model::config::TopicConfig;
 use ottla_schema::validation::*;
 use ottla_schema::wire::SchemaId;
+use ottla_schema::worker::Schemas;
 
 use super::*;
 
@@ -41,9 +42,7 @@ fn inspect(
     let verdicts = BTreeMap::from_iter(ids.all.iter().map(|it| match it.1 {
         SchemaId::Number(1) => (
             *it,
-            Ok(Arc::new(Known::new(
-                Definition::new(Format::Avro, text).into(),
-            ))),
+            Ok(Arc::new(Definition::new(Format::Avro, text).into())),
         ),
         _ => (
             *it,
@@ -53,24 +52,22 @@ fn inspect(
             }),
         ),
     }));
-    if ids.suffice(&config, &verdicts) {
+    let modes = Modes::of(&config);
+    if ids.suffice(modes, false, &verdicts) && ids.suffice(modes, true, &verdicts) {
         return None;
     }
-    let mut inspection = Inspection {
+    let verdicts = verdicts
+        .into_iter()
+        .map(|(used, it)| (used, it.map(drop)))
+        .collect();
+    let inspection = Inspection {
         topic: "t".into(),
-        config: Arc::clone(&config),
+        modes,
         ids,
         verdicts,
-        findings: Findings::default(),
     };
-    validate_and_visit(
-        &mut batch,
-        &config,
-        TimestampMs(0),
-        Some(&mut |it| inspection.inspect(it)),
-    )
-    .expect("valid");
-    Some(inspection.findings)
+    let schemas = Schemas([(SchemaId::Number(1), Ok(parse(Format::Avro, text)))].into());
+    Some(inspection.run(&schemas, &batch).expect("valid"))
 }
 
 const VALID: Option<&[u8]> = Some(b"\0\0\0\0\x01\0");

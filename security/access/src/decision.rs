@@ -24,6 +24,13 @@ pub struct Policy {
     pub opens_resources_without_rules: bool,
 }
 
+impl Policy {
+    /// Whether ACLs can refuse a request.
+    pub fn enforces_acls(&self) -> bool {
+        self.is_closed && !self.ignores_rules && !self.only_reports
+    }
+}
+
 /// Who asks, and from where.
 #[derive(Debug, Clone, Copy)]
 pub struct Asker<'a> {

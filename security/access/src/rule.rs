@@ -23,6 +23,8 @@ numbered! {
 pub enum Who {
     Everybody,
     One(Principal),
+    /// A principal of another type, such as `Group:staff`. It matches nobody.
+    Foreign(String),
 }
 
 impl Who {
@@ -35,9 +37,16 @@ impl Who {
         })
     }
 
+    /// Reads any `TYPE:NAME`, as Kafka does.
+    pub fn parse_any(text: &str) -> Option<Who> {
+        let is_foreign = text.contains(':') && !text.starts_with(Principal::PREFIX);
+        Who::parse(text).or_else(|| is_foreign.then(|| Who::Foreign(text.to_owned())))
+    }
+
     pub fn includes(&self, principal: &Principal) -> bool {
         match self {
             Who::Everybody => true,
+            Who::Foreign(_) => false,
             Who::One(one) => one == principal,
         }
     }
@@ -48,15 +57,18 @@ impl fmt::Display for Who {
         match self {
             Who::Everybody => write!(f, "{}*", Principal::PREFIX),
             Who::One(one) => one.fmt(f),
+            Who::Foreign(text) => text.fmt(f),
         }
     }
 }
 
 /// From where a rule holds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Host {
     Any,
     One(IpAddr),
+    /// As in Kafka, a host name matches no client.
+    Name(String),
 }
 
 impl Host {
@@ -71,10 +83,17 @@ impl Host {
         }
     }
 
-    fn includes(self, address: Option<IpAddr>) -> bool {
+    /// Also reads a host name. A range of addresses is none.
+    pub fn parse_any(text: &str) -> Option<Host> {
+        let is_name = (1..=NAME_BYTES_MAX).contains(&text.len()) && !text.contains('/');
+        Host::parse(text).or_else(|| is_name.then(|| Host::Name(text.to_owned())))
+    }
+
+    fn includes(&self, address: Option<IpAddr>) -> bool {
         match self {
             Host::Any => true,
-            Host::One(one) => address.is_some_and(|address| address.to_canonical() == one),
+            Host::Name(_) => false,
+            Host::One(one) => address.is_some_and(|address| address.to_canonical() == *one),
         }
     }
 }
@@ -84,6 +103,7 @@ impl fmt::Display for Host {
         match self {
             Host::Any => f.write_str("*"),
             Host::One(one) => one.fmt(f),
+            Host::Name(name) => name.fmt(f),
         }
     }
 }
@@ -107,6 +127,10 @@ pub enum InvalidRule {
     LongName,
     #[error("the cluster's name as a resource is '{CLUSTER}'")]
     ClusterName,
+    #[error("'{0}' is no principal: write User:NAME")]
+    Principal(String),
+    #[error("'{0}' is neither an IP address nor *")]
+    Host(String),
     #[error("there is no operation {operation} on a {resource}")]
     Operation {
         operation: Operation,
@@ -117,6 +141,23 @@ pub enum InvalidRule {
 impl Rule {
     /// Refuses a rule that could never decide anything.
     pub fn check(&self) -> Result<(), InvalidRule> {
+        self.check_names()?;
+        let (operation, resource) = (self.operation, self.pattern.resource);
+        match (&self.who, &self.host) {
+            (Who::Foreign(text), _) => Err(InvalidRule::Principal(text.clone())),
+            (_, Host::Name(name)) => Err(InvalidRule::Host(name.clone())),
+            _ if operation == Operation::All || resource.operations().contains(&operation) => {
+                Ok(())
+            }
+            _ => Err(InvalidRule::Operation {
+                operation,
+                resource,
+            }),
+        }
+    }
+
+    /// Refuses only what cannot be stored. Kafka's clients may create ACLs that never match.
+    pub fn check_names(&self) -> Result<(), InvalidRule> {
         let Pattern {
             resource,
             kind,
@@ -124,6 +165,7 @@ impl Rule {
         } = &self.pattern;
         let who_bytes = match &self.who {
             Who::Everybody => 0,
+            Who::Foreign(text) => text.len(),
             Who::One(principal) => principal.name().len(),
         };
         if name.is_empty() {
@@ -137,13 +179,6 @@ impl Rule {
             *kind == PatternKind::Literal && [CLUSTER, Pattern::ANY].contains(&&**name);
         if is_cluster && !fits_cluster {
             return Err(InvalidRule::ClusterName);
-        }
-        let operations = resource.operations();
-        if self.operation != Operation::All && !operations.contains(&self.operation) {
-            return Err(InvalidRule::Operation {
-                operation: self.operation,
-                resource: *resource,
-            });
         }
         Ok(())
     }
@@ -179,9 +214,9 @@ impl fmt::Display for Rule {
             ..
         } = self;
         write!(f, "{permission} {who} {operation} on {pattern}")?;
-        match self.host {
+        match &self.host {
             Host::Any => Ok(()),
-            Host::One(host) => write!(f, " from {host}"),
+            host => write!(f, " from {host}"),
         }
     }
 }

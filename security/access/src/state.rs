@@ -147,6 +147,17 @@ pub struct Access {
 }
 
 impl Access {
+    /// A number that changes with a user's password. `None` if the user has no password.
+    pub fn password_version(&self, user: &str) -> Option<u64> {
+        let credentials = Mechanism::ALL
+            .iter()
+            .filter_map(|it| self.credential(user, *it));
+        let bytes = credentials.flat_map(|it| it.salt.iter().chain(&it.stored_key));
+        bytes
+            .map(|it| u64::from(*it))
+            .reduce(|hash, it| hash.wrapping_mul(0x100_0000_01b3) ^ it)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.rules.is_empty() && self.quotas.is_empty() && self.credentials.is_empty()
     }

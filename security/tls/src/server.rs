@@ -11,6 +11,7 @@ use crate::files::{Contents, Files, TlsError, provider};
 use crate::identity::Identity;
 use crate::loaded::Loaded;
 use crate::mapping::PrincipalMapping;
+use crate::revocation::{RevocationList, RevocationVerifier};
 
 /// For ALPN, the preferred one first. Kafka's clients offer none.
 const PROTOCOLS: [&[u8]; 2] = [b"http/1.1", b"h2"];
@@ -34,6 +35,7 @@ pub struct ServerOptions {
     pub ignores_subjects: bool,
     /// Whether a certificate stands for no node, because the CA is not the cluster's.
     pub ignores_nodes: bool,
+    pub revoked: Arc<RevocationList>,
 }
 
 /// The TLS of a port. New connections use the latest certificates.
@@ -52,8 +54,9 @@ impl ServerTls {
         clients: ClientCertificates,
         options: ServerOptions,
     ) -> Result<ServerTls, TlsError> {
+        let revoked = Arc::clone(&options.revoked);
         let make = move |files: &Files, contents: &Contents| {
-            let mut config = config(files, clients, contents)?;
+            let mut config = config(files, clients, contents, &revoked)?;
             if options.prefers_http2 {
                 config.alpn_protocols.reverse();
             }
@@ -68,6 +71,10 @@ impl ServerTls {
         identity.user.take_if(|_| self.options.ignores_subjects);
         identity.node.take_if(|_| self.options.ignores_nodes);
         identity
+    }
+
+    pub fn revoked(&self) -> &Arc<RevocationList> {
+        &self.options.revoked
     }
 
     /// Whether certificates stand for users.
@@ -96,6 +103,7 @@ fn config(
     files: &Files,
     clients: ClientCertificates,
     contents: &Contents,
+    revoked: &Arc<RevocationList>,
 ) -> Result<ServerConfig, TlsError> {
     let (chain, key) = files.own(contents)?.ok_or(TlsError::Half)?;
     let builder = ServerConfig::builder_with_provider(provider());
@@ -114,9 +122,11 @@ fn config(
                 ClientCertificates::Required => verifier,
                 _ => verifier.allow_unauthenticated(),
             };
-            let verifier = verifier.build();
-            builder
-                .with_client_cert_verifier(verifier.map_err(|it| files.bad_authorities(file, it))?)
+            let inner = verifier
+                .build()
+                .map_err(|it| files.bad_authorities(file, it))?;
+            let list = Arc::clone(revoked);
+            builder.with_client_cert_verifier(Arc::new(RevocationVerifier { inner, list }))
         }
         _ => builder.with_no_client_auth(),
     };

@@ -11,7 +11,8 @@ mod portable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// Makes Linux take the paths of other systems, if it is set.
 pub const PORTABLE_VARIABLE: &str = "OTTLA_PORTABLE";
@@ -73,12 +74,30 @@ pub trait Platform: Sync {
     /// Lowers the CPU priority of this thread, where threads have their own.
     fn set_thread_niceness(&self, niceness: i32) -> io::Result<()>;
     fn usage(&self) -> Usage;
+    /// The resident memory of this process, without mapped files where the system tells them apart.
+    fn private_memory_bytes(&self) -> u64;
+    /// Asks the kernel to end this process first when memory runs out. Only a hint.
+    fn volunteer_for_oom_kill(&self);
+    /// A path that starts this program. On Linux it also works after the file was replaced.
+    fn own_program(&self) -> io::Result<PathBuf>;
     /// The memory of the machine, or the limit of this process's cgroup if that is lower.
     fn memory_limit_bytes(&self) -> Option<u64>;
     /// The bytes that this process has read from disks and written to them.
     fn disk_bytes(&self) -> (u64, u64);
     /// The CPU time of this process's threads, by their names.
     fn thread_cpu_seconds(&self) -> BTreeMap<String, f64>;
+}
+
+/// The CPU time that all threads of this process have used.
+pub fn process_cpu_time() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+    Duration::try_from(time).unwrap_or_default()
+}
+
+pub fn disable_core_dumps() -> io::Result<()> {
+    use rustix::process::{Resource, Rlimit, setrlimit};
+    let (current, maximum) = (Some(0), Some(0));
+    Ok(setrlimit(Resource::Core, Rlimit { current, maximum })?)
 }
 
 /// Raises the limit of open files as far as the system allows, and returns it.

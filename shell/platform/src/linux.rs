@@ -142,6 +142,23 @@ impl Platform for Linux {
         }
     }
 
+    fn private_memory_bytes(&self) -> u64 {
+        // Sandboxes such as gVisor have only the total.
+        let keys = ["RssAnon:", "VmRSS:"].into_iter();
+        1024 * keys
+            .map(|it| number("/proc/self/status", it))
+            .find(|it| *it > 0)
+            .unwrap_or(0)
+    }
+
+    fn volunteer_for_oom_kill(&self) {
+        drop(fs::write("/proc/self/oom_score_adj", "1000"));
+    }
+
+    fn own_program(&self) -> io::Result<std::path::PathBuf> {
+        std::env::current_exe().map(|_| "/proc/self/exe".into())
+    }
+
     fn disk_bytes(&self) -> (u64, u64) {
         let bytes = |key| number("/proc/self/io", key);
         (bytes("read_bytes:"), bytes("write_bytes:"))

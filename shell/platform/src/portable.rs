@@ -130,6 +130,16 @@ impl Platform for Portable {
         }
     }
 
+    fn private_memory_bytes(&self) -> u64 {
+        1024 * ps("rss", std::process::id()).map_or(0, |it| it.parse().unwrap_or(0))
+    }
+
+    fn volunteer_for_oom_kill(&self) {}
+
+    fn own_program(&self) -> io::Result<std::path::PathBuf> {
+        std::env::current_exe()
+    }
+
     fn disk_bytes(&self) -> (u64, u64) {
         (0, 0)
     }

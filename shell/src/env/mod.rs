@@ -10,6 +10,7 @@ mod object_store;
 mod silence;
 mod slow_disk;
 mod spawner;
+pub mod worker;
 
 use std::cell::RefCell;
 use std::fmt::Debug;

@@ -5,7 +5,11 @@ use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 83] = [
+const RARE_PATHS: [&str; 87] = [
+    "access: served",
+    "access: changed",
+    "access: refused after a revocation",
+    "access: refused by a stale broker",
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",

@@ -16,6 +16,8 @@ use crate::world::socket::address;
 
 pub const CLIENT_PORT: u16 = 9092;
 pub const INTERNAL_PORT: u16 = 9093;
+/// The listener on which users log in.
+pub const SASL_PORT: u16 = 9094;
 /// The hosts of the clients.
 pub const CLIENT_HOSTS: [Host; 3] = [101, 102, 103];
 pub const DATA_DIR: &str = "/data";
@@ -54,10 +56,12 @@ pub enum Workload {
     Restore,
     /// Clients of the schema registry, and a topic that validates.
     Schemas,
+    /// A secured cluster, whose users get and lose passwords, ACLs and quotas.
+    Access,
 }
 
 /// With the share of the seeds that have it, in percent.
-pub const WORKLOADS: [(Workload, u32); 21] = [
+pub const WORKLOADS: [(Workload, u32); 22] = [
     (Workload::IdempotentProducer, 70),
     (Workload::TransactionalProducer, 70),
     (Workload::UncommittedReader, 50),
@@ -79,6 +83,7 @@ pub const WORKLOADS: [(Workload, u32); 21] = [
     (Workload::Restore, 90),
     (Workload::ShareGroup, 35),
     (Workload::Schemas, 25),
+    (Workload::Access, 20),
 ];
 
 #[derive(Debug)]
@@ -145,6 +150,9 @@ impl Plan {
         let can_restore = workloads.contains(&Workload::Tiering)
             && !others.iter().any(|it| workloads.contains(it));
         workloads.retain(|it| *it != Workload::Restore || can_restore);
+        // Feature level 2 has only one listener.
+        let upgrades = workloads.contains(&Workload::Upgrade);
+        workloads.retain(|it| *it != Workload::Access || !upgrades);
         let (controllers, brokers) = pick(&[
             (1..=3, 1..=3),
             (1..=3, 1..=3),
@@ -272,9 +280,19 @@ impl Plan {
                 address(id)
             );
         }
+        let is_secured = self.has(Workload::Access) && self.brokers.contains(&host);
+        if is_secured {
+            let _ = writeln!(
+                text,
+                "[[listeners]]\nname = \"SASL\"\nlisten = \"{ip}:{SASL_PORT}\"\nprotocol = \"SASL_PLAINTEXT\"\nsasl_mechanisms = [\"PLAIN\"]"
+            );
+        }
         let config = NodeConfig::parse("plan".as_ref(), &text, Overrides::default());
         let mut config = config.expect("a valid configuration");
         self.settings.apply(&mut config);
+        if is_secured {
+            crate::clients::access::secure(&mut config);
+        }
         config.allows_drills = self.has(Workload::Drills);
         config.tiered_storage = self.has(Workload::Tiering).then(Default::default);
         let setting = match self.has(Workload::Restore) {

@@ -9,8 +9,8 @@ use tracing_subscriber::filter::Targets;
 
 use crate::check::{Commits, Copies, Leaders, Records, Shares, TopicKind, Topics};
 use crate::clients::{
-    Burst, Client, admin, commits, drills, grpc, members, metadata, mirror, produce, read, restore,
-    schemas, share, tiering, transactions,
+    Burst, Client, access, admin, commits, drills, grpc, members, metadata, mirror, produce, read,
+    restore, schemas, share, tiering, transactions,
 };
 use crate::plan::{Plan, Workload};
 use crate::world::machine::Machine;
@@ -41,6 +41,7 @@ pub struct Run {
     pub copies: RefCell<Copies>,
     pub shares: RefCell<Shares>,
     pub schemas: RefCell<schemas::Schemas>,
+    pub users: RefCell<access::Users>,
     pub burst: Burst,
 }
 
@@ -87,6 +88,7 @@ pub fn simulate(seed: u64, log: Option<Targets>) -> Outcome {
             copies: RefCell::default(),
             shares: RefCell::default(),
             schemas: RefCell::default(),
+            users: RefCell::default(),
             burst: Burst::default(),
         })));
         // A panic is noted as a violation.
@@ -124,6 +126,7 @@ async fn scenario(run: Rc<Run>) {
     }
     join_all(tasks.into_iter().map(spawn_local).collect::<Vec<_>>()).await;
     heal::check(&run).await;
+    access::check(client()).await;
     restore_points::check(&run);
     // A restored cluster has another metadata log.
     watching.abort();
@@ -164,6 +167,7 @@ fn start(workload: Workload, number: usize, client: Client) -> LocalBoxFuture<'s
         Workload::Restore => restore::copy_bucket(client).boxed_local(),
         Workload::ShareGroup => share::run(client, number).boxed_local(),
         Workload::Schemas => schemas::run(client).boxed_local(),
+        Workload::Access => access::run(client).boxed_local(),
         Workload::Upgrade => grpc::upgrade(client).boxed_local(),
     }
 }

@@ -187,3 +187,24 @@ def test_the_commands_and_the_console(cluster, directory, name, kind):
     assert "soft-deleted" in cluster.attempt("schema", "get", subject, "--version", "1").stderr
     assert cluster.attempt("schema", "get", subject).returncode == 4 and subject not in cluster.run("schema", "list")
     assert json.loads(cluster.run(*read, "--decode")) == ORDER
+
+
+def test_references_are_resolved_on_request(registry, name):
+    registry.register(f"{name}-r", numbered(1))
+    number = registry.register(name, {"type": "array", "items": "R"}, references=[{"name": "R", "subject": f"{name}-r", "version": 1}])
+    assert json.loads(registry.get(f"/schemas/ids/{number}?format=resolved")["schema"])["items"] == numbered(1)
+
+
+def test_metadata_needs_no_schema_and_settings_end_with_the_last_version(registry, name):
+    path, metadata = f"/subjects/{name}", {"properties": {"owner": "shop"}}
+    registry.register(name, {"type": "string"}, schemaType="JSON")
+    added = registry.call("POST", f"{path}/versions", {"metadata": metadata})
+    assert (added["version"], added["schemaType"], added["schema"]) == (2, "JSON", '{"type":"string"}')
+    assert registry.call("POST", path, added | {"metadata": metadata | {"tags": {}}})["version"] == 2
+    assert registry.refusal("POST", f"{path}/versions", {"metadata": "junk"}) == 42201
+    assert registry.refusal("GET", "/schemas?ruleType=ENCRYPT") == 400
+    assert registry.refusal("PUT", f"/config/{name}", {"compatibility": "NONE", "validateFields": True}) == 42203
+    registry.call("PUT", f"/config/{name}", {"compatibility": "NONE"})
+    for version in "1", "2", "1?permanent=true", "2?permanent=true":
+        registry.call("DELETE", f"{path}/versions/{version}")
+    assert registry.refusal("GET", f"/config/{name}") == 40408

@@ -1,6 +1,7 @@
 """Share groups with Apache's Java client, confluent-kafka and gRPC."""
 
 import contextlib
+import json
 import os
 import signal
 import time
@@ -499,3 +500,16 @@ def test_a_consumer_needs_read_on_the_group_and_the_topic(start_cluster, jvm):
         assert consumer.answer(consumer.receive(), ACCEPT, REJECT) == jobs(range(2))
         queue.reaches((2, 0))
         assert side.values(queue.dead_letter_topic) == ["1"]
+        # Bob becomes the author of the dead-letter settings, and may not read the source.
+        cluster.local("certs", "user", cluster.data_dir / "certs", "bob")
+        cluster.run("acl", "add", "--allow", "User:bob", "--operation", "all", "--group", queue.name, "--topic", queue.dead_letter_topic)
+        cluster.local("group", "alter", queue.name, "--config", f"errors.deadletterqueue.topic.name={queue.dead_letter_topic}",
+                      "--bootstrap", cluster.bootstrap, "--client-config", cluster.data_dir / "certs/bob/client.toml")
+        wait_for("a refused redrive", lambda: "may not read" in cluster.attempt("group", "redrive", queue.name).stderr)
+        queue.write([2])
+        consumer.answer(consumer.receive(), REJECT)
+        wait_for("a blocked dead letter", lambda: "User:bob may not read" in cluster.run("group", "describe", queue.name))
+        assert side.values(queue.dead_letter_topic) == ["1"]
+        cluster.run("acl", "add", "--allow", "User:bob", "--operation", "read", "--topic", queue.name)
+        queue.reaches((3, 0))
+        assert json.loads(cluster.run("group", "redrive", queue.name, "-o", "json"))["sources"] == {queue.name: 2}

@@ -95,6 +95,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
     (
         "ottla-sim",
         &[
+            "ottla-access",
+            "ottla-auth",
             "ottla-broker-core",
             "ottla-kafka",
             "ottla-log",

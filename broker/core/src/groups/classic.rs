@@ -536,12 +536,12 @@ impl ClassicGroup {
             }
             self.lost(now, text, effects);
         }
+        self.try_to_begin(now, effects);
         if let Phase::Joining { gathering, .. } = &mut self.phase
             && gathering.is_some_and(|end| end <= now)
         {
             *gathering = None;
         }
-        self.try_to_begin(now, effects);
     }
 }
 

@@ -42,7 +42,8 @@ pub fn names_of_heartbeat_fit(heartbeat: &Beat) -> bool {
 }
 
 pub fn check_commit(commit: &Commit) -> Result<(), ErrorCode> {
-    if !is_group_id(&commit.at.group) {
+    // As in Kafka, old clients may commit for the empty group id.
+    if !commit.at.group.is_empty() && !is_group_id(&commit.at.group) {
         return Err(ErrorCode::InvalidGroupId);
     }
     match commit.at.group.len() * commit.offsets.len() > COMMIT_KEY_BYTES_MAX {

@@ -11,6 +11,8 @@ use crate::groups::Name;
 /// The epoch of a request that opens a session, or replaces one.
 pub const OPENS_SESSION: i32 = 0;
 pub const CLOSES_SESSION: i32 = -1;
+/// A consumer needs one session on its connection.
+const SESSIONS_PER_CONNECTION_MAX: usize = 100;
 /// The most partitions in all sessions.
 const PARTITIONS_MAX: usize = 1_000_000;
 
@@ -74,7 +76,13 @@ impl Sessions {
         }
         if update.epoch == OPENS_SESSION {
             self.remove(key);
-            if self.all.len() >= sessions_max {
+            let of_connection = self
+                .all
+                .values()
+                .filter(|it| it.connection == update.connection);
+            if self.all.len() >= sessions_max
+                || of_connection.count() >= SESSIONS_PER_CONNECTION_MAX
+            {
                 return Err(ErrorCode::ShareSessionLimitReached);
             }
             let session = Session {

@@ -467,3 +467,21 @@ fn a_replaced_connection_that_closes_late_ends_no_session() {
         [vec![], vec![key]]
     );
 }
+
+#[test]
+fn one_connection_cannot_open_all_sessions() {
+    let mut sessions = Sessions::default();
+    let mut open = |member: usize, connection| {
+        let key = SessionKey {
+            group: "g".into(),
+            member: member.to_string().into(),
+        };
+        let update = SessionUpdate {
+            connection,
+            ..SessionUpdate::default()
+        };
+        sessions.update(&key, &update, 2_000).is_ok()
+    };
+    assert_eq!((0..2_000).filter(|it| open(*it, 1)).count(), 100);
+    assert!(open(2_000, 2));
+}

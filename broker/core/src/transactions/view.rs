@@ -42,13 +42,10 @@ fn summary(id: &Name, value: &Value) -> Summary {
 
 impl Filter {
     fn selects(&self, value: &Value, wall: TimestampMs) -> bool {
-        let runs_for = match value.state.is_idle() {
-            true => None,
-            false => Some(wall.0.saturating_sub(value.started.0)),
-        };
-        let is_long = self
-            .longer_than_ms
-            .is_none_or(|limit| runs_for.is_some_and(|it| it > limit));
+        // As in Kafka, the start counts also after the end, and an id without a start is old.
+        let age = wall.0.saturating_sub(value.started.0);
+        let is_long = value.state == super::State::Empty
+            || self.longer_than_ms.is_none_or(|limit| age > limit);
         let is_producer = self.producers.is_empty() || self.producers.contains(&value.producer.id);
         is_long && is_producer && (self.states.is_empty() || self.states.contains(&value.state))
     }

@@ -28,6 +28,10 @@ const TOPIC_BYTES_MAX: usize = 249;
 /// The longest client id that is kept.
 const CLIENT_ID_BYTES_MAX: usize = 128;
 
+/// In the extensions of a request: see [`Caller::password_version`].
+#[derive(Clone, Copy)]
+pub(crate) struct PasswordVersion(pub u64);
+
 /// Who makes a call. Another broker may call on behalf of a client.
 pub fn caller<T>(request: &Request<T>, listener: Listener) -> Caller {
     caller_of(request.metadata(), request.extensions(), listener)
@@ -58,6 +62,7 @@ fn caller_of(metadata: &MetadataMap, extensions: &Extensions, listener: Listener
         connection,
         address,
         principal,
+        password_version: extensions.get::<PasswordVersion>().map(|it| it.0),
         client_id: Arc::from(&client_id[..end]),
         listener,
     }
@@ -80,6 +85,7 @@ pub fn client_of(connection: Option<Connection>, agent: &str) -> Caller {
         principal: Some(Principal::anonymous()),
         client_id: Arc::from(&client_id[..end]),
         listener: Listener::Client,
+        password_version: None,
     }
 }
 

@@ -16,6 +16,7 @@ mod peer_calls;
 mod produce;
 mod publish;
 pub mod replica;
+mod revocable;
 pub mod services;
 mod share;
 mod share_peer;

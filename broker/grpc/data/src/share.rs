@@ -120,9 +120,11 @@ async fn receive(
     }
     let wait_end =
         tokio::time::Instant::now() + time_left.saturating_sub(DEADLINE_MARGIN).max(time_left / 2);
-    broker
-        .pause_before(caller, LimitKey::ConsumerByteRate, time_left)
-        .await;
+    let paused = broker.pause_or_refuse(caller, LimitKey::ConsumerByteRate, time_left / 2);
+    if paused.await.is_err() {
+        // A worker over its quota gets no records, however short its deadlines are.
+        return Ok(v1::ReceiveResponse::default());
+    }
     let max_wait = Duration::from_millis(it.max_wait_ms.into()).min(WAIT_MAX);
     let request = Receive {
         key: key(&it.group, &it.member),

@@ -34,6 +34,8 @@ pub struct Call {
     pub session: Arc<FetchSession>,
     pub login: Arc<Login>,
     pub toll: Arc<Toll>,
+    /// Set by a request that need not be begun if its client leaves.
+    pub is_cancellable: Arc<std::sync::atomic::AtomicBool>,
 }
 
 impl Call {

@@ -2,6 +2,7 @@
 //! the responses in the order of the requests.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -16,12 +17,13 @@ use ottla_kafka::messages::api_versions::ApiVersionsRequest;
 use ottla_kafka::messages::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use ottla_kafka::messages::share_groups::{ShareAcknowledgeRequest, ShareFetchRequest};
 use ottla_kafka::{DecodeError, Message as _, RequestHeader};
+use ottla_model::error::ApiError;
 use ottla_shell::Connection;
 use ottla_shell::listener::Accepted;
 use ottla_shell::metrics::Counter;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::api::{Api, ApiTable};
 use super::call::{Answer, Answering, Call, PROTOCOL};
@@ -32,6 +34,8 @@ use super::sessions::FetchSession;
 
 /// The most requests of one connection that are served at once. Further requests wait.
 const IN_FLIGHT_MAX: usize = 16;
+/// After a request has taken this long to begin, the connection is watched for its end.
+const ABANDON_CHECK_DELAY: std::time::Duration = std::time::Duration::from_millis(250);
 
 /// Why a connection was closed.
 #[derive(Debug, thiserror::Error)]
@@ -54,6 +58,10 @@ enum Fault {
     Failed(String),
     #[error("idle")]
     Idle,
+    #[error("{0}")]
+    Revoked(ApiError),
+    #[error("the client left during a request")]
+    Abandoned,
 }
 
 /// Serves a connection until the client closes it.
@@ -65,7 +73,10 @@ pub async fn serve(
 ) {
     let connection = stream.connection().clone();
     let peer = connection.peer();
-    let broker = match cell.get() {
+    let broker = match cell
+        .get()
+        .and_then(|it| it.check_metadata_is_fresh().map(|()| it))
+    {
         Ok(broker) => Arc::clone(broker),
         Err(error) => {
             // The client connects again.
@@ -75,7 +86,12 @@ pub async fn serve(
     };
     match converse(broker, table, &login_memory, connection, stream).await {
         Ok(()) => {}
-        Err(fault @ (Fault::Frame(FrameError::Broken(_)) | Fault::Idle)) => {
+        Err(
+            fault @ (Fault::Frame(FrameError::Broken(_))
+            | Fault::Idle
+            | Fault::Revoked(_)
+            | Fault::Abandoned),
+        ) => {
             tracing::debug!(?peer, %fault, "the connection of a Kafka client ended");
         }
         Err(fault) => {
@@ -100,7 +116,11 @@ async fn converse(
     };
     let (queue, waiting) = mpsc::channel(IN_FLIGHT_MAX);
     let image = Arc::clone(&broker.image);
-    let mut client = Client::new(broker, table, connection.clone());
+    let mut client = Client::new(Arc::clone(&broker), table, connection.clone());
+    let (authenticated, cancellable) = (
+        Arc::clone(&client.login),
+        Arc::clone(&client.is_cancellable),
+    );
     let reading = async {
         // Owned, so that the responses end with the requests.
         let queue = queue;
@@ -113,7 +133,16 @@ async fn converse(
             // The response to a consumer that has to pause left after this wait for a request
             // began.
             client.pause.over().await;
-            let answering = client.begin(frame).await?;
+            cancellable.store(false, Ordering::Relaxed);
+            let has_left = async {
+                sleep(ABANDON_CHECK_DELAY).await;
+                cancellable.load(Ordering::Relaxed) && frames.is_closed().await
+            };
+            let answering = tokio::select! {
+                biased;
+                answering = client.begin(frame) => answering?,
+                true = has_left => return Err(Fault::Abandoned),
+            };
             drop(room);
             // The writer ends first only with an error.
             let _ = queue.send(answering).await;
@@ -124,7 +153,14 @@ async fn converse(
         Ok(())
     };
     let writing = answer_all(&mut write, waiting, &connection);
-    tokio::try_join!(reading, writing)?;
+    let is_guarded =
+        broker.config.is_secured() || broker.config.login_at(Some(&connection)).checks_credentials;
+    let revoked = broker.wait_until_revoked(|| authenticated.check_not_revoked(&broker));
+    tokio::select! {
+        biased;
+        error = revoked, if is_guarded => return Err(Fault::Revoked(error)),
+        served = futures::future::try_join(reading, writing) => served?,
+    };
     // The client may be gone.
     let _ = write.shutdown().await;
     Ok(())
@@ -173,6 +209,7 @@ struct Client {
     /// Whether the last request was `SaslHandshake` version 0.
     has_raw_sasl: bool,
     pause: Arc<Pause>,
+    is_cancellable: Arc<AtomicBool>,
     /// The counters of the APIs that the client has used.
     served: Vec<(i16, Counter)>,
 }
@@ -195,12 +232,14 @@ impl Client {
                 connection: Some(connection),
                 client_id: Arc::from(""),
                 listener: Listener::Client,
+                password_version: None,
             },
             budget,
             session: Arc::default(),
             login: Arc::default(),
             has_raw_sasl: false,
             pause: Arc::default(),
+            is_cancellable: Arc::default(),
             served: Vec::new(),
         }
     }
@@ -254,6 +293,10 @@ impl Client {
         if principal.is_none() && !is_open {
             return Err(Fault::NotAuthenticated { api: api.name });
         }
+        self.broker
+            .check_metadata_is_fresh()
+            .map_err(Fault::Revoked)?;
+        self.caller.password_version = self.login.password_version();
         self.caller.principal = Some(principal.unwrap_or_else(Principal::anonymous));
         Ok(())
     }
@@ -300,6 +343,7 @@ impl Client {
             session: Arc::clone(&self.session),
             login: Arc::clone(&self.login),
             toll: Arc::clone(&toll),
+            is_cancellable: Arc::clone(&self.is_cancellable),
         };
         let malformed = |error| Fault::Malformed {
             api: api.name,

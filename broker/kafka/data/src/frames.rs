@@ -108,6 +108,16 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(Some((frame, room)))
     }
 
+    /// Reads ahead until the client closes the connection. `false` if too much comes before.
+    pub async fn is_closed(&mut self) -> bool {
+        while self.buffer.len() < READ_BYTES {
+            if !matches!(self.read_start().await, Ok(1..)) {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Reads the start of a frame. An idle connection has no buffer meanwhile.
     async fn read_start(&mut self) -> io::Result<usize> {
         poll_fn(|context| {

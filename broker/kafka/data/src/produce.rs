@@ -69,6 +69,8 @@ pub async fn begin(call: Call, request: ProduceRequest) -> Answering {
     if produce.parts.is_empty() {
         return ready(respond(&call, &request, Vec::new())).boxed();
     }
+    // A producer with acks=0 may leave at once, and still expects its records to be appended.
+    (call.is_cancellable).store(request.acks != 0, std::sync::atomic::Ordering::Relaxed);
     let mut submitted = match submit(&call.broker.data, &call.caller, produce).await {
         Ok(submitted) => submitted,
         Err(error) => return ready(refused(&call, &request, &error)).boxed(),

@@ -94,6 +94,7 @@ async fn call(
         budget: CallBudget::of_stream(&lone.broker.unread, None),
         session: Arc::default(),
         login: Arc::default(),
+        is_cancellable: Default::default(),
         toll: Arc::default(),
     };
     let answer = async {

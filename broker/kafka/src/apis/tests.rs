@@ -175,6 +175,7 @@ fn call(lone: &LoneBroker<Arc<Broker>>, api: &'static str, version: i16) -> Call
         budget: CallBudget::of_stream(&lone.broker.unread, None),
         session: Arc::default(),
         login: Arc::default(),
+        is_cancellable: Default::default(),
         toll: Arc::default(),
     }
 }

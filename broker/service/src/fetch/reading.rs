@@ -106,6 +106,23 @@ impl<'a> Reading<'a> {
         pass
     }
 
+    /// Whether a partition has readable records that the last pass has left out.
+    pub fn is_cut(&self) -> bool {
+        self.due.iter().any(|index| {
+            let found = &self.parts[*index];
+            let last = found
+                .batches
+                .last()
+                .and_then(|it| ottla_model::batch::each_batch(it).last());
+            let next = last.map_or(self.request.parts[*index].offset, |it| it.0.next_offset());
+            let limit = match self.request.isolation {
+                Isolation::Committed => found.stable,
+                Isolation::Uncommitted => found.readable.as_ref().map(|it| it.end),
+            };
+            limit.is_some_and(|it| next < it)
+        })
+    }
+
     /// Drops the batches, which are not kept during a wait. The next pass reads them again.
     pub fn forget_batches(&mut self) {
         for index in &self.due {
@@ -253,6 +270,13 @@ impl<'a> Reading<'a> {
             // The records left the disk during the read. The next pass asks the object store.
             Err(_) if !is_remote && replica.with_core(was_uploaded) => return,
             Err(error) => {
+                // Retention may have passed the offset since the bounds were taken.
+                if let Some(readable) = &mut found.readable {
+                    readable.start = readable
+                        .start
+                        .max(replica.with_core(Partition::earliest_offset));
+                    readable.end = readable.end.max(readable.start);
+                }
                 found.error = Some(error.into());
                 // A client that learnt at once of a failing store would ask again without a pause.
                 pass.awaits_store |= is_remote;

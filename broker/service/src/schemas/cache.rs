@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_broker_base::Caller;
 use ottla_schema::registry::{Reply, Request};
-use ottla_schema::validation::{Known, Reason, Verdict, Violation};
+use ottla_schema::validation::{Reason, Verdict, Violation};
 use ottla_schema::wire::SchemaId;
 use ottla_schema::{Code, Error};
 use parking_lot::Mutex;
@@ -96,7 +96,7 @@ pub async fn verdict(
     )
     .await
     {
-        Ok(Reply::Bundle(bundle)) => Ok(known.unwrap_or_else(|| Arc::new(Known::new(bundle)))),
+        Ok(Reply::Bundle(bundle)) => Ok(known.unwrap_or_else(|| Arc::new(bundle))),
         Ok(_) => return Err(other_reply()),
         Err(error) => match error.error_code {
             Code::NO_SCHEMA => violation(

@@ -2,9 +2,11 @@
 //! of the registry's one partition (`docs/adr/0040-schema-registry.md`).
 
 mod cache;
+mod pool;
 mod records;
 pub mod rest;
 mod violations;
+mod workers;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -12,30 +14,33 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use ottla_access::Resource;
-use ottla_metadata::LEVEL_0_3;
+use ottla_metadata::{LEVEL_0_3, LEVEL_0_4};
 use ottla_model::backup::RESTORING;
 use ottla_model::error::ApiError;
 use ottla_model::name::SCHEMAS_TOPIC;
 use ottla_model::{ErrorCode, PartitionIndex};
 use ottla_schema::registry::{Dump, Imported, Intent, Reply, Request, Submit};
 use ottla_schema::wire::SchemaId;
-use ottla_schema::{Code, Error, Result, Schema};
+use ottla_schema::worker::{Job, JobRecords, Output, Workers as _, protocol_error};
+use ottla_schema::{Bundle, Code, Error, Rendering, Result};
 use tokio::time::{Instant, sleep, timeout_at};
 
-pub use self::records::check_batch;
+pub use self::records::BatchValidation;
 pub use self::violations::{Violations, list_violations};
 use ottla_broker_base::{Caller, Listener};
 use ottla_broker_cluster::router::Place;
 use ottla_broker_coordinators::{Coordinators, SchemaCoordinator, Shard};
 
+use self::workers::{CallerWorkers, SchemaWorkers};
 use super::BrokerContext;
 use super::audit::audit;
 use super::coordinator::state_of;
-use super::validation::Validators;
 use crate::level::require_level;
 
 /// How long a request waits for a coordinator, as during an election.
 pub const TIMEOUT: Duration = Duration::from_secs(8);
+/// How long the jobs of one request may wait and run. Shorter, so that the reply names the cause.
+const WORKERS_TIMEOUT: Duration = Duration::from_secs(7);
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// What a broker has of the registry.
@@ -45,9 +50,7 @@ pub struct SchemaRegistry {
     pub shards: Arc<Coordinators<SchemaCoordinator>>,
     cache: cache::Cache,
     pub violations: Violations,
-    /// Parse and compare. Validation has its own, so that no registration delays producers.
-    parsers: Validators,
-    inspectors: Validators,
+    workers: SchemaWorkers,
 }
 
 impl SchemaRegistry {
@@ -56,12 +59,19 @@ impl SchemaRegistry {
         shards: Arc<Coordinators<SchemaCoordinator>>,
     ) -> SchemaRegistry {
         SchemaRegistry {
+            workers: SchemaWorkers::new(&context.config),
             context,
             shards,
             cache: cache::Cache::default(),
             violations: Violations::default(),
-            parsers: Validators::default(),
-            inspectors: Validators::default(),
+        }
+    }
+
+    fn workers_for<'a>(&'a self, caller: &'a Caller) -> CallerWorkers<'a> {
+        CallerWorkers {
+            registry: self,
+            caller,
+            deadline: Instant::now() + WORKERS_TIMEOUT,
         }
     }
 }
@@ -107,6 +117,16 @@ pub fn call<'a>(
         drop(image);
         let (deadline, mut last) = (Instant::now() + timeout, "the request timed out".to_owned());
         let attempts = async {
+            if request.is_administrative() {
+                let confirmed = registry
+                    .confirm_access(caller, deadline, &request.needs())
+                    .await;
+                confirmed.map_err(|it| match it.code.is_retriable() {
+                    true => Code::NO_LEADER.with(it.message),
+                    false => Code::FORBIDDEN.with(it.message),
+                })?;
+            }
+            let mut is_vetted = false;
             loop {
                 let error = match attempt(registry, caller, request).await {
                     Ok(result) => return result,
@@ -121,6 +141,12 @@ pub fn call<'a>(
                         Code::TIMEOUT.with(format!("{error}; the change may have been made"))
                     );
                 }
+                if let Request::Submit(submit) = request
+                    && may_be_done
+                    && !std::mem::replace(&mut is_vetted, true)
+                {
+                    vet(registry, caller, submit).await?;
+                }
                 if !error.code.is_retriable() {
                     return Err(Code::STORE.with(error.message));
                 }
@@ -133,6 +159,25 @@ pub fn call<'a>(
             Err(Code::TIMEOUT.with(format!("the schema registry is not available: {last}")))
         })
     })
+}
+
+/// The coordinator was lost while it had this schema, and a broker of an earlier version parses
+/// schemas in its own process. The next coordinator gets the schema only if a worker here survives.
+async fn vet(registry: &SchemaRegistry, caller: &Caller, submit: &Submit) -> Result<()> {
+    let has_workers = registry.image.current().level() >= LEVEL_0_4;
+    let source = (&Bundle::from(submit.definition.clone())).into();
+    let job = Job::Parse {
+        source,
+        normalize: false,
+    };
+    match registry.workers_for(caller).run(job, JobRecords::default()).await {
+        // This broker lacks the references, so the refusal may be wrong.
+        Err(error) if error.error_code == Code::INVALID_SCHEMA => match has_workers {
+            true => Ok(()),
+            false => Err(Code::TIMEOUT.with("the registry's coordinator failed during the request, which is not repeated; a change may have been made")),
+        },
+        other => other.map(drop),
+    }
 }
 
 async fn attempt(registry: &SchemaRegistry, caller: &Caller, request: &Request) -> Attempt {
@@ -217,24 +262,24 @@ async fn evaluate(
     shard: &Shard<SchemaCoordinator>,
     submit: Arc<Submit>,
 ) -> Attempt {
+    let workers = registry.workers_for(caller);
+    if caller.is_forwarded()
+        && let Err(throttled) = workers.throttle().await
+    {
+        return Ok(Err(throttled));
+    }
     let prepared = shard
         .look(|it| it.registry.prepare(&submit))
         .map_err(not_serving)?;
     let evaluated = match prepared {
-        Ok(prepared) => match registry
-            .parsers
-            .run(move |_worker| prepared.evaluate())
-            .await
-        {
-            Ok(evaluated) => Some(evaluated),
-            Err(error) if error.code.is_retriable() => return Err(error),
-            Err(_) => return Ok(Err(Code::INVALID_SCHEMA.with("the schema cannot be parsed"))),
-        },
+        Ok(prepared) => Some(prepared.evaluate(&workers).await),
         Err(_) => None,
     };
     let mut is_changed = false;
+    let memory_bytes_max = memory_bytes_max(registry);
     let reply = shard.ask(|it, moment, id| {
-        it.step(moment, id, |registry, context, log| {
+        it.step(moment, id, |registry, mut context, log| {
+            context.bytes_max = context.bytes_max.min(memory_bytes_max);
             let reply = match evaluated {
                 Some(evaluated) => registry.commit(evaluated, context, log),
                 // The refusal, too, waits until what it rests on is committed.
@@ -262,26 +307,42 @@ async fn evaluate(
     })
 }
 
+/// The default size of the registry would not fit into a small node.
+fn memory_bytes_max(registry: &SchemaRegistry) -> usize {
+    let image = registry.image.current();
+    match image
+        .cluster_overrides()
+        .contains_key("schema.registry.max.bytes")
+    {
+        true => usize::MAX,
+        false => usize::try_from(registry.config.machine.memory_bytes / 8).unwrap_or(usize::MAX),
+    }
+}
+
 fn other_reply() -> Error {
     Code::FORWARDING.with("the coordinator's reply is of another kind")
 }
 
-/// See [`Schema::serialized`].
-pub async fn serialized(
+/// A registered schema in another form than it is stored.
+pub async fn render(
     registry: &SchemaRegistry,
     caller: &Caller,
     id: SchemaId,
+    rendering: Rendering,
 ) -> Result<String> {
     let request = Request::Resolve { id, subject: None };
     let Reply::Bundle(bundle) = call(registry, caller, &request, TIMEOUT).await? else {
         return Err(other_reply());
     };
-    let serialize = move |_worker| Schema::parse(&bundle).map(|it| it.serialized());
-    registry
-        .parsers
-        .run(serialize)
-        .await
-        .map_err(|it| Code::STORE.with(it.message))?
+    let job = Job::Render((&bundle).into(), rendering);
+    match registry
+        .workers_for(caller)
+        .run(job, JobRecords::default())
+        .await?
+    {
+        Output::Rendered(text) => Ok(text),
+        _ => Err(protocol_error()),
+    }
 }
 
 /// For mirrors and restores.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ottla_client::{Client, ConsumedRecord};
 use ottla_views::record::RecordView;
 use ottla_views::schemas::{Decoder, FieldFilter, Part};
+use serde_json::Value;
 
 use super::printer::Format;
 use crate::output;
@@ -61,19 +62,27 @@ impl Decoding {
             for name in self
                 .filters
                 .iter()
-                .filter_map(|it| it.missing_field(record, &decoded))
+                .filter_map(|it| it.missing_field(view.value, &decoded))
             {
                 output::note(format_args!(
                     "warning: the first record has no field {name}"
                 ));
             }
         }
-        if !self.filters.iter().all(|it| it.matches(record, &decoded)) {
+        if !self
+            .filters
+            .iter()
+            .all(|it| it.matches(view.value, &decoded))
+        {
             return Ok(false);
         }
         if self.is_json {
             let mut object = view.to_json();
-            decoded.add_to(&mut object);
+            if let (Value::Object(members), Value::Object(more)) =
+                (&mut object, serde_json::to_value(&decoded)?)
+            {
+                members.extend(more);
+            }
             serde_json::to_writer(&mut *text, &object)?;
             text.push(b'\n');
             return Ok(true);

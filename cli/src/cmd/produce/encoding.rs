@@ -53,6 +53,15 @@ impl EncodingArgs {
 }
 
 impl Encoding {
+    /// Whether a record comes from a blank line among JSON lines, which no schema can encode.
+    pub fn is_blank_line(&self, record: &ProducerRecord) -> bool {
+        let is_blank = record
+            .value
+            .as_ref()
+            .is_some_and(|it| it.trim_ascii().is_empty());
+        self.value.is_some() && is_blank
+    }
+
     /// Null stays null.
     pub fn encode(&self, record: &mut ProducerRecord) -> anyhow::Result<()> {
         let key = ("key", &mut record.key, &self.key, None);

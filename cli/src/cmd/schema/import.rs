@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use ottla_schema::Code;
-use ottla_schema::registry::{GLOBAL, Imported};
+use ottla_schema::registry::{GLOBAL, Imported, Version};
+use ottla_schema::{Code, Schema};
 use ottla_schema_rest::{Client, Copier, Http, Socket, Url};
 use ottla_views::schemas::registry;
 use tokio::net::TcpStream;
@@ -102,6 +102,20 @@ impl ImportArgs {
     }
 }
 
+/// An import copies any text, but only a schema that parses can be compared or decode records.
+async fn warn_of_unparsable(source: &Client, versions: &[Version]) {
+    for it in versions.iter().filter(|it| !it.deleted) {
+        let bundle = source.bundle(Arc::clone(&it.definition)).await;
+        if let Err(error) = bundle.and_then(|it| Schema::parse(&it)) {
+            output::note(format_args!(
+                "warning: version {} of {} is served as it is, but cannot be compared or validate records: {error}",
+                it.version,
+                it.subject.escape_debug()
+            ));
+        }
+    }
+}
+
 pub async fn run(args: ImportArgs) -> CommandResult {
     let (source, target) = (
         args.source()?,
@@ -122,6 +136,7 @@ pub async fn run(args: ImportArgs) -> CommandResult {
         .map_err(unreadable)?;
     while let Some(dump) = copier.next(&source).await.map_err(unreadable)? {
         imported.add(target.import(&dump, args.dry_run).await?);
+        warn_of_unparsable(&source, &dump.versions).await;
     }
     for subject in &imported.kept_configs {
         let of = match subject == GLOBAL {

@@ -127,7 +127,7 @@ impl OwnPort {
         tls: Option<Result<NodeTls, TlsError>>,
     ) -> Result<OwnPort, String> {
         let tls = tls.transpose().map_err(|error| error.to_string())?;
-        let dialer = tls.map(|tls| Dialer::encrypted(Arc::new(tls), true));
+        let dialer = tls.map(|tls| Dialer::encrypted(Arc::new(tls), true, Arc::default()));
         Ok(OwnPort {
             node: config.id,
             address: local_address(listen),

@@ -95,7 +95,7 @@ impl Entry {
     pub fn of(rule: &Rule) -> Entry {
         Entry {
             who: rule.who.clone(),
-            host: rule.host,
+            host: rule.host.clone(),
             operation: rule.operation,
             permission: rule.permission,
         }
@@ -105,7 +105,7 @@ impl Entry {
         Rule {
             pattern: pattern.clone(),
             who: self.who.clone(),
-            host: self.host,
+            host: self.host.clone(),
             operation: self.operation,
             permission: self.permission,
         }
@@ -312,10 +312,10 @@ impl Subjects {
             (Permission::Deny, &self.denied),
         ] {
             for who in principals {
-                for &host in hosts {
+                for host in hosts {
                     entries.extend(operations.iter().map(|&operation| Entry {
                         who: who.clone(),
-                        host,
+                        host: host.clone(),
                         operation,
                         permission,
                     }));

@@ -61,7 +61,7 @@ pub fn parse_who(text: &str) -> Result<Who, &'static str> {
 pub fn is_about(rule: &Rule, who: &Who) -> bool {
     match who {
         Who::One(principal) => rule.who.includes(principal),
-        Who::Everybody => rule.who == Who::Everybody,
+        _ => rule.who == *who,
     }
 }
 

@@ -1,78 +1,55 @@
-//! Decodes records with the schemas that they name, and filters them by a field.
+//! Fetches the schemas that records name, and has the records decoded.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::str::FromStr;
 use std::sync::Arc;
 
 use ottla_client::{Client, ConsumedRecord};
-use ottla_schema::wire::{Framed, SchemaId, header_name};
-use ottla_schema::{Json, Result, Schema};
-use serde_json::Value;
+use ottla_schema::decoding::{Decoded, DecodedText, Encoded, Matches, Part, Search, pack};
+use ottla_schema::limits::USED_SCHEMAS_BYTES_MAX;
+use ottla_schema::wire::{SchemaId, header_name};
+use ottla_schema::worker::{Job, JobRecords, Output, Schemas, Workers, protocol_error};
+use ottla_schema::{Bundle, Code, Json, Result, Schema};
+use tokio::time::{Instant, timeout_at};
 
 /// Beyond it, all schemas are forgotten.
 const SCHEMAS_MAX: usize = 1_000;
 /// Among the records of one poll. Other binary data can look like ids.
 const UNKNOWN_IDS_MAX: usize = 8;
 
-/// A key or a value that names a schema.
-#[derive(Debug)]
-pub struct Part {
-    pub id: SchemaId,
-    /// Or why it cannot be decoded.
-    pub json: Result<Json, String>,
-}
-
-#[derive(Debug, Default)]
-pub struct Decoded {
-    pub key: Option<Part>,
-    pub value: Option<Part>,
-}
-
-impl Decoded {
-    /// Adds `value_schema_id`, and `value_decoded` or `value_error`, to a record's JSON object; and
-    /// the same for its key.
-    pub fn add_to(&self, record: &mut Value) {
-        for (name, part) in [("key", &self.key), ("value", &self.value)] {
-            let Some(Part { id, json }) = part else {
-                continue;
-            };
-            record[format!("{name}_schema_id")] = match id {
-                SchemaId::Number(id) => (*id).into(),
-                SchemaId::Guid(guid) => guid.to_string().into(),
-            };
-            match json {
-                Ok(json) => record[format!("{name}_decoded")] = serde_json::json!(json),
-                Err(reason) => record[format!("{name}_error")] = reason.as_str().into(),
-            }
-        }
-    }
-}
-
 pub struct Decoder {
     registry: ottla_schema_rest::Client,
-    schemas: BTreeMap<SchemaId, Result<Schema, String>>,
+    bundles: BTreeMap<SchemaId, Result<Arc<Bundle>>>,
+    bundle_bytes: usize,
+    /// For [`Decoder::decode`].
+    parsed: Schemas,
 }
 
-fn framed(record: &ConsumedRecord, is_key: bool) -> Option<Framed<'_>> {
-    let content = if is_key { &record.key } else { &record.value };
-    let header = record
-        .headers
-        .iter()
-        .rfind(|it| it.key == header_name(is_key));
-    let framed = Framed::read(
-        content.as_deref()?,
-        header.and_then(|it| it.value.as_deref()),
-    );
-    // Such as a big-endian long.
-    framed.filter(|it| it.id != SchemaId::Number(0))
+/// The key and the value.
+fn encoded(record: &ConsumedRecord) -> [Encoded<'_>; 2] {
+    [(true, &record.key), (false, &record.value)].map(|(is_key, content)| {
+        let header = record
+            .headers
+            .iter()
+            .rfind(|it| it.key == header_name(is_key));
+        Encoded {
+            content: content.as_deref(),
+            header: header.and_then(|it| it.value.as_deref()),
+        }
+    })
+}
+
+/// Of the key and of the value.
+fn schema_ids(record: &ConsumedRecord) -> [Option<SchemaId>; 2] {
+    encoded(record).map(|it| Some(it.framed()?.id))
 }
 
 impl Decoder {
     pub fn new(client: &Client) -> Decoder {
         Decoder {
             registry: super::registry(client),
-            schemas: BTreeMap::new(),
+            bundles: BTreeMap::new(),
+            bundle_bytes: 0,
+            parsed: Schemas::default(),
         }
     }
 
@@ -84,124 +61,143 @@ impl Decoder {
         &mut self,
         records: &mut (dyn Iterator<Item = &ConsumedRecord> + Send),
     ) -> Result<()> {
-        if self.schemas.len() > SCHEMAS_MAX {
-            self.schemas.clear();
+        if self.bundles.len() > SCHEMAS_MAX || self.bundle_bytes > USED_SCHEMAS_BYTES_MAX / 2 {
+            self.bundles.clear();
+            self.parsed.0.clear();
+            self.bundle_bytes = 0;
         }
         let mut unknown = [0, 0];
         for record in records {
-            for is_key in [true, false] {
-                let id = framed(record, is_key)
-                    .map(|it| it.id)
-                    .filter(|it| !self.schemas.contains_key(it));
-                let Some(id) = id.filter(|_| unknown[usize::from(is_key)] < UNKNOWN_IDS_MAX) else {
+            for (id, unknown) in schema_ids(record).into_iter().zip(&mut unknown) {
+                let has_room =
+                    *unknown < UNKNOWN_IDS_MAX && self.bundle_bytes < USED_SCHEMAS_BYTES_MAX;
+                let Some(id) = id.filter(|it| has_room && !self.bundles.contains_key(it)) else {
                     continue;
                 };
-                let schema = match self.fetch(id).await {
-                    Err(error) if error.error_code.status() >= 500 => return Err(error),
-                    schema => schema.map_err(|it| it.message),
-                };
-                unknown[usize::from(is_key)] += usize::from(schema.is_err());
-                self.schemas.insert(id, schema);
+                let bundle = self.fetch(id).await;
+                match &bundle {
+                    Ok(bundle) => self.bundle_bytes += bundle.bytes(),
+                    Err(error) if matches!(error.error_code.status(), 429 | 500..) => {
+                        return Err(error.clone());
+                    }
+                    Err(_) => *unknown += 1,
+                }
+                self.bundles.insert(id, bundle.map(Arc::new));
             }
         }
         Ok(())
     }
 
-    async fn fetch(&self, id: SchemaId) -> Result<Schema> {
+    async fn fetch(&self, id: SchemaId) -> Result<Bundle> {
         let definition = Arc::new(self.registry.definition(id).await?);
-        Schema::parse(&self.registry.bundle(definition).await?)
+        self.registry.bundle(definition).await
     }
 
-    /// For a record that [`Decoder::learn`] has just seen.
-    pub fn decode(&self, record: &ConsumedRecord) -> Decoded {
-        let part = |is_key| {
-            let framed = framed(record, is_key)?;
-            let json = match self.schemas.get(&framed.id) {
-                Some(Ok(schema)) => schema.decode(&framed),
-                Some(Err(reason)) => Err(reason.clone()),
-                None => Err(format!("schema {} could not be fetched", framed.id)),
-            };
-            Some(Part {
-                id: framed.id,
-                json,
-            })
-        };
-        Decoded {
-            key: part(true),
-            value: part(false),
+    /// Decodes a record that [`Decoder::learn`] has just seen. The work runs in this process, so
+    /// nodes use [`Decoder::decode_page`] instead.
+    pub fn decode(&mut self, record: &ConsumedRecord) -> Decoded {
+        for id in schema_ids(record).into_iter().flatten() {
+            if let Some(bundle) = self.bundles.get(&id) {
+                let parse = || Schema::parse(&*bundle.clone()?);
+                self.parsed.0.entry(id).or_insert_with(parse);
+            }
+        }
+        Decoded::of(&self.parsed, encoded(record))
+    }
+
+    fn job_records(&self, records: &[ConsumedRecord]) -> JobRecords {
+        let ids = records.iter().flat_map(schema_ids).flatten();
+        let fetched = |id| Some((id, self.bundles.get(&id)?.clone().ok()?));
+        JobRecords {
+            bytes: pack(&Vec::from_iter(records.iter().map(encoded))),
+            schemas: ids.filter_map(fetched).collect(),
         }
     }
-}
 
-/// `customer.city=Oslo`. In an array, any element counts.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FieldFilter {
-    path: Vec<String>,
-    value: String,
-}
-
-impl FromStr for FieldFilter {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<FieldFilter, String> {
-        let is_field = |it: &str| !it.is_empty() && !it.ends_with(['!', '<', '>', '~']);
-        let parts = text.split_once('=').filter(|it| is_field(it.0.trim()));
-        let (path, value) = parts
-            .ok_or("write FIELD=VALUE, such as customer.city=Oslo; there is no other operator")?;
-        Ok(FieldFilter {
-            path: path.trim().split('.').map(str::to_owned).collect(),
-            value: value.to_owned(),
-        })
-    }
-}
-
-/// The decoded value, or one that is plain JSON.
-fn value_of<'a>(record: &ConsumedRecord, decoded: &'a Decoded) -> Option<Cow<'a, Json>> {
-    match &decoded.value {
-        Some(part) => part.json.as_ref().ok().map(Cow::Borrowed),
-        None => Json::parse_exactly(record.value.as_ref()?)
-            .ok()
-            .map(Cow::Owned),
-    }
-}
-
-impl FieldFilter {
-    pub fn matches(&self, record: &ConsumedRecord, decoded: &Decoded) -> bool {
-        value_of(record, decoded).is_some_and(|it| self.is_in(&it, &self.path))
+    fn has_schemas(&self) -> bool {
+        self.bundles.values().any(Result::is_ok)
     }
 
-    /// The name that the path begins with, if the value is an object without it.
-    pub fn missing_field(&self, record: &ConsumedRecord, decoded: &Decoded) -> Option<&str> {
-        let (value, name) = (value_of(record, decoded)?, self.path.first()?);
-        (!value.members().is_empty() && value.get(name).is_none()).then_some(name)
-    }
-
-    fn is_in(&self, json: &Json, path: &[String]) -> bool {
-        match (json, path.split_first()) {
-            (Json::Array(all), _) => all.iter().any(|it| self.is_in(it, path)),
-            (_, Some((name, rest))) => json.get(name).is_some_and(|it| self.is_in(it, rest)),
-            (Json::String(text), None) => *text == self.value,
-            (Json::Number(number), None) if number.is_f64() => {
-                self.value.parse().ok() == number.as_f64()
+    /// Has a worker decode records that [`Decoder::learn`] has just seen.
+    pub async fn decode_page(
+        &self,
+        workers: &dyn Workers,
+        records: &[ConsumedRecord],
+        deadline: Instant,
+    ) -> Vec<Decoded> {
+        let output = match self.has_schemas() {
+            true => {
+                let output = timeout_at(
+                    deadline,
+                    workers.run(Job::Decode, self.job_records(records)),
+                )
+                .await;
+                Some(
+                    output
+                        .unwrap_or_else(|_| Err(Code::TIMEOUT.with("decoding the page timed out"))),
+                )
             }
-            (other, None) => other.to_string() == self.value,
+            false => None,
+        };
+        let (texts, failure) = match output {
+            Some(Ok(Output::Decoded(texts))) => (texts, None),
+            other => (Vec::new(), other.and_then(Result::err)),
+        };
+        let part = |id, text: DecodedText| {
+            let refusal = self.bundles.get(&id).and_then(|it| it.as_ref().err());
+            let json = match (refusal.or(failure.as_ref()), text) {
+                (Some(error), _) => Err(error.to_string()),
+                (None, Some(text)) => text.and_then(|it| Json::parse(it.as_bytes())),
+                (None, None) => Err(format!("schema {id} could not be fetched")),
+            };
+            Part { id, json }
+        };
+        let mut texts = texts.into_iter();
+        let decoded = records.iter().map(schema_ids).map(|[key_id, value_id]| {
+            let [key, value] = texts.next().unwrap_or_default();
+            Decoded {
+                key: key_id.map(|id| part(id, key)),
+                value: value_id.map(|id| part(id, value)),
+            }
+        });
+        decoded.collect()
+    }
+
+    /// Has a worker search records that [`Decoder::learn`] has just seen.
+    ///
+    /// # Errors
+    /// If the search exceeds its budget, or no worker is free.
+    pub async fn search(
+        &self,
+        workers: &dyn Workers,
+        search: Search,
+        records: &[ConsumedRecord],
+    ) -> Result<Vec<Matches>> {
+        if search.field.is_none() && !self.has_schemas() {
+            return Ok(vec![Matches::default(); records.len()]);
+        }
+        match workers
+            .run(Job::Search(search), self.job_records(records))
+            .await?
+        {
+            Output::Matches(matches) => Ok(matches),
+            _ => Err(protocol_error()),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_schema::decoding::FieldFilter;
+
     use super::*;
 
     #[test]
     fn a_filter_follows_objects_and_arrays() {
-        let json = Json::parse(
-            br#"{"a":{"b":[{"c":"x=y"},{"c":7}]},"n":null,"f":2.0,"big":9007199254740993}"#,
-        )
-        .unwrap();
+        let json = br#"{"a":{"b":[{"c":"x=y"},{"c":7}]},"n":null,"f":2.0,"big":9007199254740993}"#;
         let matches = |text: &str| {
             let filter: FieldFilter = text.parse().unwrap();
-            filter.is_in(&json, &filter.path)
+            filter.matches(Some(json), &Decoded::default())
         };
         assert!(
             [

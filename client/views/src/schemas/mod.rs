@@ -16,8 +16,9 @@ use ottla_schema_rest::{Method, Transport, segment};
 use serde::Serialize;
 use similar::TextDiff;
 
-pub use self::decode::{Decoded, Decoder, FieldFilter, Part};
+pub use self::decode::Decoder;
 use crate::everywhere::{self, Silent};
+pub use ottla_schema::decoding::{Decoded, FieldFilter, Part};
 
 /// How long a broker may take to list its violations.
 const VIOLATIONS_TIMEOUT: Duration = Duration::from_secs(3);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use ottla_client::{Client, ConsumedRecord, PartitionIndex, ProducerConfig, ProducerRecord};
+use ottla_schema::worker::Workers;
 use ottla_views::browse::{self, From, Wanted};
 use ottla_views::position::Position;
 use ottla_views::record::RecordView;
@@ -12,6 +13,7 @@ use ottla_views::schemas::{Decoded, Decoder, Part};
 use ottla_views::text::counted;
 use ottla_views::timestamp;
 use serde::{Serialize, Serializer};
+use tokio::time::Instant;
 
 use super::layout::segment;
 use super::topic::tabs;
@@ -22,6 +24,8 @@ const LIMIT: usize = 50;
 const LIMIT_MAX: usize = 500;
 /// How long reading may take.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// How long fetching the schemas and decoding a page may take together.
+const DECODE_TIMEOUT: Duration = Duration::from_secs(3);
 const SCHEMAS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How much of a key or a value a page shows. The rest can be downloaded.
 const SHOWN_BYTES_MAX: usize = 16 * 1024;
@@ -40,18 +44,25 @@ pub struct Messages {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     timed_out: bool,
     complete: bool,
+    /// Why some records were searched only as bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    search_error: Option<String>,
     #[serde(skip)]
     query: Fields,
 }
 
 /// Without the registry, records are shown as bytes.
-async fn decoded(mut decoder: Decoder, records: Vec<ConsumedRecord>) -> Vec<Message> {
+async fn decoded(
+    mut decoder: Decoder,
+    workers: &dyn Workers,
+    records: Vec<ConsumedRecord>,
+) -> Vec<Message> {
+    let deadline = Instant::now() + DECODE_TIMEOUT;
     let _ = tokio::time::timeout(SCHEMAS_TIMEOUT, decoder.learn(&mut records.iter())).await;
-    let each = records.into_iter().map(|record| Message {
-        decoded: decoder.decode(&record),
-        record,
-    });
-    each.collect()
+    let decoded = decoder.decode_page(workers, &records, deadline).await;
+    let each = records.into_iter().zip(decoded);
+    each.map(|(record, decoded)| Message { record, decoded })
+        .collect()
 }
 
 fn view(record: &ConsumedRecord) -> RecordView<'_> {
@@ -67,7 +78,12 @@ fn view(record: &ConsumedRecord) -> RecordView<'_> {
     }
 }
 
-pub async fn load(client: &Client, topic: &str, query: Fields) -> Result<Messages, Failure> {
+pub async fn load(
+    client: &Client,
+    workers: &dyn Workers,
+    topic: &str,
+    query: Fields,
+) -> Result<Messages, Failure> {
     let get = |name| query.get(name);
     let from = match (get("after"), get("before"), get("from")) {
         (Some(after), ..) => From::Offsets(offsets(after)?),
@@ -90,15 +106,16 @@ pub async fn load(client: &Client, topic: &str, query: Fields) -> Result<Message
         patience: PATIENCE,
     };
     let mut decoder = Decoder::new(client);
-    let found = browse::browse(client, &wanted, &mut decoder).await?;
+    let found = browse::browse(client, &wanted, &mut decoder, workers).await?;
     Ok(Messages {
         topic: topic.to_owned(),
-        records: decoded(decoder, found.records).await,
+        records: decoded(decoder, workers, found.records).await,
         next: listed(&found.next),
         previous: found.previous.as_ref().map(listed),
         examined: found.examined,
         timed_out: found.has_timed_out,
         complete: found.is_complete,
+        search_error: found.undecoded,
         query,
     })
 }
@@ -129,6 +146,7 @@ fn offsets(text: &str) -> Result<BTreeMap<i32, i64>, Failure> {
 /// One record, or an error if there is none at this offset.
 pub async fn one(
     client: &Client,
+    workers: &dyn Workers,
     topic: &str,
     partition: i32,
     offset: i64,
@@ -144,8 +162,11 @@ pub async fn one(
         patience: PATIENCE,
     };
     let mut decoder = Decoder::new(client);
-    let found = browse::browse(client, &wanted, &mut decoder).await?;
-    let record = decoded(decoder, found.records).await.into_iter().next();
+    let found = browse::browse(client, &wanted, &mut decoder, workers).await?;
+    let record = decoded(decoder, workers, found.records)
+        .await
+        .into_iter()
+        .next();
     let record = record.filter(|it| it.record.offset.0 == offset);
     record.ok_or_else(|| Failure::not_found(&format!("record at offset {offset}")))
 }
@@ -357,6 +378,9 @@ impl Page for Messages {
             p.quiet role="status" {
                 (counted(self.records.len(), "record")) ", "
                 (counted(self.examined, "record")) " looked at. "
+                @if let Some(reason) = &self.search_error {
+                    strong { "Some records were searched only as bytes: " (reason) ". " }
+                }
                 @if self.timed_out { strong { "Timed out before the other records were read. " } }
                 @if is_tail {
                     "New records appear at the top. " a href=(path) { "Stop" }
@@ -391,9 +415,15 @@ pub struct Message {
 
 impl Serialize for Message {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let mut object = view(&self.record).to_json();
-        self.decoded.add_to(&mut object);
-        object.serialize(to)
+        #[derive(Serialize)]
+        struct Merged<'a> {
+            #[serde(flatten)]
+            record: serde_json::Value,
+            #[serde(flatten)]
+            decoded: &'a Decoded,
+        }
+        let (record, decoded) = (view(&self.record).to_json(), &self.decoded);
+        Merged { record, decoded }.serialize(to)
     }
 }
 

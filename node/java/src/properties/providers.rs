@@ -13,10 +13,9 @@ const VARIABLE: &str = r"\$\{([^}:]*):(?:([^}:]*):)?([^}]*)\}";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
 /// Replaces the variables. As in Kafka, one with an unknown provider or key stays as it is.
-pub fn resolve(values: &mut BTreeMap<String, String>) -> anyhow::Result<()> {
-    let Some(names) = values.remove("config.providers") else {
-        return Ok(());
-    };
+/// Returns the names of the settings that still have such a variable.
+pub fn resolve(values: &mut BTreeMap<String, String>) -> anyhow::Result<Vec<String>> {
+    let names = values.remove("config.providers").unwrap_or_default();
     let classes: BTreeMap<&str, String> = names
         .split(',')
         .map(str::trim)
@@ -28,7 +27,8 @@ pub fn resolve(values: &mut BTreeMap<String, String>) -> anyhow::Result<()> {
         })
         .collect();
     let syntax = Regex::new(VARIABLE).context("invalid pattern")?;
-    for value in values.values_mut() {
+    let mut unresolved = Vec::new();
+    for (name, value) in values {
         let (mut resolved, mut copied) = (String::new(), 0);
         for variable in syntax.captures_iter(value) {
             let path = variable.get(2).map_or("", |it| it.as_str());
@@ -39,11 +39,13 @@ pub fn resolve(values: &mut BTreeMap<String, String>) -> anyhow::Result<()> {
                 resolved += &value[copied..whole.start()];
                 resolved += &provided;
                 copied = whole.end();
+            } else {
+                unresolved.push(name.clone());
             }
         }
         *value = resolved + &value[copied..];
     }
-    Ok(())
+    Ok(unresolved)
 }
 
 fn provide(class: &str, path: &str, key: &str) -> anyhow::Result<Option<String>> {

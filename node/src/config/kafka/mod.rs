@@ -144,9 +144,10 @@ fn translate(sources: &Sources, overrides: Overrides) -> Result<NodeConfig, Refu
     it.quorum(&topics)?;
     let listeners = it.listeners()?;
     let users = it.secure_listeners()?;
-    let policy = it.authorizer()?;
     it.cluster_settings()?;
     it.file_keys()?;
+    let policy = it.acl_policy()?;
+    it.check_tls_promises()?;
     it.tiered_storage()?;
     it.secure_nodes(&listeners)?;
     it.warnings.extend(it.settings.warnings());
@@ -335,7 +336,14 @@ impl Translation {
                 .collect();
             let key = parts.join(".");
             let text = self.take(&name, &key).unwrap_or_default();
-            values.push((key, text.parse().unwrap_or(Value::String(text))));
+            let value = text.parse().unwrap_or(Value::String(text));
+            // The parser's message would quote the value, which has credentials.
+            if key == "traces.headers" && !value.is_table() {
+                return Err(self
+                    .settings
+                    .refuse(&name, "write a table, as { NAME = \"VALUE\" }"));
+            }
+            values.push((key, value));
         }
         let invalid = |error: &dyn ToString| {
             Refusal::new("ottla.*", error.to_string().trim().replace('\n', " "))

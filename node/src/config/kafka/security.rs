@@ -251,25 +251,48 @@ impl Translation {
             .unwrap_or_default())
     }
 
-    /// As in Kafka, ACLs count only with an authorizer.
-    pub(super) fn authorizer(&mut self) -> Result<Policy, Refusal> {
+    /// ACLs count with an authorizer, as in Kafka, or with a key of `[security]` about them.
+    pub(super) fn acl_policy(&mut self) -> Result<Policy, Refusal> {
         const USE: &str = "ACLs";
         const OPEN: &str = "allow.everyone.if.no.acl.found";
-        let Some(class) = self.settings.take("authorizer.class.name", USE) else {
+        let own = ["mode", "super_users", "open_without_rules"];
+        let own @ [_, has_users, has_open] = own.map(|it| {
+            self.settings
+                .peek(&format!("ottla.security.{it}"))
+                .is_some()
+        });
+        let class = self.settings.take("authorizer.class.name", USE);
+        if class.is_none() && !own.contains(&true) {
             for name in ["super.users", OPEN] {
                 self.settings.ignore(name, "there is no authorizer");
             }
+            let warning =
+                "ACLs are not enforced; set authorizer.class.name, or ottla.security.mode=closed";
+            self.warnings
+                .extend(self.file.security.iter().map(|_| warning.to_owned()));
             return Ok(Policy {
                 ignores_rules: true,
                 ..Policy::default()
             });
-        };
-        if !AUTHORIZERS.contains(&class.as_str()) {
+        }
+        if class.is_some_and(|it| !AUTHORIZERS.contains(&it.as_str())) {
             return Err(self.settings.refuse(
                 "authorizer.class.name",
                 format!("only {} is supported", AUTHORIZERS[0]),
             ));
         }
+        let (section, open) = (self.file.security.as_ref(), self.settings.flag(OPEN, USE)?);
+        let own_open = section.filter(|_| has_open).map(|it| it.open_without_rules);
+        if open.zip(own_open).is_some_and(|(kafka, own)| kafka != own) {
+            return Err(self.settings.refuse(
+                OPEN,
+                "contradicts ottla.security.open_without_rules; set only one",
+            ));
+        }
+        let own_users = section
+            .filter(|_| has_users)
+            .into_iter()
+            .flat_map(|it| &it.super_users);
         let users = self.settings.take("super.users", USE).unwrap_or_default();
         let users = users.split(';').map(str::trim).filter(|it| !it.is_empty());
         let user = |text| {
@@ -279,11 +302,63 @@ impl Translation {
             })
         };
         Ok(Policy {
-            super_users: users.map(user).collect::<Result<_, _>>()?,
+            super_users: users
+                .chain(own_users.map(String::as_str))
+                .map(user)
+                .collect::<Result<_, _>>()?,
             is_closed: true,
-            opens_resources_without_rules: self.settings.flag(OPEN, USE)?.unwrap_or(false),
+            opens_resources_without_rules: open.or(own_open).unwrap_or(false),
+            only_reports: section
+                .is_some_and(|it| it.mode == crate::config::SecurityMode::Transition),
             ..Policy::default()
         })
+    }
+
+    /// Refuses options of the JVM and keys of `[security]` whose protection would not hold.
+    pub(super) fn check_tls_promises(&self) -> Result<(), Refusal> {
+        for key in ["client_tls", "anonymous_clients", "principal_mapping_rules"] {
+            let name = format!("ottla.security.{key}");
+            if self.settings.peek(&name).is_some() && self.has_broker() {
+                let message = "does not apply to Kafka's listeners; use their protocols, ssl.client.auth and ssl.principal.mapping.rules";
+                return Err(self.settings.refuse(&name, message));
+            }
+        }
+        let mut protocols = self.file.listeners.iter().filter_map(|it| it.protocol);
+        if !protocols.any(Protocol::has_tls) && self.file.security.is_none() {
+            return Ok(());
+        }
+        let has_crl = self.file.tls.as_ref().is_some_and(|it| it.crl.is_some());
+        for variable in ["opts", "extra.args", "jvm.performance.opts"] {
+            let options = self
+                .settings
+                .peek(variable)
+                .unwrap_or_default()
+                .replace(['"', '\''], "");
+            for (option, value) in options
+                .split_whitespace()
+                .filter_map(|it| it.split_once('='))
+            {
+                let remedy = match option {
+                    "-Dcom.sun.net.ssl.checkRevocation"
+                        if value.eq_ignore_ascii_case("true") && !has_crl =>
+                    {
+                        format!(
+                            "name a file of revocation lists in {}",
+                            self.settings.origin("ottla.tls.crl")
+                        )
+                    }
+                    "-Djdk.tls.server.protocols" if !value.contains("TLSv1.2") => {
+                        "Ottla always accepts TLSv1.2 and TLSv1.3".to_owned()
+                    }
+                    "-Djdk.tls.server.cipherSuites" => "Ottla's cipher suites are fixed".to_owned(),
+                    _ => continue,
+                };
+                return Err(self
+                    .settings
+                    .refuse(variable, format!("{option} cannot be honoured: {remedy}")));
+            }
+        }
+        Ok(())
     }
 
     /// Nodes protect their traffic only with certificates that name them. A single node has none,

@@ -166,6 +166,34 @@ const UNSUPPORTED: [(&str, &[&str]); 7] = [
     ("security.providers", &[]),
 ];
 
+/// In the names of settings in which a placeholder must not be taken literally.
+const SECRET_WORDS: [&str; 4] = ["jaas", "password", "secret", "users"];
+
+/// The ends of the names of limits that Ottla does not enforce, each with what to use instead.
+const UNENFORCED_LIMITS: [(&str, &str); 4] = [
+    (
+        "client.quota.callback.class",
+        "quotas for users and client ids",
+    ),
+    (
+        "connection.failed.authentication.delay.ms",
+        "the quota connection_creation_rate",
+    ),
+    (
+        "max.connection.creation.rate",
+        "the quota connection_creation_rate",
+    ),
+    (
+        "max.connections",
+        "max.connections without a listener's prefix",
+    ),
+];
+
+fn unenforced_limit(name: &str) -> Option<String> {
+    let (_, instead) = UNENFORCED_LIMITS.iter().find(|it| name.ends_with(it.0))?;
+    Some(format!("this limit is not enforced; use {instead}"))
+}
+
 pub(super) fn list(value: &str) -> impl Iterator<Item = &str> {
     value.split(',').map(str::trim).filter(|it| !it.is_empty())
 }
@@ -184,21 +212,22 @@ fn is_typo(name: &str, known: &str) -> bool {
 
 /// Kubernetes tells pods of a service named `kafka` by such variables.
 fn is_service_link(name: &str, value: &str) -> bool {
-    value.starts_with("tcp://")
-        || name.contains("_SERVICE_HOST")
-        || name.contains("_SERVICE_PORT")
-        || name.contains("_TCP")
+    let words = Vec::from_iter(name.split('_'));
+    let is_port =
+        |it: &[&str]| matches!(it, ["PORT", number, "TCP"] if number.parse::<u16>().is_ok());
+    value.starts_with("tcp://") && name.ends_with("_PORT")
+        || name.ends_with("_SERVICE_HOST")
+        || name.contains("_SERVICE_PORT") && value.parse::<u16>().is_ok()
+        || words.windows(3).any(is_port)
 }
 
 impl Settings {
     pub fn read(sources: &Sources) -> Result<Settings, Refusal> {
-        let mut values = match &sources.file {
+        let values = match &sources.file {
             Some(file) => properties::read_file(&file.to_string_lossy())
                 .map_err(|error| Refusal::new("--config", format!("{error:#}")))?,
             None => BTreeMap::new(),
         };
-        properties::resolve_providers(&mut values)
-            .map_err(|it| Refusal::new("config.providers", format!("{it:#}")))?;
         let mut settings = Settings {
             given: BTreeMap::new(),
             prefix: "",
@@ -226,7 +255,39 @@ impl Settings {
                 .ok_or_else(|| Refusal::new("--override", "write name=value"))?;
             settings.put(name, name, value);
         }
+        settings.resolve_providers()?;
         Ok(settings)
+    }
+
+    /// Replaces the placeholders of config providers, once, in the merged settings.
+    fn resolve_providers(&mut self) -> Result<(), Refusal> {
+        const PROVIDERS: &str = "config.providers";
+        const USE: &str = "placeholders";
+        let given = self
+            .given
+            .iter()
+            .map(|(name, it)| (name.clone(), it.value.clone()));
+        let mut values = BTreeMap::from_iter(given);
+        for provider in list(&self.take(PROVIDERS, USE).unwrap_or_default()) {
+            let name = format!("{PROVIDERS}.{provider}.class");
+            values.extend(self.take(&name, USE).map(|class| (name, class)));
+        }
+        let unresolved = properties::resolve_providers(&mut values)
+            .map_err(|it| self.refuse(PROVIDERS, format!("{it:#}")))?;
+        let is_secret = |name: &&String| SECRET_WORDS.iter().any(|it| name.contains(it));
+        if let Some(name) = unresolved.iter().find(is_secret) {
+            let message = format!(
+                "has a placeholder that no config provider resolves; check its key, and that {} names its provider, with a class",
+                self.origin(PROVIDERS)
+            );
+            return Err(self.refuse(name, message));
+        }
+        for (name, value) in values {
+            if let Some(given) = self.given.get(&name).filter(|it| it.value != value) {
+                self.put(&name, &given.origin.clone(), &value);
+            }
+        }
+        Ok(())
     }
 
     /// An empty value is none, but for the cleanup policy that keeps everything.
@@ -245,7 +306,7 @@ impl Settings {
         }
     }
 
-    /// Settings that an empty value removed, and names that look misspelt. Call it last.
+    /// Settings that an empty value removed, unenforced limits, and misspelt names. Call it last.
     pub fn warnings(&self) -> Vec<String> {
         let removed = self.empty.iter().filter_map(|(origin, removed)| {
             let removed = removed.as_ref()?;
@@ -253,6 +314,9 @@ impl Settings {
         });
         let unknown = self.given.iter().filter(|(_, it)| it.outcome.is_none());
         let misspelt = unknown.filter_map(|(name, it)| {
+            if let Some(why) = unenforced_limit(name) {
+                return Some(format!("{}: {why}", it.origin));
+            }
             let known = Scope::Cluster.keys().iter().map(|key| key.name);
             let meant = nearest(name, known.chain(OF_NODES)).filter(|it| is_typo(name, it))?;
             Some(format!("{} has no effect; is {meant} meant?", it.origin))
@@ -387,11 +451,10 @@ impl Settings {
                 true => "no listener needs it",
                 false => why.map_or("", |it| it.1),
             };
+            let why = unenforced_limit(&name).unwrap_or_else(|| why.to_owned());
             report.insert(
                 given.origin,
-                given
-                    .outcome
-                    .unwrap_or_else(|| Outcome::NoEffect(why.to_owned())),
+                given.outcome.unwrap_or(Outcome::NoEffect(why)),
             );
         }
         Ok(report)

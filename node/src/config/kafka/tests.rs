@@ -312,3 +312,82 @@ fn tiered_storage_needs_the_url_of_its_store() {
     ));
     assert_eq!(config.tiered_storage.unwrap().url, "file:///objects");
 }
+
+const NODE_TLS: &str = "KAFKA_OTTLA_SECURITY_CERTIFICATE=c KAFKA_OTTLA_SECURITY_KEY=k KAFKA_OTTLA_SECURITY_AUTHORITIES=a";
+
+#[test]
+fn a_placeholder_is_resolved_from_any_source_and_never_becomes_a_password() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("secrets");
+    std::fs::write(&file, "password=secret\n").unwrap();
+    let jaas = |key| WITH_SASL.replace("secret", &format!("${{my-file:{}:{key}}}", file.display()));
+    let class = "KAFKA_CONFIG_PROVIDERS_MY___FILE_CLASS=org.apache.kafka.common.config.provider.FileConfigProvider";
+    let mut sources = sources(&format!("{COMBINED} {class} {}", jaas("password")));
+    sources
+        .overrides
+        .push("config.providers=my-file".to_owned());
+    let resolved = NodeConfig::from_kafka(&sources, Overrides::default()).unwrap();
+    assert_eq!(
+        resolved.listeners,
+        of(&format!("{COMBINED} {WITH_SASL}")).listeners
+    );
+    for given in [
+        jaas("password"),
+        format!("KAFKA_CONFIG_PROVIDERS=my-file {class} {}", jaas("typo")),
+    ] {
+        assert!(refusal(&format!("{COMBINED} {given}")).contains("JAAS_CONFIG: has a placeholder"));
+    }
+}
+
+#[test]
+fn keys_of_the_security_section_reach_the_acls() {
+    let policy = |more| {
+        of(&format!(
+            "{COMBINED} {NODE_TLS} KAFKA_SUPER_USERS=User:a {more}"
+        ))
+        .acl_policy()
+    };
+    assert!(!policy("").enforces_acls());
+    assert!(policy("KAFKA_OTTLA_SECURITY_MODE=closed").enforces_acls());
+    assert!(policy("KAFKA_OTTLA_SECURITY_MODE=transition").only_reports);
+    assert!(policy("KAFKA_OTTLA_SECURITY_OPEN_WITHOUT_RULES=true").opens_resources_without_rules);
+    let users = policy("KAFKA_OTTLA_SECURITY_SUPER_USERS=[\"User:b\"]").super_users;
+    assert_eq!(users, ["a", "b"].map(Principal::user).into());
+}
+
+#[test]
+fn no_protection_is_dropped_in_silence() {
+    let with = |more: &str| format!("{COMBINED} {NODE_TLS} {more}");
+    let revocation = "KAFKA_OPTS=-Dcom.sun.net.ssl.checkRevocation=true";
+    for (setting, hint) in [
+        (revocation, "KAFKA_OTTLA_TLS_CRL"),
+        ("KAFKA_OPTS=-Djdk.tls.server.protocols=TLSv1.3", "TLSv1.2"),
+        ("KAFKA_OTTLA_SECURITY_CLIENT_TLS=required", "does not apply"),
+        ("KAFKA_OTTLA_TRACES_HEADERS=Bearer~secret", "write a table"),
+    ] {
+        let refused = refusal(&with(setting));
+        assert!(
+            refused.contains(hint) && !refused.contains("secret"),
+            "{refused}"
+        );
+    }
+    assert!(
+        of(&with(&format!("{revocation} KAFKA_OTTLA_TLS_CRL=/crl")))
+            .crl
+            .is_some()
+    );
+    let warnings = of(&with("KAFKA_LISTENER_NAME_HOST_MAX_CONNECTIONS=1"))
+        .kafka
+        .unwrap()
+        .warnings;
+    assert!(
+        warnings
+            .concat()
+            .contains("MAX_CONNECTIONS: this limit is not enforced")
+    );
+    let renamed = of(&with(WITH_SASL).replace("HOST", "OUTSIDE_TCP"));
+    assert_eq!(
+        renamed.listeners[1].security.as_ref().unwrap().users.len(),
+        1
+    );
+}

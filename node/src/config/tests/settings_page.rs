@@ -71,6 +71,9 @@ fn defaults() -> BTreeMap<String, serde_json::Value> {
     file.log.dirs = Some(Vec::new());
     file.traces.headers = Some(Vec::new());
     file.listeners = vec![Default::default()];
+    file.tls = Some(crate::config::TlsSection {
+        crl: Some("none".into()),
+    });
     file.drills = Some(Default::default());
     file.console.drills = Some("none".into());
     file.mirrors = Some(crate::config::MirrorsSection {

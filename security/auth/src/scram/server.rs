@@ -115,7 +115,9 @@ fn read_first(bare: &str) -> Result<(String, &str), Reason> {
     // Extensions that a server does not know are ignored, except for those that change who logs in.
     for extension in attributes {
         match extension.split_once('=') {
-            Some(("tokenauth", _)) => return Err(Reason::DelegationToken),
+            Some(("tokenauth", value)) if value.eq_ignore_ascii_case("true") => {
+                return Err(Reason::DelegationToken);
+            }
             Some(_) => {}
             None => return Err(Reason::Malformed("an extension has no value")),
         }

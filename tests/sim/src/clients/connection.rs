@@ -7,7 +7,6 @@ use ottla_kafka::{Message, Reader, Text, Version, Wire as _, Writer};
 use ottla_node::env::{Network as _, Socket};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::plan::CLIENT_PORT;
 use crate::world::net::Interface;
 use crate::world::socket::address;
 use crate::world::trace;
@@ -25,9 +24,9 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub async fn open(interface: &Interface, node: i32) -> io::Result<Connection> {
+    pub async fn open(interface: &Interface, node: i32, port: u16) -> io::Result<Connection> {
         let host = address(node as u8).to_string();
-        let socket = interface.connect(&host, CLIENT_PORT).await?;
+        let socket = interface.connect(&host, port).await?;
         Ok(Connection {
             socket,
             name: format!("client {} -> {node}", interface.process),

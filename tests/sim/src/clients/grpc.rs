@@ -16,7 +16,6 @@ use super::produce::ID_HEADER;
 use super::read::Cursor;
 use crate::check::{Partition, TopicKind};
 use crate::durability;
-use crate::plan::CLIENT_PORT;
 use crate::world::socket::address;
 use crate::world::trace::{self, require};
 use crate::world::{dice, sleep_ms};
@@ -27,14 +26,10 @@ impl Client {
             self.interface.clone(),
             address(self.any_broker() as u8).to_string(),
         );
+        let port = self.port;
         let connect = tower::service_fn(move |_| {
             let (interface, host) = (interface.clone(), host.clone());
-            async move {
-                interface
-                    .connect(&host, CLIENT_PORT)
-                    .await
-                    .map(TokioIo::new)
-            }
+            async move { interface.connect(&host, port).await.map(TokioIo::new) }
         });
         Endpoint::from_static("http://broker").connect_with_connector_lazy(connect)
     }

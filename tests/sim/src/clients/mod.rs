@@ -1,6 +1,7 @@
 //! The clients. They speak the wire protocols, and treat error codes as Apache's Java client does:
 //! an error that would end such a client is a violation, unless the client has deserved it.
 
+pub mod access;
 pub mod admin;
 mod burst;
 pub mod commits;
@@ -70,6 +71,7 @@ pub struct Client {
     /// Those of its cluster.
     brokers: Vec<Host>,
     interface: Interface,
+    port: u16,
     connections: BTreeMap<i32, Connection>,
     /// The last known epoch stays when the leader is in doubt.
     leaders: BTreeMap<Partition, (Leader, bool)>,
@@ -81,6 +83,7 @@ impl Client {
         Client {
             run: Rc::clone(run),
             unanswered: 0,
+            port: crate::plan::CLIENT_PORT,
             timeout_ms: run.plan.request_timeout_ms,
             brokers: run.plan.brokers.clone(),
             interface: run
@@ -136,7 +139,7 @@ impl Client {
         let exchange = async {
             let mut connection = match self.connections.remove(&node) {
                 Some(connection) => connection,
-                None => Connection::open(&self.interface, node).await?,
+                None => Connection::open(&self.interface, node, self.port).await?,
             };
             is_sent = true;
             connection

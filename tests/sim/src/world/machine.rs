@@ -20,6 +20,8 @@ pub struct Machine {
     pub disk: SimDisk,
     pub clock: Arc<Clock>,
     pub process: Option<Process>,
+    /// When the latest process began.
+    pub started_at: u64,
     /// The node is not started before this time.
     pub down_until: u64,
     /// The node does not run before this time.
@@ -42,6 +44,7 @@ impl Machine {
             disk: SimDisk::new(),
             clock: Arc::default(),
             process: None,
+            started_at: 0,
             down_until: 0,
             paused_until: 0,
             has_failing_disk: false,
@@ -56,6 +59,7 @@ impl Machine {
     pub fn run(&mut self) {
         if self.process.is_none() && self.down_until <= os::now() {
             trace::note("starts");
+            self.started_at = os::now();
             let interface = self.net.interface(self.host, self.disk.clone());
             let config = self.config.clone();
             self.process = Some(Process::start(

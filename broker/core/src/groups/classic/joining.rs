@@ -295,8 +295,9 @@ impl ClassicGroup {
             return;
         };
         let gathers = gathering.is_some_and(|end| now < end);
-        let all_joined =
-            self.members.values().all(|it| it.joining.is_some()) && self.promised.is_empty();
+        // As in Kafka, the first rebalance of a group does not wait for unused member ids.
+        let awaits_ids = gathering.is_none() && !self.promised.is_empty();
+        let all_joined = self.members.values().all(|it| it.joining.is_some()) && !awaits_ids;
         if now < until && (gathers || !all_joined) {
             return;
         }

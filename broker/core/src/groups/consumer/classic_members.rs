@@ -88,7 +88,8 @@ impl ConsumerGroup {
             client: join.client,
             rebalance_timeout_ms: Some(whole_millis(join.rebalance_timeout)),
             topics: Some(subscription.topics),
-            regex: None,
+            // An empty pattern ends the one that a static member had under the other protocol.
+            regex: Some("".into()),
             assignor: None,
             owned: Some(subscription.owned),
             classic: Some(ClassicSession {

@@ -53,8 +53,8 @@ fn a_list_is_filtered_by_producer_state_and_duration() {
         longer_than_ms: Some(longer_than_ms),
         ..Filter::default()
     };
-    assert_eq!(list(longer_than(9_999)), ["t"]);
-    assert!(list(longer_than(10_000)).is_empty());
+    assert_eq!(list(longer_than(9_999)), ["idle", "t"]);
+    assert_eq!(list(longer_than(10_000)), ["idle"]);
 }
 
 #[test]
