@@ -1,12 +1,17 @@
 //! JSON that keeps the order of its members, as schemas and decoded records are shown.
 
 use std::fmt;
+use std::ops::Range;
 
 use serde::de::{MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Number;
 
 use crate::limits::JSON_DEPTH_MAX;
+
+/// The most digits that a double is printed with, and the most that every double keeps.
+const DOUBLE_DIGITS_MAX: usize = 17;
+const EXACT_DIGITS_MAX: usize = 15;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Json {
@@ -27,14 +32,10 @@ impl Json {
     /// Like [`Json::parse`], but a number that 64 bits would round becomes a string of its digits.
     pub fn parse_exactly(text: &[u8]) -> Result<Json, String> {
         let parsed = Json::parse(text)?;
-        let (mut quoted, mut copied, mut start) = (Vec::new(), 0, 0);
-        let ends = outside_strings(text).chain([(text.len(), b' ')]);
-        for (end, _) in ends.filter(|it| !b"0123456789+-.eE".contains(&it.1)) {
-            if is_rounded(&text[start..end]) {
-                quoted.extend([&text[copied..start], b"\"", &text[start..end], b"\""].concat());
-                copied = end;
-            }
-            start = end + 1;
+        let (mut quoted, mut copied) = (Vec::new(), 0);
+        for Range { start, end } in long_numbers(text, DOUBLE_DIGITS_MAX) {
+            quoted.extend([&text[copied..start], b"\"", &text[start..end], b"\""].concat());
+            copied = end;
         }
         match copied {
             0 => Ok(parsed),
@@ -116,13 +117,30 @@ fn outside_strings(text: &[u8]) -> impl Iterator<Item = (usize, u8)> {
     })
 }
 
-/// Whether a token is a number that is no 64-bit integer, and has more digits than a double.
-fn is_rounded(token: &[u8]) -> bool {
+/// The numbers of a text that may have lost digits when it was parsed.
+pub(crate) fn inexact_numbers(text: &[u8]) -> Vec<f64> {
+    let parse = |at: Range<usize>| std::str::from_utf8(&text[at]).ok()?.parse().ok();
+    long_numbers(text, EXACT_DIGITS_MAX)
+        .filter_map(parse)
+        .collect()
+}
+
+/// Where a text has numbers with more digits that are no 64-bit integers.
+fn long_numbers(text: &[u8], digits: usize) -> impl Iterator<Item = Range<usize>> {
+    let ends = outside_strings(text).chain([(text.len(), b' ')]);
+    let ends = ends.filter(|it| !b"0123456789+-.eE".contains(&it.1));
+    let tokens = ends.scan(0, |start, (end, _)| {
+        Some(std::mem::replace(start, end + 1)..end)
+    });
+    tokens.filter(move |it| is_long_number(&text[it.clone()], digits))
+}
+
+fn is_long_number(token: &[u8], digits: usize) -> bool {
     let token = std::str::from_utf8(token).unwrap_or_default();
     let mantissa = token.split(['e', 'E']).next().unwrap_or_default();
     let significant = mantissa.trim_matches(['-', '0', '.']);
     !token.contains('"')
-        && significant.bytes().filter(u8::is_ascii_digit).count() > 17
+        && significant.bytes().filter(u8::is_ascii_digit).count() > digits
         && token.parse::<i64>().is_err()
         && token.parse::<u64>().is_err()
 }

@@ -179,7 +179,7 @@ impl Schema {
         match &self.0 {
             Parsed::Protobuf(it) => it.encode(json, message, &mut out)?,
             _ if message.is_some() => return Err("only Protobuf has messages".to_owned()),
-            Parsed::Avro(it) => out.extend(it.encode(&Json::parse(json)?)?),
+            Parsed::Avro(it) => out.extend(it.encode(json)?),
             Parsed::Json(it) => {
                 it.validate(json)?;
                 out.extend(json);

@@ -1,7 +1,7 @@
 //! Hands the requests of the schema registry's clients to its REST API.
 
 use bytes::Bytes;
-use http::header::{ACCEPT, HeaderValue, WWW_AUTHENTICATE};
+use http::header::{ACCEPT, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{Response, StatusCode};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use ottla_schema::limits::{ANNEX_BYTES_MAX, SCHEMA_BYTES_MAX};
@@ -47,6 +47,7 @@ pub async fn answer(
         StatusCode::UNAUTHORIZED => {
             answer.with(WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE))
         }
+        StatusCode::TOO_MANY_REQUESTS => answer.with(RETRY_AFTER, HeaderValue::from_static("1")),
         _ => answer,
     }
 }

@@ -6,11 +6,8 @@ use base64::prelude::BASE64_STANDARD;
 
 use super::binary::Reader;
 use super::{Avro, Body, Decimal, Field, Kind, Type, binary};
-use crate::json::Json;
+use crate::json::{Json, inexact_numbers};
 use crate::limits::TYPE_DEPTH_MAX;
-
-/// The most digits that every JSON number with a fraction keeps.
-const EXACT_DIGITS_MAX: usize = 15;
 
 /// Where a value is.
 #[derive(Clone, Copy)]
@@ -19,14 +16,18 @@ struct At<'a> {
     depth: usize,
     /// In a default, each character of a string stands for a byte.
     is_default: bool,
+    /// The numbers of the record that a decimal must not take.
+    inexact: &'a [f64],
 }
 
 impl Avro {
-    pub fn encode(&self, json: &Json) -> Result<Vec<u8>, String> {
+    pub fn encode(&self, text: &[u8]) -> Result<Vec<u8>, String> {
+        let json = &Json::parse(text)?;
         let at = At {
             field: "the record",
             depth: 0,
             is_default: false,
+            inexact: &inexact_numbers(text),
         };
         let encoded = self.encode_value(&self.root, json, at)?;
         match self.is_raw() {
@@ -157,12 +158,11 @@ impl Avro {
                 .map(|it| u8::try_from(it).ok())
                 .collect(),
             (Some(of), Json::String(text)) => of.encode(text, size),
-            (Some(of), Json::Number(number)) => {
-                let text = number.to_string();
-                let digits = text.trim_start_matches(['-', '0', '.']).replace('.', "");
-                let is_exact = !number.is_f64() || digits.len() <= EXACT_DIGITS_MAX;
-                of.encode(&text, size).filter(|_| is_exact)
+            (Some(of), Json::Number(number)) if number.is_f64() => {
+                let exact = number.as_f64().filter(|it| !at.inexact.contains(it))?;
+                of.encode(&exact.to_string(), size)
             }
+            (Some(of), Json::Number(number)) => of.encode(&number.to_string(), size),
             _ => BASE64_STANDARD.decode(json.as_str()?).ok(),
         }
     }

@@ -38,6 +38,12 @@ pub fn kind_of(value: &Value) -> Kinds {
 }
 
 pub fn kind_name(kinds: Kinds) -> &'static str {
+    // Every integer is a number.
+    let kinds = if kinds & NUMBER == NUMBER {
+        kinds & !INTEGER
+    } else {
+        kinds
+    };
     let name = NAMES.iter().rev().find(|it| it.1 & kinds != 0);
     name.map_or("nothing", |it| it.0)
 }

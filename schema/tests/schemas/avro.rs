@@ -95,6 +95,8 @@ fn numbers_are_encoded_whole_or_refused() {
         (&*decimal(5), "999.5", Some(r#""999.50""#)),
         (&decimal(5), r#""1000""#, None),
         (&decimal(30), "12345678901234567.89", None),
+        (&decimal(30), "1.000000000000000001", None),
+        (&decimal(30), "1e20", Some(r#""100000000000000000000.00""#)),
         (
             &decimal(30),
             r#""12345678901234567.89""#,
