@@ -27,12 +27,17 @@ pub fn resolve(values: &mut BTreeMap<String, String>) -> anyhow::Result<Vec<Stri
         })
         .collect();
     let syntax = Regex::new(VARIABLE).context("invalid pattern")?;
+    let parameters = values.extract_if(.., |name, _| {
+        name.starts_with("config.providers.") && name.contains(".param.")
+    });
+    let parameters = BTreeMap::from_iter(parameters);
     let mut unresolved = Vec::new();
     for (name, value) in values {
         let (mut resolved, mut copied) = (String::new(), 0);
         for variable in syntax.captures_iter(value) {
             let path = variable.get(2).map_or("", |it| it.as_str());
             if let Some(class) = classes.get(&variable[1])
+                && is_allowed(&parameters, &variable[1], path, &variable[3])?
                 && let Some(provided) = provide(class.trim(), path, &variable[3])?
                 && let Some(whole) = variable.get(0)
             {
@@ -46,6 +51,27 @@ pub fn resolve(values: &mut BTreeMap<String, String>) -> anyhow::Result<Vec<Stri
         *value = resolved + &value[copied..];
     }
     Ok(unresolved)
+}
+
+/// Applies a provider's `allowed.paths` and `allowlist.pattern`.
+fn is_allowed(
+    parameters: &BTreeMap<String, String>,
+    provider: &str,
+    path: &str,
+    key: &str,
+) -> anyhow::Result<bool> {
+    let parameter = |name| parameters.get(&format!("config.providers.{provider}.param.{name}"));
+    let pattern = parameter("allowlist.pattern").map(|it| Regex::new(&format!("^(?:{it})$")));
+    let pattern = pattern.transpose().context("invalid allowlist.pattern")?;
+    let target = std::path::Path::new(path).join(key);
+    let is_within = |folders: &String| {
+        target.iter().all(|it| it != "..")
+            && folders
+                .split(',')
+                .any(|it| !it.trim().is_empty() && target.starts_with(it.trim()))
+    };
+    Ok(pattern.is_none_or(|it| it.is_match(key))
+        && parameter("allowed.paths").is_none_or(is_within))
 }
 
 fn provide(class: &str, path: &str, key: &str) -> anyhow::Result<Option<String>> {

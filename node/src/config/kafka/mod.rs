@@ -343,6 +343,17 @@ impl Translation {
                     .settings
                     .refuse(&name, "write a table, as { NAME = \"VALUE\" }"));
             }
+            if key == "security.super_users" && !value.is_array() {
+                return Err(self
+                    .settings
+                    .refuse(&name, "write a list, as [\"User:a\", \"User:b\"]"));
+            }
+            if key.starts_with("security.")
+                && self.settings.peek("ottla.security.certificate").is_none()
+            {
+                let message = "needs the node's certificate in ottla.security.certificate, .key and .authorities; for ACLs without one, use authorizer.class.name and super.users";
+                return Err(self.settings.refuse(&name, message));
+            }
             values.push((key, value));
         }
         let invalid = |error: &dyn ToString| {

@@ -294,6 +294,12 @@ impl Translation {
             .into_iter()
             .flat_map(|it| &it.super_users);
         let users = self.settings.take("super.users", USE).unwrap_or_default();
+        if users.replace(' ', "").contains(",User:") {
+            let name = self.settings.origin("super.users");
+            self.warnings.push(format!(
+                "{name} separates users by ';', and a comma is part of a name"
+            ));
+        }
         let users = users.split(';').map(str::trim).filter(|it| !it.is_empty());
         let user = |text| {
             Principal::parse(text).ok_or_else(|| {

@@ -66,6 +66,10 @@ pub(super) struct Settings {
     prefix: &'static str,
     /// Where empty values were given, and which value each one removed.
     empty: BTreeMap<String, Option<String>>,
+    /// The text with placeholders of each resolved setting, which errors show instead of its value.
+    placeholders: BTreeMap<String, String>,
+    /// The settings with a placeholder that no provider resolves.
+    unresolved: Vec<String>,
 }
 
 /// Variables without a prefix that Kafka's images read.
@@ -232,6 +236,8 @@ impl Settings {
             given: BTreeMap::new(),
             prefix: "",
             empty: BTreeMap::new(),
+            placeholders: BTreeMap::new(),
+            unresolved: Vec::new(),
         };
         values
             .iter()
@@ -269,21 +275,25 @@ impl Settings {
             .map(|(name, it)| (name.clone(), it.value.clone()));
         let mut values = BTreeMap::from_iter(given);
         for provider in list(&self.take(PROVIDERS, USE).unwrap_or_default()) {
-            let name = format!("{PROVIDERS}.{provider}.class");
-            values.extend(self.take(&name, USE).map(|class| (name, class)));
+            for key in ["class", "param.allowed.paths", "param.allowlist.pattern"] {
+                let name = format!("{PROVIDERS}.{provider}.{key}");
+                values.extend(self.take(&name, USE).map(|value| (name, value)));
+            }
         }
         let unresolved = properties::resolve_providers(&mut values)
             .map_err(|it| self.refuse(PROVIDERS, format!("{it:#}")))?;
         let is_secret = |name: &&String| SECRET_WORDS.iter().any(|it| name.contains(it));
         if let Some(name) = unresolved.iter().find(is_secret) {
             let message = format!(
-                "has a placeholder that no config provider resolves; check its key, and that {} names its provider, with a class",
+                "has a placeholder that no config provider resolves; check its key and path, and that {} names its provider, with a class",
                 self.origin(PROVIDERS)
             );
             return Err(self.refuse(name, message));
         }
+        self.unresolved = unresolved;
         for (name, value) in values {
             if let Some(given) = self.given.get(&name).filter(|it| it.value != value) {
+                self.placeholders.insert(name.clone(), given.value.clone());
                 self.put(&name, &given.origin.clone(), &value);
             }
         }
@@ -321,7 +331,13 @@ impl Settings {
             let meant = nearest(name, known.chain(OF_NODES)).filter(|it| is_typo(name, it))?;
             Some(format!("{} has no effect; is {meant} meant?", it.origin))
         });
-        removed.chain(misspelt).collect()
+        let unresolved = self.unresolved.iter().map(|it| {
+            format!(
+                "{} has a placeholder that no config provider resolves",
+                self.origin(it)
+            )
+        });
+        removed.chain(misspelt).chain(unresolved).collect()
     }
 
     /// The value of a setting, which does not count as taken.
@@ -385,6 +401,16 @@ impl Settings {
     }
 
     pub fn refuse(&self, name: &str, message: impl Into<String>) -> Refusal {
+        let mut message = message.into();
+        if let Some((value, placeholder)) = self
+            .peek(name)
+            .zip(self.placeholders.get(&normalized(name)))
+        {
+            message = message.replace(
+                &format!("'{value}'"),
+                &format!("the value of '{placeholder}'"),
+            );
+        }
         Refusal::new(&self.origin(name), message)
     }
 

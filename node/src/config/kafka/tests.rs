@@ -331,8 +331,18 @@ fn a_placeholder_is_resolved_from_any_source_and_never_becomes_a_password() {
         resolved.listeners,
         of(&format!("{COMBINED} {WITH_SASL}")).listeners
     );
+    let provider = format!("KAFKA_CONFIG_PROVIDERS=my-file {class}");
+    let misplaced = format!(
+        "{COMBINED} {provider} KAFKA_NUM_PARTITIONS=${{my-file:{}:password}}",
+        file.display()
+    );
+    assert!(refusal(&misplaced).contains("cannot be the value of '${my-file:"));
     for given in [
         jaas("password"),
+        format!(
+            "{provider} KAFKA_CONFIG_PROVIDERS_MY___FILE_PARAM_ALLOWED_PATHS=/other {}",
+            jaas("password")
+        ),
         format!("KAFKA_CONFIG_PROVIDERS=my-file {class} {}", jaas("typo")),
     ] {
         assert!(refusal(&format!("{COMBINED} {given}")).contains("JAAS_CONFIG: has a placeholder"));
