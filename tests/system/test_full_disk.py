@@ -177,4 +177,4 @@ def test_the_metadata_history_outlasts_a_full_disk(small_disk, start_cluster):
         cluster.run("topic", "create", "later")
         wait_for("the history", lambda: "later" in cluster.attempt("metadata", "history").stdout)
         history = cluster.run("metadata", "history", "--limit", "1000")
-        assert "topic earlier" in history and "7000001" in history
+        assert history.count("the topic was created") == 2 and "7000001" in history

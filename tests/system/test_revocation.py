@@ -59,6 +59,10 @@ def test_a_revoked_certificate_loses_open_and_new_connections(cluster):
     log = cluster.data_dir / f"restarted-{node['id']}.log"
     wait_for("a warning about the empty file", lambda: "tls.crl: " in log.read_text())
     assert not is_served(as_user(cluster, "ann")) and is_served(bob)
+    openssl_ca("-revoke", "node-1/node.crt")
+    openssl_ca("-gencrl", "-crldays", "1", "-out", "crl.pem")
+    with pytest.raises(AssertionError, match="own certificate"):
+        cluster.local("server", "check-config", "--config", node["config"])
 
 
 @pytest.mark.shape("--controllers", "1", "--brokers", "1", "--secure")

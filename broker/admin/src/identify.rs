@@ -179,11 +179,12 @@ impl Broker {
                 if let Some(identity) = self.known_passwords.find(&access, &print) {
                     return Ok(identity);
                 }
-                let (here, caller) = (Arc::clone(self), caller.clone());
+                let (here, client) = (Arc::clone(self), caller.clone());
                 let checked =
-                    read_blocking(move || check_password(&here, &caller, &user, &password));
+                    read_blocking(move || check_password(&here, &client, &user, &password));
                 let checked = checked.await?;
                 if let Ok(identity) = &checked {
+                    audit!(caller, as_user = %identity.principal, "authenticated");
                     self.known_passwords.add(access, print, identity.clone());
                 }
                 checked

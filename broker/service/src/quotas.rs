@@ -1,5 +1,5 @@
 //! Counts what clients use of their quotas. Whoever used more is served all the same, and then has
-//! to pause. Changes of topics are refused, as in Kafka, and so are requests of the schema registry.
+//! to pause. Changes of topics are refused, as in Kafka, and so are schema registry requests.
 //!
 //! The broker that a client is connected to counts. Calls that it forwards are not counted again.
 

@@ -13,6 +13,8 @@ use tokio::time::{Instant, timeout};
 
 use crate::BrokerContext;
 
+/// Refusals this soon after the start are not logged.
+const USUAL_CATCH_UP: Duration = Duration::from_secs(5);
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl BrokerContext {
@@ -24,6 +26,10 @@ impl BrokerContext {
         let message = "this broker serves no clients until the active controller confirms its users and \
                        ACLs (see metadata.max.staleness.ms); check that the broker reaches a \
                        majority of the controllers";
+        let has_just_started = self.image.now().since(ottla_model::Instant::ZERO) < USUAL_CATCH_UP;
+        if !has_just_started && self.is_new_problem(&Caller::this_broker(""), message) {
+            tracing::warn!("{message}");
+        }
         Err(ApiError::new(ErrorCode::NodeStarting, message))
     }
 

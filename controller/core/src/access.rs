@@ -34,7 +34,9 @@ pub(crate) fn alter(
         {
             check_nodes(draft.image(), LEVEL_0_3, "ACLs on subjects")?;
         }
-        if matches!(&change, AccessChange::AddRule(it) if it.check_names().is_ok() && it.check().is_err())
+        if let AccessChange::AddRule(acl) = &change
+            && acl.check_names().is_ok()
+            && acl.check().is_err()
         {
             check_nodes(
                 draft.image(),

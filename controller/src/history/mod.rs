@@ -346,7 +346,8 @@ impl Writer {
 }
 
 fn is_disk_full(error: &sled::Error) -> bool {
-    matches!(error, sled::Error::Io(it) if matches!(it.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
+    let kinds = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded];
+    matches!(error, sled::Error::Io(it) if kinds.contains(&it.kind()))
 }
 
 fn is_locked(error: &sled::Error) -> bool {

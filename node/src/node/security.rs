@@ -123,7 +123,17 @@ impl Security {
 
     /// Why other nodes will refuse this one's certificate.
     pub fn certificate_error(&self) -> Option<String> {
-        let error = ottla_tls::verify_node(&self.closed.as_ref()?.settings.nodes).err()?;
+        let files = &self.closed.as_ref()?.settings.nodes;
+        if files
+            .certificate
+            .as_ref()
+            .is_some_and(|it| self.revoked.revokes(it))
+        {
+            return Some(
+                "security.certificate: tls.crl revokes this node's own certificate".to_owned(),
+            );
+        }
+        let error = ottla_tls::verify_node(files).err()?;
         Some(format!("security.certificate: {error}"))
     }
 

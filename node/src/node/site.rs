@@ -192,7 +192,8 @@ impl NodeState {
             Ok(visit) => Ok(Some(visit)),
             Err(error) if error.code == ErrorCode::NodeStarting => {
                 // Until the broker knows its users, only certificates count.
-                match broker.needs_login(&visitor.connection) && !has_certificate {
+                let knows_users = broker.image().is_some_and(|it| it.cluster_id.is_some());
+                match knows_users || broker.needs_login(&visitor.connection) && !has_certificate {
                     true => Err(denied(&error)),
                     false => Ok(None),
                 }

@@ -53,6 +53,11 @@ impl RevocationList {
         Ok(is_changed)
     }
 
+    /// Whether a file has a revoked certificate.
+    pub fn revokes(self: &Arc<Self>, file: &Path) -> bool {
+        crate::files::certificates_in(file).is_ok_and(|it| self.watch(&it).check().is_err())
+    }
+
     /// Follows the certificates that the peer of a connection has shown.
     pub fn watch<'a>(
         self: &Arc<Self>,

@@ -28,6 +28,8 @@ def offsets(s):
     for tag, topic, n in (("", t, 0), ("unknown partition", t, 9), ("unknown topic", s / "unknown", 0)):
         c.delete_offsets(s, g, topic, n, tag)
     c.committed(s, g, t)
+    c.commit(s, "", c.offsets(t, 3), "empty group id")
+    c.committed(s, "", t, "empty group id")
     c.commit(s, s / "h", c.offsets(t, 1))
     s.send("DeleteGroups", GroupsNames=[s / "h", s / "unknown"])
     describe(s, s / "h", "deleted")

@@ -214,8 +214,9 @@ fn nodes_start_tasks_only_as_tasks_of_the_shell() {
         }
         for (number, line) in production(&text) {
             let is_thread = line.contains("spawn(move ||");
+            let is_process = line.contains(".spawn()");
             assert!(
-                is_thread || !(line.contains("spawn(") || line.contains("spawn_on(")),
+                is_thread || is_process || !(line.contains("spawn(") || line.contains("spawn_on(")),
                 "{file}:{number} spawns a task; use ottla_shell::tasks::Task"
             );
         }

@@ -29,7 +29,7 @@ use tower::Service;
 use super::call::{PasswordVersion, client_of, proxied_address};
 use super::revocable;
 
-/// It must outlive a change of the caller's own password. Its access is confirmed before the change.
+/// This call outlives a change of the caller's own password. Access is confirmed before the change.
 const ALTER_ACCESS: &str = "/ottla.v1.AccessService/AlterAccess";
 
 /// A service whose callers are known.
