@@ -5,6 +5,7 @@ import json
 import os
 import signal
 import ssl
+import struct
 from pathlib import Path
 
 import pytest
@@ -23,6 +24,11 @@ def as_user(cluster, user):
     registry = Registry(cluster.bootstrap, certs / "ca.crt")
     registry.connection = type(registry.connection)(cluster.bootstrap, timeout=30, context=context)
     return registry
+
+
+def with_password(cluster, user):
+    credentials = base64.b64encode(f"{user}:{PASSWORD}".encode()).decode()
+    return Registry(cluster.bootstrap, Path(cluster.client_config).with_name("ca.crt"), Authorization=f"Basic {credentials}")
 
 
 def is_served(registry):
@@ -69,8 +75,7 @@ def test_a_revoked_certificate_loses_open_and_new_connections(cluster):
 def test_a_broker_without_controllers_stops_serving_all_but_certified_super_users(cluster):
     cluster.run("user", "add", "ann", input=PASSWORD)
     cluster.run("cluster", "alter", "--config", "metadata.max.staleness.ms=5000")
-    credentials = base64.b64encode(f"ann:{PASSWORD}".encode()).decode()
-    ann = Registry(cluster.bootstrap, Path(cluster.client_config).with_name("ca.crt"), Authorization=f"Basic {credentials}")
+    ann = with_password(cluster, "ann")
     wait_for("the registry", lambda: is_served(ann))
     controller = cluster.with_role("controller")[0]["pid"]
     os.kill(controller, signal.SIGSTOP)
@@ -99,3 +104,28 @@ def test_a_user_can_create_only_so_many_groups(cluster):
     assert [refusal(it) for it in "abca"] == [None, None, KafkaError.POLICY_VIOLATION, None]
     cluster.run("group", "delete", "a")
     wait_for("room for a group", lambda: refusal("c") is None)
+
+
+@pytest.mark.shape("--nodes", "1", "--secure")
+def test_a_streams_group_hides_missing_topics_from_who_may_not_describe_them(cluster):
+    for user in "ann", "bob":
+        cluster.run("user", "add", user, input=PASSWORD)
+        cluster.run("acl", "add", "--allow", user, "--operation", "read", "--group", "g")
+    cluster.run("acl", "add", "--allow", "ann", "--operation", "read", "--topic", "payroll")
+    topology = b"\x01\0\0\0\0\x02" + b"\x020\x02\x08payroll" + b"\x01" * 5 + b"\0\0"
+    join = b"\x02g\x02m" + struct.pack(">iibbi", 0, 0, 0, 0, 30_000) + topology + b"\x01\x01\x01\x02p\xff\x01\0\0\0\0"
+    cluster.local("certs", "user", cluster.data_dir / "certs", "ann")
+    connection = as_user(cluster, "ann").connection
+    connection.connect()
+    responses = connection.sock.makefile("rb")
+
+    def call(api_key, body):
+        request = struct.pack(">hhih", api_key, 0, 1, 0) + body
+        connection.sock.sendall(struct.pack(">i", len(request)) + request)
+        return responses.read(int.from_bytes(responses.read(4)))
+
+    find_coordinator, streams_group_heartbeat = 10, 88
+    call(find_coordinator, b"\0\x01g")
+    wait_for("the status of the group", lambda: b"payroll" in call(streams_group_heartbeat, b"\0" + join))
+    for user, may_see in ("ann", True), ("bob", False):
+        assert ("payroll" in json.dumps(with_password(cluster, user).get("/api/v1/groups/g"))) == may_see

@@ -140,6 +140,16 @@ def test_an_import_keeps_ids_and_names_conflicts(start_cluster, directory):
     assert target.attempt(*command[:-1], "reader:wrong").returncode == 1
 
 
+def test_a_mirror_refuses_credentials_in_any_url_and_warns_of_wildcard_acls(start_cluster):
+    source, target = start_cluster(*ONE), start_cluster(*ONE)
+    create = ["mirror", "create", "old", "--config", f"bootstrap.servers={source.bootstrap}", "--config", "topics.include=t"]
+    urls = f"http://{source.bootstrap},http://ann:hidden@{source.bootstrap}"
+    refused = target.attempt(*create, "--config", f"schema.registry.url={urls}")
+    assert refused.returncode and "must not have credentials" in refused.stderr and "hidden" not in refused.stderr
+    created = target.attempt(*create)
+    assert created.returncode == 0 and "sync.acls.enabled=false" in created.stderr
+
+
 def test_a_mirror_copies_schemas_up_to_its_promotion(start_cluster):
     source, target = start_cluster(*ONE), start_cluster(*ONE)
     fill(source)

@@ -233,7 +233,8 @@ class Queue(contextlib.ExitStack):
 
     def service(self, broker):
         address = self.brokers()[broker]
-        return share_grpc.ShareServiceStub(self.enter_context(grpc.insecure_channel(f"{address.host}:{address.port}")))
+        channel = grpc.insecure_channel(f"{address.host}:{address.port}", [("grpc.primary_user_agent", self.name)])
+        return share_grpc.ShareServiceStub(self.enter_context(channel))
 
     def coordinator(self):
         return self.admin("coordinator")

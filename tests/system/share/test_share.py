@@ -29,6 +29,7 @@ from share.queues import (
     Queue,
     configure,
     driver_command,
+    share_pb,
 )
 from tiered.test_restore import start_empty, wipe
 
@@ -291,6 +292,20 @@ def test_a_consumer_byte_quota_throttles(cluster, queue):
     consumer.work(400 - len(first))
     # Of four seconds' worth, one is the burst and one the last response.
     assert time.monotonic() - began > 1.5
+
+
+def test_short_deadlines_do_not_evade_the_byte_quota(cluster, queue):
+    queue.write(["x" * 100_000] * 10, **{"batch.num.messages": 1})
+    consumer = queue.join(Grpc)
+    cluster.run("quota", "set", "--client-id", queue.name, "--consumer-byte-rate", "1kB")
+    request = share_pb.ReceiveRequest(**consumer.member, topics=[queue.name], max_records=1, max_wait_ms=500)
+
+    def receive():
+        return len(consumer.service.Receive(request, 2).deliveries)
+
+    wait_for("a first record", receive)
+    # The quota may reach this broker only after the first record.
+    assert sum(receive() for _ in range(3)) <= 1
 
 
 def test_a_held_record_does_not_stall_its_partition(new_queue):
