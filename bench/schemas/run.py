@@ -3,9 +3,10 @@ failovers are with 100,000 schemas.
 
     bench/run schemas [--ottla target/release/ottla]
 
-Takes about five minutes. Needs Go, and 5 GiB of free space."""
+Takes about eight minutes. Needs Go, and 5 GiB of free space."""
 
 import argparse
+import contextlib
 import json
 import random
 import statistics
@@ -24,7 +25,15 @@ TARGET = HERE.parent.parent / "target"
 LOAD = TARGET / "schemaload"
 
 STEPS = ["off", "id", "payload"]
-SHAPES = {"110 B": ["-lines=4"], "1 KB": ["-lines=40"], "110 B, zstd": ["-lines=4", "-zstd"]}
+SHAPES = {"Avro, 110 B": ["-lines=4"], "Avro, 1 KB": ["-lines=40"], "Avro, 110 B, zstd": ["-lines=4", "-zstd"],
+          "Protobuf, 130 B": ["-lines=4"], "JSON, 230 B": ["-lines=4"]}
+JSON_LINE = {"type": "object", "properties": {"article": {"type": "string"}, "count": {"type": "integer"}}}
+OTHER_SCHEMAS = {
+    "PROTOBUF": 'syntax = "proto3"; message Order { int64 number = 1; repeated Line lines = 2; } '
+                "message Line { string article = 1; int32 count = 2; }",
+    "JSON": json.dumps({"type": "object", "properties": {"number": {"type": "integer"}, "lines": {"type": "array", "items": JSON_LINE}}}),
+}
+FIRST_IMPORTED_ID = 10
 LOOKUPS, FAILOVERS, IMPORTED_AT_ONCE = 5_000, 5, 1_000
 
 
@@ -38,15 +47,29 @@ def registry_at(system: systems.Ottla, node: systems.Node) -> Registry:
     return Registry(system.bootstrap.split(",")[node.number - 1])
 
 
+def cpu_seconds(system: systems.Ottla) -> float:
+    """Of the nodes with their schema workers, running or ended."""
+    nodes, ticks = {node.pid for node in system.nodes}, 0
+    for stat in Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError):
+            fields = stat.read_text().rpartition(")")[2].split()
+            if nodes & {int(stat.parent.name), int(fields[1])}:
+                ticks += sum(map(int, fields[11:15]))
+    return ticks / machine.TICKS
+
+
 def turn(system: systems.Ottla, step: str, shape: str, seconds: float) -> tuple[float, float]:
     """Records per second, and the nodes' CPU seconds for a million."""
-    number = registry_at(system, system.nodes[0]).register("orders-value", schema(0))
-    system.create_topic("orders", 6, **{"value.schema.validation": step})
+    kind = shape.partition(",")[0].upper()
+    topic = f"orders-{kind}"
+    number = registry_at(system, system.nodes[0]).register(f"{topic}-value", OTHER_SCHEMAS.get(kind, schema(0)), schemaType=kind)
+    system.create_topic(topic, 6, **{"value.schema.validation": step})
     idle.wait()
-    before = system.cpu_seconds()
-    printed = system.call(LOAD, f"-bootstrap={system.bootstrap}", "-topic=orders", f"-id={number}", f"-for={seconds}s", *SHAPES[shape])
-    cpu = system.cpu_seconds() - before
-    system.delete_topic("orders")
+    before = cpu_seconds(system)
+    printed = system.call(LOAD, f"-bootstrap={system.bootstrap}", f"-topic={topic}", f"-format={kind}", f"-id={number}",
+                          f"-for={seconds}s", *SHAPES[shape])
+    cpu = cpu_seconds(system) - before
+    system.delete_topic(topic)
     records, elapsed = map(float, printed.split())
     return records / elapsed, cpu * 1e6 / records
 
@@ -75,7 +98,7 @@ def coordinator(system: systems.Ottla) -> tuple[systems.Node, Registry]:
 
 def lookups(system: systems.Ottla, count: int) -> None:
     registry = coordinator(system)[1]
-    for first in range(2, count + 2, IMPORTED_AT_ONCE):
+    for first in range(FIRST_IMPORTED_ID, count + FIRST_IMPORTED_ID, IMPORTED_AT_ONCE):
         versions = [{"subject": f"s{it}", "version": 1, "id": it, "schema": schema(it)} for it in range(first, first + IMPORTED_AT_ONCE)]
         assert registry.call("POST", "/v1/import", {"versions": versions})["added"] == IMPORTED_AT_ONCE
     idle.wait()
@@ -83,7 +106,7 @@ def lookups(system: systems.Ottla, count: int) -> None:
     for name, method, path in [("by id", "GET", "/schemas/ids/{}"), ("latest version", "GET", "/subjects/s{}/versions/latest"),
                                ("by text", "POST", "/subjects/s{}")]:
         times = []
-        for number in random.sample(range(2, count), LOOKUPS):
+        for number in random.sample(range(FIRST_IMPORTED_ID, count), LOOKUPS):
             # Another spelling than the stored one, so that both are parsed.
             body = {"schema": schema(number) + "\n"} if method == "POST" else None
             began = time.perf_counter()

@@ -1,4 +1,4 @@
-// Produces Avro records with a schema id for a while, and prints how many were acknowledged per second.
+// Produces records with a schema id for a while, and prints how many were acknowledged per second.
 package main
 
 import (
@@ -15,13 +15,30 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// A record of the schema in run.py: a number, and lines of a text and a count. It has about 25 bytes for each line.
-func record(id, lines int) []byte {
-	value := binary.BigEndian.AppendUint32([]byte{0}, uint32(id))
-	value = binary.AppendVarint(value, rand.Int63n(1<<30))
-	value = binary.AppendVarint(value, int64(lines))
+// A record of the schema in run.py: a number, and lines of a text and a count.
+func record(format string, id, lines int) []byte {
+	value, number := binary.BigEndian.AppendUint32([]byte{0}, uint32(id)), rand.Int63n(1<<30)
+	article := func() string { return fmt.Sprintf("article-number-%08d", rand.Intn(1e8)) }
+	switch format {
+	case "JSON":
+		items := make([]string, lines)
+		for at := range items {
+			items[at] = fmt.Sprintf(`{"article":%q,"count":%d}`, article(), rand.Intn(50))
+		}
+		return fmt.Appendf(value, `{"number":%d,"lines":[%s]}`, number, strings.Join(items, ","))
+	case "PROTOBUF":
+		// The index of the first message, and the tag of its first field.
+		value = binary.AppendUvarint(append(value, 0, 0x08), uint64(number))
+		for range lines {
+			text := article()
+			value = append(append(value, 0x12, byte(len(text)+4), 0x0a, byte(len(text))), text...)
+			value = append(value, 0x10, byte(rand.Intn(50)))
+		}
+		return value
+	}
+	value = binary.AppendVarint(binary.AppendVarint(value, number), int64(lines))
 	for range lines {
-		text := fmt.Sprintf("article-number-%08d", rand.Intn(1e8))
+		text := article()
 		value = append(binary.AppendVarint(value, int64(len(text))), text...)
 		value = binary.AppendVarint(value, rand.Int63n(50))
 	}
@@ -32,6 +49,7 @@ func main() {
 	bootstrap, topic := flag.String("bootstrap", "", ""), flag.String("topic", "", "")
 	id, lines := flag.Int("id", 1, ""), flag.Int("lines", 4, "")
 	isCompressed, length := flag.Bool("zstd", false, ""), flag.Duration("for", time.Second, "")
+	format := flag.String("format", "AVRO", "")
 	flag.Parse()
 	codec := kgo.NoCompression()
 	if *isCompressed {
@@ -45,7 +63,7 @@ func main() {
 	}
 	values, ctx := make([][]byte, 1<<13), context.Background()
 	for at := range values {
-		values[at] = record(*id, *lines)
+		values[at] = record(*format, *id, *lines)
 	}
 	if err := client.ProduceSync(ctx, &kgo.Record{Value: values[0]}).FirstErr(); err != nil {
 		log.Fatal(err)
