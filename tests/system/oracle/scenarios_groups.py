@@ -30,6 +30,8 @@ def offsets(s):
     c.committed(s, g, t)
     c.commit(s, "", c.offsets(t, 3), "empty group id")
     c.committed(s, "", t, "empty group id")
+    s.send("ListGroups", "empty group id")
+    s.send("DeleteGroups", "empty group id", GroupsNames=[""])
     c.commit(s, s / "h", c.offsets(t, 1))
     s.send("DeleteGroups", GroupsNames=[s / "h", s / "unknown"])
     describe(s, s / "h", "deleted")
