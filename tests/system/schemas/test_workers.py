@@ -20,6 +20,9 @@ from harness.registry import Registry, numbered
 from schemas.generators import GENERATORS, array, compact, record
 from schemas.test_registry import framed, produce
 
+# Workers have a low priority, and must use up their CPU time before the request times out.
+pytestmark = pytest.mark.alone
+
 MEMORY_BYTES = 512 << 20
 # Comparing two long enums takes minutes, and little memory.
 SLOW = [{"oneOf": [{"enum": list(range(first, first + 60_000))}, {"type": "null"}]} for first in (0, 60_000)]
@@ -77,8 +80,7 @@ def test_work_ends_with_its_client_and_a_crash_costs_one_request(cluster):
 
     def busy_worker():
         before = {it: cpu_seconds(it) for it in workers(node)}
-        return wait_for("a busy worker", lambda: [it for it in workers(node) if cpu_seconds(it) > before.get(it, 0) + 0.03],
-                        interval=0.01)[0]
+        return wait_for("a busy worker", lambda: [it for it in workers(node) if cpu_seconds(it) > before.get(it, 0) + 1])[0]
 
     registry.connection.request(*check[:2], compact(check[2]))
     worker = busy_worker()
@@ -86,7 +88,9 @@ def test_work_ends_with_its_client_and_a_crash_costs_one_request(cluster):
     wait_for("the end of the worker, before its budget is used up", lambda: not is_running(worker), within=3)
     with ThreadPoolExecutor() as threads:
         answer = threads.submit(registry.attempt, *check)
-        os.kill(busy_worker(), signal.SIGABRT)
+        # The first worker has parsed the schema before, so a fresh worker tries once more.
+        for _ in range(2):
+            os.kill(busy_worker(), signal.SIGABRT)
         status, body = answer.result()
     assert (status, body["error_code"]) == (422, 42209) and "crashed" in body["message"]
     assert registry.register("other", numbered(1))
@@ -176,7 +180,6 @@ class Load:
         return (self.acknowledged.value - before) / (time.monotonic() - began), most
 
 
-@pytest.mark.alone
 @pytest.mark.shape("--nodes", "1")
 @pytest.mark.parametrize("seconds", [60, pytest.param(1_800, marks=pytest.mark.long("schemas"))])
 def test_generated_schemas_and_records(cluster, seed, seconds):
