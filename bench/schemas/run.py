@@ -55,7 +55,7 @@ def cpu_seconds(system: systems.Ottla) -> float:
             fields = stat.read_text().rpartition(")")[2].split()
             if nodes & {int(stat.parent.name), int(fields[1])}:
                 ticks += sum(map(int, fields[11:15]))
-    return ticks / machine.TICKS
+    return ticks / int(machine.TICKS)
 
 
 def turn(system: systems.Ottla, step: str, shape: str, seconds: float) -> tuple[float, float]:
