@@ -3,6 +3,7 @@ every kind of file that brokers and controllers keep. No damaged byte is served,
 health returns, and `ottla log verify` is clean. With the only copy damaged the partition stays
 offline."""
 
+import contextlib
 import json
 import os
 import random
@@ -45,10 +46,13 @@ def files_of(node, suffix):
     """A broker's files of one kind that have bytes, in a fixed order."""
     root = Path(node["data_dir"])
     skipped = {"quarantine", "stray", "discarded", "damaged"}
-    # Names first: what is not of the kind may go away meanwhile.
-    files = [p for p in sorted(root.rglob("*")) if str(p).endswith(suffix)
-             and not skipped & set(p.relative_to(root).parts)
-             and p.is_file() and p.stat().st_size > 0]
+    # A running broker moves directories to the quarantine at any time. os.walk skips those.
+    paths = [Path(folder, name) for folder, _, names in os.walk(root) for name in names]
+    files = []
+    for path in sorted(paths):
+        with contextlib.suppress(FileNotFoundError):
+            if str(path).endswith(suffix) and not skipped & set(path.relative_to(root).parts) and path.stat().st_size:
+                files.append(path)
     return files
 
 
