@@ -153,19 +153,24 @@ def test_smoke(cluster, story, guarantee):
                               processing__guarantee=guarantee, num__standby__replicas=1,
                               session__timeout__ms=10_000)
         story.java(directory.name, main, settings, "process")
-        return settings, directory.name
+        return directory.name
 
-    settings, first = instance(1)
-    _, second = instance(2)
+    first, second, stopped = instance(1), instance(2), cluster.data_dir / "stopped"
     for each in (first, second):
         story.wait_for("an instance to start", lambda: "SMOKE-TEST-CLIENT-STARTED" in story.log(each))
-    driver = story.java("driver", main, settings, "run")
+    driver = story.java("driver", "SmokeDriver", cluster.bootstrap, guarantee, stopped)
     story.wait_for("half of the records", lambda: " 10000 records produced" in story.log("driver"))
     story.kill(second)
-    instance(3)
+    running = [story.processes[it] for it in (first, instance(3))]
+    story.wait_for("all results", lambda: "STOP-THE-INSTANCES" in story.log("driver"), within=SMOKE_SECONDS_MAX)
+    for process in running:
+        process.terminate()
+    for process in running:
+        process.wait(TIMEOUT)
+    stopped.touch()
     driver.wait(SMOKE_SECONDS_MAX)
     passed = "ALL-RECORDS-DELIVERED" if guarantee == "exactly_once_v2" else "RECORDS-DELIVERED"
-    if "SUCCESS" not in (said := story.log("driver")) or passed not in said:
+    if "SUCCESS" not in (said := story.log("driver").partition("STOP-THE-INSTANCES")[2]) or passed not in said:
         fail(f"the smoke test of Streams failed:\n{said[-3_000:]}")
 
 
