@@ -15,7 +15,7 @@ use crate::worker::{self, Schemas};
 /// The memory of a page's decoded records: a base, a part for each encoded byte, and the most.
 const PAGE_BYTES: usize = 8 << 20;
 const PAGE_BYTES_PER_BYTE: usize = 64;
-const PAGE_BYTES_MAX: usize = 32 << 20;
+const PAGE_BYTES_MAX: usize = 16 << 20;
 
 /// A key or a value as it is stored.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]

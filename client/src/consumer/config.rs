@@ -24,7 +24,7 @@ pub struct ConsumerConfig {
     pub max_bytes: u32,
     /// The maximum size per partition in a response, and how much of a partition is fetched ahead.
     pub partition_max_bytes: u32,
-    /// The approximate total size of data fetched ahead.
+    /// The approximate total size of data fetched ahead, and of the records of one poll.
     pub buffer_bytes: usize,
     /// Whether records of transactions are returned only once they are committed. Records behind an
     /// open transaction wait for its end.

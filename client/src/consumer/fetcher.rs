@@ -400,20 +400,24 @@ impl Fetcher {
 
     /// Returns up to the configured number of records, partition by partition.
     pub(super) fn take_records(&mut self) -> Result<Vec<ConsumedRecord>, ConsumeError> {
-        let most = self.config.max_poll_records;
+        let (most, mut bytes_left) = (self.config.max_poll_records, self.config.buffer_bytes);
         let mut out = Vec::new();
         for id in self.in_turn() {
             let left = most - out.len();
-            let Some(position) = self.positions.get_mut(&id).filter(|_| left > 0) else {
+            let Some(position) = self
+                .positions
+                .get_mut(&id)
+                .filter(|_| left > 0 && bytes_left > 0)
+            else {
                 continue;
             };
-            match position.take_records(left, &mut out) {
+            match position.take_records(left, &mut bytes_left, &mut out) {
                 Ok(()) => {}
                 // Records before the error are returned first; the error is kept.
                 Err(_) if !out.is_empty() => break,
                 Err(error) => return Err(error),
             }
-            if out.len() == most {
+            if out.len() == most || bytes_left == 0 {
                 self.first = Some(id);
             }
         }
@@ -428,7 +432,7 @@ impl Fetcher {
         let mut out = Vec::with_capacity(1);
         for id in self.in_turn() {
             if let Some(position) = self.positions.get_mut(&id) {
-                position.take_records(1, &mut out)?;
+                position.take_records(1, &mut 1, &mut out)?;
             }
             if !out.is_empty() {
                 self.in_hand = Some(id);

@@ -332,19 +332,24 @@ impl Position {
         }
     }
 
-    /// Returns up to `most` records.
+    /// Returns up to `most` records. No batch is unpacked once `bytes_left` are used up.
     pub(super) fn take_records(
         &mut self,
         most: usize,
+        bytes_left: &mut usize,
         out: &mut Vec<ConsumedRecord>,
     ) -> Result<(), ConsumeError> {
         let end = out.len() + most;
         while out.len() < end && !self.is_paused {
             if let Some(record) = self.take_unpacked() {
+                *bytes_left = bytes_left.saturating_sub(record.size());
                 out.push(record);
                 continue;
             }
             self.next = self.next.max(self.behind_records);
+            if *bytes_left == 0 {
+                break;
+            }
             let Some(batch) = self.batches.pop_front() else {
                 // There may be a gap between the last batch and the next fetch.
                 if self.failure.is_none() {

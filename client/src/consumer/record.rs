@@ -92,6 +92,18 @@ pub struct Missed {
     pub resumed_at: Offset,
 }
 
+impl ConsumedRecord {
+    /// The uncompressed bytes of its key, value and headers.
+    pub fn size(&self) -> usize {
+        let size = |part: &Option<Bytes>| part.as_ref().map_or(0, Bytes::len);
+        let headers = self
+            .headers
+            .iter()
+            .map(|it| size_of_val(it) + it.key.len() + size(&it.value));
+        size(&self.key) + size(&self.value) + headers.sum::<usize>()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

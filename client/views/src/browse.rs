@@ -16,10 +16,10 @@ use crate::position::{Extent, Position};
 use crate::schemas::{Decoder, FieldFilter};
 
 /// The most bytes of records that are kept while they are sorted.
-const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
+const KEPT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// How long after the timeout the records of the last poll may still be searched.
 const SEARCH_GRACE: Duration = Duration::from_secs(1);
-const BUFFER_BYTES: usize = 8 * 1024 * 1024;
+const BUFFER_BYTES: usize = 2 * 1024 * 1024;
 const PARTITION_BYTES: u32 = 256 * 1024;
 
 /// Where to start.
@@ -193,7 +193,7 @@ impl Reading {
         Ok(())
     }
 
-    fn take(&mut self, record: ConsumedRecord, wanted: &Wanted, decoded: Matches) {
+    fn take(&mut self, mut record: ConsumedRecord, wanted: &Wanted, decoded: Matches) {
         let partition = record.partition.0;
         if let From::Before(offsets) = &wanted.from
             && offsets
@@ -214,8 +214,16 @@ impl Reading {
             .is_none_or(|text| contains(&record, text) || decoded.text)
             && (wanted.field.is_none() || decoded.field)
         {
-            let bytes = |part: &Option<bytes::Bytes>| part.as_ref().map_or(0, |it| it.len());
-            self.kept_bytes += bytes(&record.key) + bytes(&record.value);
+            self.kept_bytes += record.size();
+            // A slice would keep its whole batch in memory.
+            let headers = record.headers.iter_mut().map(|it| &mut it.value);
+            for part in [&mut record.key, &mut record.value]
+                .into_iter()
+                .chain(headers)
+                .flatten()
+            {
+                *part = bytes::Bytes::copy_from_slice(part);
+            }
             self.matching
                 .entry(partition)
                 .or_default()

@@ -53,7 +53,12 @@ impl Answer {
 
     pub fn json(status: StatusCode, value: &impl Serialize) -> Answer {
         // Only maps whose keys are no text cannot be written.
-        let mut json = serde_json::to_vec_pretty(value).unwrap_or_default();
+        /// Indentation can make deeply nested JSON a hundred times as large.
+        const INDENTED_BYTES_MAX: usize = 64 * 1024;
+        let mut json = serde_json::to_vec(value).unwrap_or_default();
+        if json.len() <= INDENTED_BYTES_MAX {
+            json = serde_json::to_vec_pretty(value).unwrap_or_default();
+        }
         json.push(b'\n');
         Answer::new(status, "application/json", json)
     }

@@ -96,6 +96,18 @@ def test_work_ends_with_its_client_and_a_crash_costs_one_request(cluster):
     assert registry.register("other", numbered(1))
 
 
+@pytest.mark.shape("--nodes", "1")
+def test_a_page_of_compressed_records_takes_little_memory(cluster):
+    create(cluster, "zeros", "off")
+    producer, node = Producer({"bootstrap.servers": cluster.bootstrap, "compression.type": "zstd"}), cluster.nodes[0]["pid"]
+    for _ in range(500):
+        producer.produce("zeros", b"0" * 900_000)
+        assert producer.flush(10) == 0
+    before = memory_bytes(node, "VmHWM")
+    status, page = Registry(cluster.bootstrap).attempt("GET", "/api/v1/topics/zeros/messages?from=start&limit=500")
+    assert status == 200 and page["records"] and memory_bytes(node, "VmHWM") - before < 100 << 20
+
+
 class Load:
     """Clients, each in a process of its own."""
 

@@ -32,7 +32,7 @@ fn position(at: i64) -> Position {
 
 fn take(position: &mut Position, most: usize) -> Vec<i64> {
     let mut out = Vec::new();
-    position.take_records(most, &mut out).unwrap();
+    position.take_records(most, &mut 1_000, &mut out).unwrap();
     out.iter().map(|record| record.offset.0).collect()
 }
 
@@ -87,7 +87,9 @@ fn damage_is_an_error_and_stays_one_until_a_seek() {
     let mut position = position(0);
     position.on_batches(Offset(4), &[batch(0, 2), bad].concat().into());
     assert_eq!(take(&mut position, 2), [0, 1]);
-    let error = position.take_records(2, &mut Vec::new()).unwrap_err();
+    let error = position
+        .take_records(2, &mut 1_000, &mut Vec::new())
+        .unwrap_err();
     assert!(
         matches!(
             &error,
@@ -124,7 +126,9 @@ fn a_batch_that_cannot_be_unpacked_is_laid_to_its_producer_and_says_where_to_go_
     let bytes = [batch(0, 2), unpackable(2, 3), batch(5, 1)].concat();
     position.on_batches(Offset(6), &bytes.into());
     assert_eq!(take(&mut position, 2), [0, 1]);
-    let error = position.take_records(9, &mut Vec::new()).unwrap_err();
+    let error = position
+        .take_records(9, &mut 1_000, &mut Vec::new())
+        .unwrap_err();
     let text = error.to_string();
     for part in ["offsets 2 to 4 of t-0", "gzip", "producer", "offset 5"] {
         assert!(text.contains(part), "no {part:?} in {text}");
@@ -151,7 +155,9 @@ fn a_batch_whose_records_claim_other_offsets_hides_none_behind_it() {
     bytes[22] |= Compression::Gzip.id();
     let mut position = position(0);
     position.on_batches(Offset(2), &[with_crc(bytes), batch(1, 1)].concat().into());
-    let error = position.take_records(9, &mut Vec::new()).unwrap_err();
+    let error = position
+        .take_records(9, &mut 1_000, &mut Vec::new())
+        .unwrap_err();
     assert!(error.to_string().contains("has offset 5"), "{error}");
     assert_eq!(error.next_offset(), Some(Offset(1)));
 }
@@ -223,4 +229,13 @@ fn a_gap_that_is_counted_is_not_fetched_again() {
     position.release();
     assert_eq!(take(&mut position, 9), [0, 1, 7, 8]);
     assert_eq!(position.take_missed(), (5, Offset(7)));
+}
+
+#[test]
+fn a_poll_unpacks_no_batch_beyond_its_bytes() {
+    let (mut position, mut out) = (position(0), Vec::new());
+    position.on_batches(Offset(8), &[batch(0, 5), batch(5, 3)].concat().into());
+    position.take_records(100, &mut 2, &mut out).unwrap();
+    assert_eq!((out.len(), position.next()), (5, Offset(5)));
+    assert_eq!(take(&mut position, 100), [5, 6, 7]);
 }
