@@ -403,7 +403,7 @@ impl Node {
             let stop = self.stop.subscribe();
             let workers = Workers::start(&self.threads.clients, &routes, limits, &stop);
             let accepting = listener::accept(port.listener, workers, port.purpose, limits, stop);
-            Task::lasting("client-listener", accepting).start_on(&self.threads.clients[0]);
+            Task::lasting("client-listener", accepting).start_on(&self.threads.monitoring);
         }
     }
 

@@ -188,7 +188,7 @@ pub async fn accept(
         let Some(place) = admit(&purpose, peer, limits.connections) else {
             continue;
         };
-        let Some(Worker { runtime, grpc }) = workers.next() else {
+        let Some(worker) = workers.next() else {
             return;
         };
         let kafka = purpose.kafka.as_ref();
@@ -198,12 +198,11 @@ pub async fn accept(
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
-            // Registered again with the runtime that will serve it.
             if let Ok(stream) = stream.attach() {
-                greet(stream, place, peer, grpc, &purpose).await;
+                dispatch(stream, place, peer, worker, purpose).await;
             }
         })
-        .start_on(&runtime);
+        .start();
     }
 }
 
@@ -223,12 +222,13 @@ fn admit(purpose: &PortPurpose, peer: SocketAddr, most: usize) -> Option<Place> 
     None
 }
 
-async fn greet(
+/// Identifies the protocol. HTTP/1 goes to its own runtimes, and all else to the worker.
+async fn dispatch(
     stream: Box<dyn Socket>,
     place: Place,
     peer: SocketAddr,
-    server: mpsc::Sender<io::Result<Accepted>>,
-    purpose: &PortPurpose,
+    worker: Worker,
+    purpose: Arc<PortPurpose>,
 ) {
     if purpose.kafka.is_some() {
         // A Kafka client may connect long before its first request. A failure recurs below.
@@ -238,6 +238,34 @@ async fn greet(
         tracing::debug!(%peer, port = purpose.name, "a connection timed out before its protocol was known");
         return;
     };
+    let tls = purpose.tls.clone().filter(|_| door == Door::Tls);
+    let is_http = match tls {
+        Some(_) => tokio::time::timeout(OPENING_TIMEOUT, offers_http(&*stream)).await,
+        None => Ok(door == Door::Http1 && !purpose.needs_tls),
+    };
+    let (Ok(is_http), Ok(stream)) = (is_http, stream.detach()) else {
+        return tracing::info!(%peer, port = purpose.name, "a connection ended in its handshake");
+    };
+    if let Some(serve) = purpose.http.as_ref().filter(|_| is_http) {
+        return serve(Unserved::Tcp { stream, tls }, place);
+    }
+    Task::request(async move {
+        // Registered again with the runtime that will serve it.
+        if let Ok(stream) = stream.attach() {
+            greet(stream, door, place, peer, worker.grpc, &purpose).await;
+        }
+    })
+    .start_on(&worker.runtime);
+}
+
+async fn greet(
+    stream: Box<dyn Socket>,
+    door: Door,
+    place: Place,
+    peer: SocketAddr,
+    server: mpsc::Sender<io::Result<Accepted>>,
+    purpose: &PortPurpose,
+) {
     if let (Door::Tls, Some(tls)) = (door, &purpose.tls) {
         // Boxed, so that a connection that has yet to say something takes little memory.
         if let Err(error) = Box::pin(greet_encrypted(stream, tls, place, server, purpose)).await {
@@ -246,19 +274,14 @@ async fn greet(
         return;
     }
     let is_open = !purpose.needs_tls;
-    match (door, &purpose.kafka, &purpose.http) {
-        (Door::Grpc, _, _) if is_open => {
+    match (door, &purpose.kafka) {
+        (Door::Grpc, _) if is_open => {
             Box::pin(to_grpc(Transport::Plain(stream), place, server, purpose)).await;
         }
-        (Door::Kafka, Some(kafka), _) if is_open => {
+        (Door::Kafka, Some(kafka)) if is_open => {
             (kafka.serve)(HeldStream::accepted(Transport::Plain(stream), place));
         }
-        (Door::Http1, _, Some(serve)) if is_open => {
-            if let Ok(stream) = stream.detach() {
-                serve(Unserved::Tcp { stream, tls: None }, place);
-            }
-        }
-        (other, _, _) => {
+        (other, _) => {
             tracing::info!(%peer, port = purpose.name, ?other, "refused a connection");
             let refusal = Box::pin(refuse(stream, other, purpose));
             let _ = tokio::time::timeout(REFUSAL_TIMEOUT, refusal).await;
@@ -310,13 +333,6 @@ async fn greet_encrypted(
     server: mpsc::Sender<io::Result<Accepted>>,
     purpose: &PortPurpose,
 ) -> io::Result<()> {
-    let offers_http = tokio::time::timeout(OPENING_TIMEOUT, offers_http(&*stream)).await?;
-    if let (true, Some(serve)) = (offers_http, &purpose.http) {
-        let tls = Some(Arc::clone(tls));
-        let stream = stream.detach()?;
-        serve(Unserved::Tcp { stream, tls }, place);
-        return Ok(());
-    }
     let mut stream = Transport::encrypt(stream, tls).await?;
     if let Some(serve) = &purpose.http {
         // A client of Kafka's protocol may take its time.

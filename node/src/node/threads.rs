@@ -10,8 +10,8 @@ use crate::config::NodeConfig;
 pub struct Threads {
     /// The internal port with the calls to a controller, and a broker's heartbeats.
     pub internal: Handle,
-    /// Probes and metrics.
-    monitoring: Handle,
+    /// Probes and metrics. It accepts all client connections, so that no probe waits for records.
+    pub monitoring: Handle,
     /// The console and the schema registry, and following certificates and keys.
     pub http: Handle,
     /// `None` unless the node is a broker.
