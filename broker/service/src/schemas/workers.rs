@@ -1,12 +1,12 @@
 //! Which schema workers run a job, and who pays for their time.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use ottla_access::LimitKey;
 use ottla_broker_base::config::BrokerConfig;
 use ottla_broker_base::{Caller, Listener};
+use ottla_broker_core::costly_producers::CostlyProducers;
 use ottla_schema::worker::{Job, JobRecords, Output, Workers};
 use ottla_schema::{Code, Result};
 use parking_lot::Mutex;
@@ -17,11 +17,6 @@ use crate::SchemaRegistry;
 
 const REGISTRY_NICENESS: i32 = 10;
 const COSTLY_NICENESS: i32 = 10;
-/// A batch is costly if it takes more than this part of its CPU budget.
-const COSTLY_DIVISOR: u32 = 8;
-/// A producer counts as costly for this multiple of the time that its batch took.
-const PENALTY_FACTOR: u32 = 50;
-const PENALTY_MAX: Duration = Duration::from_secs(60);
 /// The longest pause for a quota. After it, a request of the registry is refused.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
@@ -32,8 +27,7 @@ pub struct SchemaWorkers {
     registry: WorkerPool,
     /// For the batches of costly producers.
     costly: WorkerPool,
-    /// Until when a tenant counts as costly, by topic and tenant.
-    penalties: Mutex<BTreeMap<[String; 2], Instant>>,
+    penalties: Mutex<CostlyProducers>,
 }
 
 impl SchemaWorkers {
@@ -53,7 +47,7 @@ struct Bill<'a> {
     time: WorkerTime,
     /// The topic and the tenant of a batch.
     producer: Option<&'a [String; 2]>,
-    costly_from: Duration,
+    budget: Duration,
 }
 
 impl Drop for Bill<'_> {
@@ -64,11 +58,13 @@ impl Drop for Bill<'_> {
             LimitKey::RequestPercentage,
             time.as_secs_f64() * 100.0,
         );
-        if let Some(producer) = self.producer.filter(|_| time > self.costly_from) {
-            let (mut penalties, now) = (registry.workers.penalties.lock(), Instant::now());
-            penalties.retain(|_, until| *until > now);
-            let until = penalties.entry(producer.clone()).or_insert(now);
-            *until = (*until).max(now + (time * PENALTY_FACTOR).min(PENALTY_MAX));
+        if let Some(producer) = self.producer {
+            registry.workers.penalties.lock().on_batch(
+                registry.clock.now(),
+                producer,
+                time,
+                self.budget,
+            );
         }
     }
 }
@@ -104,12 +100,11 @@ impl CallerWorkers<'_> {
             Job::Inspect(batch) => Some([batch.topic.clone(), tenant.clone()]),
             _ => None,
         };
-        let is_costly = |it: &[String; 2]| {
+        let is_costly = |it| {
             pools
                 .penalties
                 .lock()
-                .get(it)
-                .is_some_and(|it| *it > Instant::now())
+                .contains(self.registry.clock.now(), it)
         };
         let (pool, tenants) = match &producer {
             Some(it) if is_costly(it) => (&pools.costly, vec![&*tenant]),
@@ -120,7 +115,7 @@ impl CallerWorkers<'_> {
             workers: self,
             time: WorkerTime::default(),
             producer: producer.as_ref(),
-            costly_from: job.budget(&records.bytes).cpu_time / COSTLY_DIVISOR,
+            budget: job.budget(&records.bytes).cpu_time,
         };
         let result = timeout_at(
             self.deadline,
