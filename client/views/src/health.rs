@@ -269,7 +269,8 @@ fn node_findings(view: &ClusterView, observed: &Observed, findings: &mut Vec<Fin
         findings.push(Finding {
             kind: FindingKind::NoActiveController,
             count: 1,
-            text: "no controller is active, so topics, leaders and brokers cannot change"
+            text: "no controller is active, so topics, leaders and brokers cannot change; \
+                   secured brokers stop serving after metadata.max.staleness.ms"
                 .to_owned(),
         });
     }

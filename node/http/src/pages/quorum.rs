@@ -89,7 +89,8 @@ impl Page for Quorum {
                         "Controller " (leader) " is active, in epoch " (self.epoch) "."
                     },
                     None => p.verdict.bad {
-                        "No controller is active, so topics, leaders and brokers cannot change."
+                        "No controller is active, so topics, leaders and brokers cannot change. "
+                        "Secured brokers stop serving after metadata.max.staleness.ms."
                     },
                 }
                 div.scroll { table {
