@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import gc
 import http.client
 import itertools
 import multiprocessing
@@ -139,6 +140,8 @@ class Load:
 
     def probe(self):
         """Connects for each probe, as a kubelet does."""
+        # A full collection of pytest's objects pauses this client for 70 ms and more.
+        gc.freeze()
         times = []
         while not self.stop.wait(0.05):
             began, connection = time.monotonic(), http.client.HTTPConnection(self.address, timeout=10)
