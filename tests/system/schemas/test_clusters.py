@@ -1,8 +1,10 @@
 """The registry under ACLs and TLS, without its coordinator, and on its way to other clusters."""
 
 import base64
+import http.server
 import json
 import shutil
+import threading
 from pathlib import Path
 
 import pytest
@@ -138,6 +140,25 @@ def test_an_import_keeps_ids_and_names_conflicts(start_cluster, directory):
     conflict = target.attempt(*command)
     assert conflict.returncode == 7 and "mixed version 3" in conflict.stderr
     assert target.attempt(*command[:-1], "reader:wrong").returncode == 1
+
+
+def test_an_import_warns_of_a_schema_that_does_not_parse(start_cluster):
+    source, target = Registry(start_cluster(*ONE).bootstrap), start_cluster(*ONE)
+    source.register("odd", {"type": "array", "items": "double"})
+
+    class LenientRegistry(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            status, body = source.attempt("GET", self.path)
+            self.send_response(status)
+            self.send_header("connection", "close")
+            self.end_headers()
+            self.wfile.write(json.dumps(body).replace("double", "unheard").encode())
+
+    server = target.enter_context(http.server.HTTPServer(("127.0.0.1", 0), LenientRegistry))
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    target.callback(server.shutdown)
+    done = target.attempt("schema", "import", f"http://127.0.0.1:{server.server_port}")
+    assert done.returncode == 0 and "version 1 of odd is served as it is" in done.stderr, done
 
 
 def test_a_mirror_refuses_credentials_in_any_url_and_warns_of_wildcard_acls(start_cluster):
