@@ -202,6 +202,36 @@ impl Mirrors {
         )
     }
 
+    /// Reads committed records of a partition from the mirror's source.
+    ///
+    /// # Errors
+    /// If the source cannot be read.
+    pub async fn read_source(
+        &self,
+        request: v1::ReadMirrorSourceRequest,
+    ) -> Result<v1::ReadMirrorSourceResponse, ClientError> {
+        call!(
+            self.long_call("reading the source"),
+            read_mirror_source,
+            request
+        )
+    }
+
+    /// Appends a batch to the source of a promoted topic, at least once, and commits offsets there.
+    ///
+    /// # Errors
+    /// If the source refuses the batch.
+    pub async fn write_source(
+        &self,
+        request: v1::WriteMirrorSourceRequest,
+    ) -> Result<v1::WriteMirrorSourceResponse, ClientError> {
+        call!(
+            self.long_call("writing to the source"),
+            write_mirror_source,
+            request
+        )
+    }
+
     /// Has a partition's leader compare it with the source's. The call has no timeout, and is never
     /// retried.
     ///

@@ -97,6 +97,34 @@ impl Operations {
         backup_call!(self, "restoring the cluster", restore_cluster, request)
     }
 
+    /// Creates a topic from a restore point.
+    ///
+    /// # Errors
+    /// `TOPIC_ALREADY_EXISTS`, or `POLICY_VIOLATION` if no point has all records of the topic.
+    pub async fn restore_topic(
+        &self,
+        mut request: v1::RestoreTopicRequest,
+    ) -> Result<v1::RestoreTopicResponse, ClientError> {
+        if request.request_id == 0 {
+            request.request_id = rand::random_range(1..=u64::MAX);
+        }
+        backup_call!(self, "restoring the topic", restore_topic, request)
+    }
+
+    /// Makes this cluster the owner of its folder in the object store.
+    ///
+    /// # Errors
+    /// If the store cannot be written.
+    pub async fn claim_object_store(&self) -> Result<(), ClientError> {
+        backup_call!(
+            self,
+            "claiming the object store",
+            claim_object_store,
+            v1::ClaimObjectStoreRequest {}
+        )
+        .map(drop)
+    }
+
     /// The moves that would even the cluster, or that would empty brokers.
     ///
     /// # Errors

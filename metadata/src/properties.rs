@@ -174,6 +174,7 @@ fn mirror_record(image: &MetadataImage, (kind, a, b, c): Step) -> MetadataRecord
         .into(),
         (_, state) => {
             let mirrored = MirroredTopic {
+                has_accepted_loss: false,
                 mirror,
                 source_id: c.is_multiple_of(2).then_some(topic),
                 state: [Mirroring, Stopped, Promoted, FailedOver][usize::from(state)],

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use ottla_access::AccessChange;
 use ottla_model::admin::{AdminRequest, AlterCluster, AlterGroup};
 use ottla_model::backup::{BackupRequest, Captured, PointId, Restore, RestoredTopic};
+use ottla_model::config::{REMOTE_BACKUP, REMOTE_STORAGE, is_tiering_setting};
 use ottla_model::mirror::MirroredGroup;
 use ottla_model::tier::TierChange;
-use ottla_model::{Offset, ProducerId, TimestampMs};
+use ottla_model::{Offset, ProducerId, TimestampMs, TopicId, TopicIdPartition};
 
 use crate::{MetadataImage, TopicImage};
 
@@ -21,6 +22,86 @@ const CHANGES_PER_REQUEST: usize = 2_000;
 pub struct StoredTopic {
     pub topic: TopicImage,
     pub partitions: Vec<TierChange>,
+    /// Why records are missing, for people.
+    pub incomplete: Option<String>,
+    /// The newest restore point is older than the topic's backup.
+    pub awaits_point: bool,
+}
+
+impl StoredTopic {
+    /// Takes the partitions that a restore point has cut. Others stay at their last upload.
+    fn take_cuts(&mut self, cuts: &BTreeMap<TopicIdPartition, TierChange>) {
+        if !self.topic.is_uploaded() {
+            return;
+        }
+        for partition in &mut self.partitions {
+            let cut = cuts.get(&partition.id);
+            *partition = *cut.unwrap_or(partition);
+            let why = match partition.upload {
+                _ if cut.is_none() => "was offline, or could not upload its newest records",
+                Some((manifest, _)) if manifest.holds_points => {
+                    "was still being copied after `ottla topic restore`"
+                }
+                _ => continue,
+            };
+            self.incomplete
+                .get_or_insert_with(|| format!("partition {} {why}", partition.id.partition));
+        }
+    }
+
+    /// A topic that was uploaded only for the backup comes back tiered: the disks lack its records.
+    pub fn restored_configs(&self) -> BTreeMap<String, String> {
+        let mut configs = BTreeMap::from_iter(pairs(&self.topic.configs));
+        if self.topic.is_uploaded() && !self.topic.config.is_tiered {
+            configs.retain(|name, _| name == REMOTE_BACKUP || !is_tiering_setting(name));
+            configs.insert(REMOTE_STORAGE.to_owned(), "true".to_owned());
+        }
+        configs
+    }
+
+    pub fn replication_factor(
+        &self,
+        here: &MetadataImage,
+        factor_max: Option<usize>,
+    ) -> Result<usize, String> {
+        let factor = self
+            .topic
+            .iter()
+            .map(|(_, it)| it.replica_count())
+            .max()
+            .unwrap_or(1);
+        let (factor, brokers) = (factor.min(factor_max.unwrap_or(factor)), here.brokers.len());
+        match factor <= brokers {
+            true => Ok(factor),
+            false => Err(format!(
+                "topic {} needs {factor} brokers, and this cluster has {brokers}; start more, or \
+                 use --max-replication-factor",
+                self.topic.name
+            )),
+        }
+    }
+
+    /// The partitions of a new topic that reads these objects until it has copied them.
+    pub fn partitions_for(&self, id: TopicId) -> Vec<TierChange> {
+        let mut partitions = self.partitions.clone();
+        for partition in &mut partitions {
+            partition.id.topic = id;
+            if let Some((manifest, _)) = &mut partition.upload {
+                manifest.id.origin.get_or_insert(self.topic.id);
+                manifest.holds_points = true;
+            }
+        }
+        partitions
+    }
+}
+
+/// The topics of a restore point, from its metadata and its cuts.
+pub fn topics_of_point(image: &MetadataImage, cuts: &[TierChange]) -> Vec<StoredTopic> {
+    let cuts = BTreeMap::from_iter(cuts.iter().map(|it| (it.id, *it)));
+    let mut topics = stored_topics(image);
+    topics.retain(|it| it.topic.read_only().is_none());
+    topics.iter_mut().for_each(|it| it.take_cuts(&cuts));
+    topics
 }
 
 pub fn stored_topics(image: &MetadataImage) -> Vec<StoredTopic> {
@@ -41,6 +122,8 @@ pub fn stored_topics(image: &MetadataImage) -> Vec<StoredTopic> {
             StoredTopic {
                 partitions: partitions.collect(),
                 topic: topic.clone(),
+                incomplete: topic.backup_gap().map(str::to_owned),
+                awaits_point: false,
             }
         });
     let mut stored = Vec::from_iter(stored);
@@ -56,6 +139,8 @@ pub struct RestorePlan {
     pub groups: Vec<MirroredGroup>,
     pub problems: Vec<String>,
     pub notes: Vec<String>,
+    /// An earlier call has completed this restore.
+    pub was_complete: bool,
 }
 
 fn pairs<'a>(
@@ -67,6 +152,11 @@ fn pairs<'a>(
         .collect()
 }
 
+fn needs_more_brokers(here: &MetadataImage, name: &str, value: &str) -> bool {
+    name.ends_with(".replication.factor")
+        && value.parse().is_ok_and(|it: usize| it > here.brokers.len())
+}
+
 impl RestorePlan {
     /// `image` and `captured` are the point's; `here` is the new cluster.
     pub fn new(
@@ -76,18 +166,13 @@ impl RestorePlan {
         here: &MetadataImage,
         now: TimestampMs,
     ) -> RestorePlan {
-        let cuts = BTreeMap::from_iter(captured.partitions.iter().map(|it| (it.id, *it)));
-        let (mut topics, mut ends) = (stored_topics(&image), BTreeMap::new());
-        topics.retain(|it| it.topic.read_only().is_none());
-        for StoredTopic { topic, partitions } in &mut topics {
-            for it in partitions {
-                *it = *cuts
-                    .get(&it.id)
-                    .filter(|_| topic.config.is_tiered)
-                    .unwrap_or(it);
-                ends.insert(it.id, it.end());
-            }
-        }
+        let topics = topics_of_point(&image, &captured.partitions);
+        let ends = BTreeMap::from_iter(
+            topics
+                .iter()
+                .flat_map(|it| &it.partitions)
+                .map(|it| (it.id, it.end())),
+        );
         let mut groups = captured.groups;
         for MirroredGroup { offsets, .. } in &mut groups {
             offsets.retain(|(id, ..)| ends.contains_key(id));
@@ -110,7 +195,7 @@ impl RestorePlan {
         let tiered = topics
             .iter()
             .map(|it| &it.topic)
-            .filter(|it| it.config.is_tiered);
+            .filter(|it| it.is_uploaded());
         let expired = tiered.filter(|it| it.config.retention().ms.is_some_and(|ms| ms < age_ms));
         let expired = expired.map(|it| {
             format!(
@@ -119,13 +204,19 @@ impl RestorePlan {
                 it.name
             )
         });
-        let notes = mirrors.chain(kept).chain(expired).collect();
+        let too_high = set
+            .iter()
+            .filter(|(name, value)| needs_more_brokers(here, name, value));
+        let too_high = too_high
+            .map(|(name, value)| format!("{name}={value} is not restored: it needs more brokers"));
+        let notes = mirrors.chain(kept).chain(too_high).chain(expired).collect();
         RestorePlan {
             point: id,
             source: image,
             topics,
             groups,
             problems: Vec::new(),
+            was_complete: here.backup.restore.is_some_and(|it| it.is_complete),
             notes,
         }
     }
@@ -144,6 +235,7 @@ impl RestorePlan {
     pub fn settings_and_access(&self, here: &MetadataImage) -> Vec<AdminRequest> {
         let (mut set, own) = (self.source.cluster_overrides(), here.cluster_overrides());
         set.retain(|name, value| !here.configs.contains_key(*name) && own.get(name) != Some(value));
+        set.retain(|name, value| !needs_more_brokers(here, name, value));
         let set = Vec::from_iter(
             set.into_iter()
                 .map(|(name, value)| (name.to_owned(), value.to_owned())),
@@ -183,27 +275,17 @@ impl RestorePlan {
         here: &MetadataImage,
         factor_max: Option<usize>,
     ) -> Result<Vec<Vec<AdminRequest>>, String> {
-        let brokers = here.brokers.len();
-        let requests = self.topics.iter().map(|StoredTopic { topic, partitions }| {
-            let factor = topic
-                .iter()
-                .map(|(_, it)| it.replica_count())
-                .max()
-                .unwrap_or(1);
-            let factor = factor.min(factor_max.unwrap_or(factor));
-            if factor > brokers {
-                return Err(format!(
-                    "topic {} needs {factor} brokers, and this cluster has {brokers}; start more, \
-                     or use --max-replication-factor",
-                    topic.name
-                ));
-            }
+        let requests = self.topics.iter().map(|stored| {
+            let StoredTopic {
+                topic, partitions, ..
+            } = stored;
+            let factor = stored.replication_factor(here, factor_max)?;
             let restored = partitions
                 .chunks(CHANGES_PER_REQUEST)
                 .map(|it| RestoredTopic {
                     id: topic.id,
                     name: topic.name.clone(),
-                    configs: pairs(&topic.configs),
+                    configs: Vec::from_iter(stored.restored_configs()),
                     replication_factor: factor,
                     partitions: it.to_vec(),
                 });

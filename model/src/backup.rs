@@ -49,6 +49,41 @@ pub struct Backup {
     pub kept: Option<KeptPoints>,
     /// Present if this cluster was restored, or is being restored.
     pub restore: Option<Restore>,
+    pub ownership: Option<StoreOwnership>,
+}
+
+/// A heartbeat of the cluster in its object store (`docs/adr/0048-the-bucket-is-checked.md`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OwnerToken {
+    pub sequence: u64,
+    pub nonce: u64,
+}
+
+impl OwnerToken {
+    /// The reverse of `to_string`.
+    pub fn parse(text: &str) -> Option<OwnerToken> {
+        let (sequence, nonce) = text.split_once('-')?;
+        let token = OwnerToken {
+            sequence: sequence.parse().ok()?,
+            nonce: u64::from_str_radix(nonce, 16).ok()?,
+        };
+        (token.to_string() == text).then_some(token)
+    }
+}
+
+impl fmt::Display for OwnerToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:020}-{:016x}", self.sequence, self.nonce)
+    }
+}
+
+/// The cluster's object store has one of these tokens, and no later token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoreOwnership {
+    /// It is committed first, and uploaded afterwards.
+    pub issued: OwnerToken,
+    /// The store had this token before `issued` was committed; `None` for a new store.
+    pub seen: Option<OwnerToken>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,6 +127,14 @@ pub enum BackupRequest {
     /// Begins or completes a restore.
     Restore(Restore),
     RestoreTopic(RestoredTopic),
+    /// Creates a topic from a restore point, in a cluster that is in use.
+    RestoreSingleTopic {
+        point: PointId,
+        topic: RestoredTopic,
+        validate_only: bool,
+    },
+    /// Refused unless the token's sequence is above the last.
+    IssueToken(StoreOwnership),
 }
 
 /// A topic of a restore point, with some of its partitions in order.

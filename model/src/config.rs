@@ -20,7 +20,9 @@ pub use key::{ConfigKey, ConfigType};
 pub use mirror::{MirrorConfig, is_mirrored_setting};
 pub use offset_reset::OffsetReset;
 pub use scope::{ConfigError, Overrides, Scope, Setting, Synonym};
-pub use tiering::{DEFAULT_REMOTE_STORAGE, REMOTE_STORAGE, Retention};
+pub use tiering::{
+    DEFAULT_REMOTE_STORAGE, REMOTE_BACKUP, REMOTE_STORAGE, Retention, is_tiering_setting,
+};
 pub use topic::{CleanupPolicy, TimestampType, TopicConfig};
 pub use typed::{shown_value, typed_value};
 pub use validation::{SchemaValidation, SubjectStrategy};

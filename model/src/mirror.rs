@@ -72,6 +72,8 @@ pub struct MirroredTopic {
     pub synced_at: TimestampMs,
     /// Until it has caught up, it goes on past what the source has deleted.
     pub accepts_loss: bool,
+    /// It was once resumed with `accept_loss`, so it may differ from its source.
+    pub has_accepted_loss: bool,
 }
 
 /// A change of the mirror with this name.
@@ -151,6 +153,10 @@ pub struct PartitionProgress {
     pub end: Option<Offset>,
     /// The source's high watermark when it last answered.
     pub source_end: Option<Offset>,
+    /// Where the copy begins.
+    pub start: Option<Offset>,
+    /// Of a writable topic: the first record that the barrier has aborted, or else `end`.
+    pub complete_to: Option<Offset>,
     /// The copy has all that the source had so long ago.
     pub synced_age: Option<Duration>,
     /// Whether it was in sync since it was last paused or stopped.
@@ -170,6 +176,8 @@ impl PartitionProgress {
             id,
             end: None,
             source_end: None,
+            start: None,
+            complete_to: None,
             synced_age: None,
             has_caught_up: false,
             gain_per_second: 0.0,

@@ -16,9 +16,18 @@ pub struct ObjectId {
     /// The [`Tier::version`] that its writer knew. Only an upload on top of that can commit it.
     pub version: MetadataOffset,
     pub nonce: u64,
+    /// The topic whose folder has it, if that is not the topic which lists it. A restored topic
+    /// begins with the objects of the topic that it was restored from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<TopicId>,
 }
 
 impl ObjectId {
+    /// Whether it is in the folder of the topic that lists it, in this cluster.
+    pub fn is_own(&self, cluster: ClusterId) -> bool {
+        self.cluster == cluster && self.origin.is_none()
+    }
+
     /// The reverse of `to_string`.
     pub fn parse(cluster: ClusterId, text: &str) -> Option<ObjectId> {
         let (version, nonce) = text.split_once('-')?;
@@ -26,6 +35,7 @@ impl ObjectId {
             cluster,
             version: MetadataOffset(version.parse().ok()?),
             nonce: u64::from_str_radix(nonce, 16).ok()?,
+            origin: None,
         };
         (id.to_string() == text).then_some(id)
     }
@@ -47,10 +57,12 @@ pub struct ManifestRef {
     pub last_epoch: LeaderEpoch,
     /// The largest base timestamp of an idempotent batch. A later batch repeats none of them.
     pub newest_batch: TimestampMs,
-    /// Counts the completed passes of compaction.
+    /// Counts the completed passes of compaction, and the repairs.
     pub compactions: u64,
-    /// Whether it may list objects of another cluster.
+    /// Whether it may list objects of another cluster or topic.
     pub is_inherited: bool,
+    /// Whether it may list objects that only a restore point keeps. No point expires meanwhile.
+    pub holds_points: bool,
 }
 
 /// The remote part of a partition. Replicas delete records only below its end.
@@ -66,6 +78,19 @@ pub struct Tier {
     pub end: Offset,
     /// Present exactly if `start` is below `end`.
     pub manifest: Option<ManifestRef>,
+}
+
+impl Tier {
+    /// A new generation that begins with this metadata record.
+    pub fn empty(generation: MetadataOffset, start: Offset) -> Tier {
+        Tier {
+            generation,
+            version: generation,
+            start,
+            end: start,
+            manifest: None,
+        }
+    }
 }
 
 /// What a broker asks the controller to commit.

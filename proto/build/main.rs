@@ -41,6 +41,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "DescribeBackupResponse",
         "RestoreClusterResponse",
         "RestorePoint",
+        "RestoreTopicResponse",
+        "RestoredOffset",
         "CheckMirrorResponse",
         "CheckedTopic",
         "Mirror",

@@ -1,7 +1,8 @@
 //! Converts the calls of restore points and restores.
 
 use ottla_model::backup::{
-    BackupRequest, CaptureStep, Captured, KeptPoints, PointId, Restore, RestoredTopic,
+    BackupRequest, CaptureStep, Captured, KeptPoints, OwnerToken, PointId, Restore, RestoredTopic,
+    StoreOwnership,
 };
 use ottla_model::error::ApiError;
 use ottla_model::name::TopicName;
@@ -37,12 +38,19 @@ pub(crate) fn encode(request: &BackupRequest) -> v1::BackupChangeRequest {
             first_producer_id: it.first_producer_id.0,
             is_complete: it.is_complete,
         }),
-        BackupRequest::RestoreTopic(it) => Change::Topic(wire::Topic {
-            topic_id: id_bytes(it.id),
-            name: it.name.to_string(),
-            configs: config_entries(&it.configs),
-            replication_factor: it.replication_factor as u32,
-            partitions: it.partitions.iter().map(tier::change_wire).collect(),
+        BackupRequest::RestoreTopic(it) => Change::Topic(topic_wire(it)),
+        BackupRequest::RestoreSingleTopic {
+            point,
+            topic,
+            validate_only,
+        } => Change::SingleTopic(wire::SingleTopic {
+            point: point.to_string(),
+            topic: Some(topic_wire(topic)),
+            validate_only: *validate_only,
+        }),
+        BackupRequest::IssueToken(it) => Change::Token(wire::Token {
+            issued: it.issued.to_string(),
+            seen: it.seen.map(|it| it.to_string()),
         }),
     });
     v1::BackupChangeRequest { change }
@@ -64,13 +72,39 @@ pub(crate) fn decode(wire: v1::BackupChangeRequest) -> Result<BackupRequest, Api
             first_producer_id: ProducerId(it.first_producer_id),
             is_complete: it.is_complete,
         }),
-        Change::Topic(it) => BackupRequest::RestoreTopic(RestoredTopic {
-            id: topic_id(&it.topic_id, "topic_id")?,
-            name: TopicName::new(it.name).map_err(|_| missing("name"))?,
-            configs: configs(it.configs),
-            replication_factor: it.replication_factor as usize,
-            partitions: all(it.partitions, |it| tier::change(&it))?,
-        }),
+        Change::Topic(it) => BackupRequest::RestoreTopic(topic(it)?),
+        Change::SingleTopic(it) => BackupRequest::RestoreSingleTopic {
+            point: point(&it.point)?,
+            topic: topic(it.topic.ok_or_else(|| missing("topic"))?)?,
+            validate_only: it.validate_only,
+        },
+        Change::Token(it) => {
+            let token = |text: String| OwnerToken::parse(&text).ok_or_else(|| missing("token"));
+            BackupRequest::IssueToken(StoreOwnership {
+                issued: token(it.issued)?,
+                seen: it.seen.map(token).transpose()?,
+            })
+        }
+    })
+}
+
+fn topic_wire(it: &RestoredTopic) -> wire::Topic {
+    wire::Topic {
+        topic_id: id_bytes(it.id),
+        name: it.name.to_string(),
+        configs: config_entries(&it.configs),
+        replication_factor: it.replication_factor as u32,
+        partitions: it.partitions.iter().map(tier::change_wire).collect(),
+    }
+}
+
+fn topic(it: wire::Topic) -> Result<RestoredTopic, ApiError> {
+    Ok(RestoredTopic {
+        id: topic_id(&it.topic_id, "topic_id")?,
+        name: TopicName::new(it.name).map_err(|_| missing("name"))?,
+        configs: configs(it.configs),
+        replication_factor: it.replication_factor as usize,
+        partitions: all(it.partitions, |it| tier::change(&it))?,
     })
 }
 

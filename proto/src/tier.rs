@@ -44,6 +44,8 @@ pub(crate) fn change_wire(change: &TierChange) -> TierChangeRequest {
             compactions: manifest.compactions,
             is_inherited: manifest.is_inherited,
             end_offset: end.0,
+            origin_topic_id: manifest.id.origin.map(id_bytes),
+            holds_points: manifest.holds_points,
         }),
         purged_before: None,
     }
@@ -55,6 +57,11 @@ pub(crate) fn change(wire: &TierChangeRequest) -> Result<TierChange, ApiError> {
             cluster: ClusterId::from_slice(&it.cluster_id).ok_or_else(|| missing("cluster_id"))?,
             version: MetadataOffset(it.version),
             nonce: it.nonce,
+            origin: it
+                .origin_topic_id
+                .as_ref()
+                .map(|it| topic_id(it, "origin_topic_id"))
+                .transpose()?,
         };
         let manifest = ManifestRef {
             id,
@@ -63,6 +70,7 @@ pub(crate) fn change(wire: &TierChangeRequest) -> Result<TierChange, ApiError> {
             newest_batch: TimestampMs(it.newest_batch_ms),
             compactions: it.compactions,
             is_inherited: it.is_inherited,
+            holds_points: it.holds_points,
         };
         Ok::<_, ApiError>((manifest, Offset(it.end_offset)))
     };

@@ -25,10 +25,7 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The topics whose logs are cut.
 pub(super) fn backed_up(image: &MetadataImage) -> impl Iterator<Item = &TopicImage> {
-    image
-        .topics
-        .iter()
-        .filter(|it| it.config.backup_gap().is_none())
+    image.topics.iter().filter(|it| it.backup_gap().is_none())
 }
 
 pub fn take(
@@ -45,7 +42,9 @@ pub fn take(
         let known = timeout(METADATA_TIMEOUT, backups.image.wait_for(metadata)).await;
         known.map_err(|_| refusal("its metadata is behind"))?;
         match step {
-            CaptureStep::Check => Ok(Captured::default()),
+            CaptureStep::Check => tiering
+                .store_problem()
+                .map_or(Ok(Captured::default()), |it| Err(refusal(it))),
             CaptureStep::PauseCommits => pause_commits(backups, attempt).await,
             CaptureStep::ReadOffsets => Ok(read_offsets(backups)),
             CaptureStep::CutLogs => {

@@ -2,17 +2,20 @@
 //! restore points, and the broker that a client calls restores one.
 
 pub mod capture;
+mod coverage;
 mod maker;
 pub mod points;
 pub mod restore;
 mod schemas;
+pub mod topic_restore;
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use ottla_access::{Operation, Resource};
+
 use ottla_broker_base::Caller;
 use ottla_broker_cluster::decisions::decide;
 use ottla_broker_core::backup::{PointAge, RestorePointMaker, point_age, refusal};
@@ -23,15 +26,17 @@ use ottla_broker_service::{
 };
 use ottla_broker_tier::Tiering;
 use ottla_metadata::MetadataImage;
-use ottla_metadata::restore::{StoredTopic, stored_topics};
-use ottla_model::ClusterId;
+
+use ottla_model::TopicId;
 use ottla_model::admin::AdminRequest;
-use ottla_model::backup::{PointId, RESTORING, Restore};
+
 use ottla_model::error::ApiError;
-use ottla_model::units::show_duration;
+
 use ottla_shell::tasks::Task;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+
+pub use self::coverage::{Described, describe, problems, unprotected_topics};
 
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -50,6 +55,8 @@ pub struct Backups {
     needs_points_since: Mutex<Option<ottla_model::Instant>>,
     /// Why this broker's last scheduled attempt failed.
     point_error: Mutex<Option<String>>,
+    /// The topics that this broker's last point has only in part, with the reasons.
+    incomplete_topics: Mutex<BTreeMap<TopicId, String>>,
 }
 
 impl Backups {
@@ -64,6 +71,7 @@ impl Backups {
             making_point: tokio::sync::Mutex::default(),
             needs_points_since: Mutex::default(),
             point_error: Mutex::default(),
+            incomplete_topics: Mutex::default(),
         })
     }
 
@@ -117,53 +125,6 @@ fn commit<'a>(
     })
 }
 
-pub struct Described {
-    pub cluster: ClusterId,
-    pub points: Vec<PointId>,
-    pub topics: Vec<StoredTopic>,
-    pub restore: Option<Restore>,
-    pub needs_source: bool,
-    pub inherited_partitions: usize,
-}
-
-pub fn describe<'a>(
-    backups: &'a Backups,
-    caller: &'a Caller,
-) -> BoxFuture<'a, Result<Described, ApiError>> {
-    Box::pin(async move {
-        backups.permit(caller, Operation::Describe, Resource::cluster())?;
-        let (tiering, image) = (tiering(backups)?, backups.image.current());
-        let points = tiering
-            .list_points(None)
-            .await
-            .map_err(|it| refusal(it.message))?;
-        let mut points = Vec::from_iter(points);
-        points.sort_by_key(|it| it.time);
-        let mut topics = stored_topics(&image);
-        topics.retain(|it| {
-            backups.permits(
-                caller,
-                Operation::Describe,
-                Resource::topic(it.topic.name.as_str()),
-            )
-        });
-        // Partitions inherit only at the restore, so no later state needs more than the oldest.
-        let mut needs_source = image.backup.restore.is_some();
-        if let Some(kept) = image.backup.kept.filter(|_| needs_source) {
-            let oldest = tiering.get_point(kept.oldest).await;
-            needs_source = !oldest.is_ok_and(|it| is_independent(&it.image));
-        }
-        Ok(Described {
-            cluster: tiering.bucket.cluster(),
-            points,
-            topics,
-            restore: image.backup.restore,
-            needs_source,
-            inherited_partitions: inherited_partitions(&image),
-        })
-    })
-}
-
 fn inherited_partitions(image: &MetadataImage) -> usize {
     let manifests = image.tiers.values().filter_map(|it| it.manifest);
     manifests.filter(|it| it.is_inherited).count()
@@ -177,8 +138,8 @@ fn is_independent(image: &MetadataImage) -> bool {
 /// `None` if the cluster needs no restore points.
 pub fn age(backups: &Backups) -> Option<PointAge> {
     let (image, now) = (backups.image.current(), backups.clock.now());
-    let is_read_only = backups.tiering.as_ref()?.is_read_only;
-    let is_needed = !image.tiers.is_empty() && !image.backup.is_restoring() && !is_read_only;
+    backups.tiering.as_ref()?;
+    let is_needed = image.topics.iter().any(|it| it.is_uploaded()) && !image.backup.is_restoring();
     let limit = image.cluster_config().point_age_max.filter(|_| is_needed);
     let mut since = backups.needs_points_since.lock();
     *since = limit.and(since.or(Some(now)));
@@ -196,23 +157,4 @@ fn makes_points(backups: &Backups) -> bool {
         .current()
         .first_active_broker()
         .is_some_and(|it| it.broker == backups.config.node_id)
-}
-
-/// For people. One broker reports it.
-pub fn problem(backups: &Backups) -> Option<String> {
-    if !makes_points(backups) {
-        return None;
-    }
-    if backups.image.current().backup.is_restoring() {
-        return Some(RESTORING.to_owned());
-    }
-    let PointAge { age, limit } = age(backups).filter(|point| point.age > point.limit)?;
-    let [age, limit] = [Duration::from_secs(age.as_secs() + 1), limit].map(show_duration);
-    let reason = backups.point_error.lock().clone();
-    let reason = reason
-        .as_deref()
-        .unwrap_or("the next one waits for its uploads");
-    Some(format!(
-        "no restore point for {age}, above the limit of {limit}: {reason}"
-    ))
 }

@@ -1,7 +1,9 @@
 //! Carries out the effects of a [`RestorePointMaker`], which decides.
 
+use std::collections::BTreeMap;
 use std::future::{pending, ready};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -13,11 +15,12 @@ use ottla_broker_core::backup::{
 };
 use ottla_broker_tier::{RestorePoint, Tiering};
 use ottla_metadata::MetadataImage;
+use ottla_metadata::restore::topics_of_point;
 use ottla_model::admin::AdminRequest;
 use ottla_model::backup::{CaptureStep, Captured, PointId};
 use ottla_model::error::ApiError;
 use ottla_model::name::SCHEMAS_TOPIC;
-use ottla_model::{Instant, MetadataOffset, NodeId};
+use ottla_model::{Instant, MetadataOffset, NodeId, TopicId};
 use ottla_shell::env;
 use tokio::sync::MutexGuard;
 use tokio::time::timeout_at;
@@ -139,6 +142,7 @@ impl<'a> PointRunner<'a> {
             }
             PointEffect::WritePoint { id, captured } => {
                 let image = Arc::unwrap_or_clone(self.snapshot());
+                *backups.incomplete_topics.lock() = incomplete_topics(&image, &captured);
                 self.start_call(tiering.put_point(RestorePoint {
                     id,
                     image,
@@ -206,6 +210,22 @@ fn report_check(backups: &Backups, result: Result<(), ApiError>) {
     *backups.point_error.lock() = error;
 }
 
+fn incomplete_topics(image: &MetadataImage, captured: &Captured) -> BTreeMap<TopicId, String> {
+    let topics = topics_of_point(image, &captured.partitions)
+        .into_iter()
+        .filter(|it| it.topic.backup_gap().is_none());
+    topics
+        .filter_map(|it| Some((it.topic.id, it.incomplete?)))
+        .collect()
+}
+
+fn point_retention(image: &MetadataImage) -> Duration {
+    match image.holds_points() {
+        true => Duration::MAX,
+        false => image.cluster_config().point_retention,
+    }
+}
+
 fn status(backups: &Backups) -> BackupStatus {
     let (image, config) = (backups.image.current(), &backups.config);
     BackupStatus {
@@ -216,7 +236,7 @@ fn status(backups: &Backups) -> BackupStatus {
         age: age(backups),
         needs_first_own_point: image.backup.kept.is_none() && is_independent(&image),
         last_begun: image.backup.last_begun,
-        point_retention: image.cluster_config().point_retention,
+        point_retention: point_retention(&image),
     }
 }
 
@@ -237,7 +257,7 @@ fn point_metadata(image: &MetadataImage) -> PointMetadata {
     let active = image.brokers.values().filter(|broker| !broker.fenced);
     PointMetadata {
         backup: image.backup,
-        point_retention: image.cluster_config().point_retention,
+        point_retention: point_retention(image),
         active_brokers: active.map(|registered| registered.broker).collect(),
         partitions,
     }

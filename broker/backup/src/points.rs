@@ -1,4 +1,4 @@
-//! Requests for a restore point. The first active broker serves them.
+//! Requests for a restore point, which the first active broker serves, and to claim the store.
 
 use futures::future::BoxFuture;
 use ottla_access::{Operation, Resource};
@@ -7,7 +7,7 @@ use ottla_broker_cluster::router::Place;
 use ottla_broker_core::backup::{RestorePointMaker, refusal};
 use ottla_broker_service::audit::audit;
 use ottla_broker_service::level::require_level;
-use ottla_metadata::LEVEL_0_3;
+use ottla_metadata::{LEVEL_0_3, LEVEL_0_4};
 use ottla_model::backup::PointId;
 use ottla_model::error::ApiError;
 use tokio::time::Instant;
@@ -50,5 +50,30 @@ pub fn make_until(
         let deadline = now + deadline.saturating_duration_since(Instant::now());
         let request = RestorePointMaker::for_request(now, deadline, tiering.is_read_only);
         maker::run(backups, tiering, request).await
+    })
+}
+
+pub fn claim_store<'a>(
+    backups: &'a Backups,
+    caller: &'a Caller,
+) -> BoxFuture<'a, Result<(), ApiError>> {
+    Box::pin(async move {
+        backups
+            .permit_confirmed(caller, Operation::Alter, Resource::cluster())
+            .await?;
+        let tiering = tiering(backups)?;
+        require_level(backups, LEVEL_0_4, || {
+            refusal("a claim needs feature level 4: run `ottla cluster upgrade`")
+        })?;
+        if tiering.is_read_only {
+            return Err(refusal("tiered_storage.read_only is set"));
+        }
+        tiering
+            .claim_store()
+            .await
+            .map_err(|it| refusal(it.message))?;
+        let change = "object store claimed";
+        audit!(caller, change, "changed");
+        Ok(())
     })
 }

@@ -17,11 +17,12 @@ use ottla_model::mirror::{GroupOutcome, MirroredGroup, OffsetSync};
 use ottla_model::{ErrorCode, TimestampMs};
 use tokio::time::{Instant, sleep};
 
+use super::coverage::{check_objects, read_point};
 use super::{commit, refusal, schemas, tiering};
 use crate::Backups;
 
 const CALLS_AT_ONCE: usize = 32;
-const PROBLEMS_MAX: usize = 20;
+
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 pub struct Request {
@@ -58,7 +59,7 @@ pub fn restore<'a>(
         if image.backup.restore.is_none() {
             schemas::restore(backups, &dumps, true).await?;
         }
-        if request.validate_only || image.backup.restore.is_some_and(|it| it.is_complete) {
+        if request.validate_only || plan.was_complete {
             return Ok(plan);
         }
         let commit_all = async |requests: Vec<AdminRequest>| {
@@ -96,30 +97,27 @@ async fn read(backups: &Backups, request: &Request) -> Result<RestorePlan, ApiEr
         Err(_) => choose(tiering.list_points(None).await?).map_err(refusal)?,
     };
     image.check_restore(id).map_err(refusal)?;
-    let point = tiering.get_point(id).await;
-    let point =
-        point.map_err(|it| refusal(format!("{}; --before takes an earlier point", it.message)))?;
-    let mut plan = RestorePlan::new(
-        id,
-        point.image,
-        point.captured,
-        &image,
-        backups.clock.wall(),
-    );
-    let partitions = Vec::from_iter(plan.topics.iter().flat_map(|it| it.partitions.clone()));
-    let checks =
-        stream::iter(partitions).map(|it| async move { (it.id, tiering.check_manifest(it).await) });
-    let mut checks = checks.buffered(CALLS_AT_ONCE);
-    while plan.problems.len() < PROBLEMS_MAX
-        && let Some((id, checked)) = checks.next().await
+    let plan = read_point(backups, id).await;
+    let mut plan =
+        plan.map_err(|it| refusal(format!("{}; --before takes an earlier point", it.message)))?;
+    // A repeated call gets the same answer, unless it is meant to undo something since.
+    let wants_own_point = image
+        .backup
+        .kept
+        .is_some_and(|it| Some(it.oldest.time) <= request.before);
+    if plan.was_complete
+        && (wants_own_point
+            || plan
+                .topics
+                .iter()
+                .any(|it| image.topic(it.topic.id).is_none()))
     {
-        if let Some((topic, error)) = plan.source.topic(id.topic).zip(checked.err()) {
-            plan.problems.push(format!(
-                "{}-{}: {}",
-                topic.name, id.partition, error.message
-            ));
-        }
+        return Err(refusal(
+            "a restore needs a new, empty cluster; this one was restored before, and is in use; \
+             `ottla topic restore` brings back a topic",
+        ));
     }
+    check_objects(tiering, &mut plan).await;
     Ok(plan)
 }
 

@@ -32,7 +32,9 @@ pub async fn save(
     let (first, revision, mut next) = schemas::export(&backups.schemas, None)
         .await
         .map_err(failed)?;
-    if stored.is_some_and(|it| it.1 == revision) {
+    if let Some(copy) = stored.filter(|it| it.1 == revision)
+        && tiering.get_schemas(copy).await.is_ok()
+    {
         return Ok(());
     }
     let mut dumps = vec![first];

@@ -237,6 +237,11 @@ impl Producers {
         self.transactions.open.keys().copied()
     }
 
+    /// The first offsets of the open transactions.
+    pub fn open_transactions(&self) -> &BTreeMap<ProducerId, Offset> {
+        &self.transactions.open
+    }
+
     /// Batches from `from` on that abort the open transactions.
     pub(crate) fn abort_markers(&self, from: Offset, epoch: LeaderEpoch) -> Bytes {
         let markers = self

@@ -210,6 +210,7 @@ impl AdminService for AdminRpc {
             broker,
             caller.listener_name(),
             overseen,
+            broker.sees_all_topics(&caller),
         )))
     }
 
@@ -423,6 +424,7 @@ fn describe_broker(
     broker: &Broker,
     listener: Option<&str>,
     overseen: Oversight<'_>,
+    names_topics: bool,
 ) -> v1::DescribeBrokerResponse {
     let log_dirs = overseen.log_dirs().into_iter().map(|dir| v1::LogDirView {
         path: dir.path.display().to_string(),
@@ -453,7 +455,7 @@ fn describe_broker(
         ottla_proto::convert::certificate_views(&broker.config.certificates.borrow());
     v1::DescribeBrokerResponse {
         certificates,
-        tiered_storage_problems: ottla_broker_admin::storage_health::problems(broker),
+        tiered_storage_problems: ottla_broker_admin::storage_health::problems(broker, names_topics),
         broker: brokers::itself(broker, &image)
             .as_ref()
             .map(|it| view::broker_view(&image, it, listener)),

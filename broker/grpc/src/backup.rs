@@ -2,7 +2,7 @@
 
 use ottla_broker_admin::Broker;
 use ottla_broker_backup as backup;
-use ottla_broker_backup::{points, restore};
+use ottla_broker_backup::{points, restore, topic_restore};
 use ottla_broker_base::Listener;
 use ottla_broker_grpc_data::call::caller;
 use ottla_broker_grpc_data::call::deadline;
@@ -32,7 +32,10 @@ pub(super) async fn create(broker: &Broker, request: Create) -> Created {
         .map(created)
 }
 
-fn topic_wire(StoredTopic { topic, partitions }: &StoredTopic) -> v1::BackupTopic {
+fn topic_wire(stored: &StoredTopic) -> v1::BackupTopic {
+    let StoredTopic {
+        topic, partitions, ..
+    } = stored;
     let partitions = partitions.iter().map(|it| v1::BackupPartition {
         partition: it.id.partition.0,
         start_offset: it.start.0,
@@ -40,7 +43,9 @@ fn topic_wire(StoredTopic { topic, partitions }: &StoredTopic) -> v1::BackupTopi
     });
     v1::BackupTopic {
         name: topic.name.to_string(),
-        incomplete: topic.config.backup_gap().unwrap_or_default().to_owned(),
+        incomplete: stored.incomplete.clone().unwrap_or_default(),
+        is_excluded: topic.is_excluded_from_backup(),
+        awaits_point: stored.awaits_point,
         partitions: partitions.collect(),
     }
 }
@@ -56,6 +61,7 @@ pub(super) async fn describe(
         topics: it.topics.iter().map(topic_wire).collect(),
         restored_from: it.restore.map(|it| point_wire(it.source)),
         needs_source: it.needs_source,
+        problems: it.problems,
         is_restoring: it.restore.is_some_and(|it| !it.is_complete),
         inherited_partitions: count(it.inherited_partitions),
     })
@@ -82,5 +88,60 @@ pub(super) async fn restore(
         acls: count(plan.source.access.rules.len()),
         problems: plan.problems,
         notes: plan.notes,
+        was_complete: plan.was_complete,
     })
+}
+
+pub(super) async fn restore_topic(
+    broker: &Broker,
+    request: Request<v1::RestoreTopicRequest>,
+) -> Result<v1::RestoreTopicResponse, ApiError> {
+    let (caller, it) = (caller(&request, Listener::Client), request.into_inner());
+    let name = if it.new_name.is_empty() {
+        it.topic.clone()
+    } else {
+        it.new_name
+    };
+    let request = topic_restore::TopicRestoreRequest {
+        topic: it.topic,
+        new_name: name.clone(),
+        configs: it.configs.into_iter().collect(),
+        allows_incomplete: it.allow_incomplete,
+        request_id: it.request_id,
+        point: restore::Request {
+            from: it.from,
+            before: it.before_ms.map(TimestampMs),
+            replication_factor_max: Some(it.max_replication_factor as usize).filter(|it| *it > 0),
+            validate_only: it.validate_only,
+        },
+    };
+    let plan = topic_restore::restore_topic(&broker.backups, &caller, request).await?;
+    let offsets = plan.groups.iter().flat_map(|group| {
+        group
+            .offsets
+            .iter()
+            .map(|(id, offset, metadata)| v1::RestoredOffset {
+                group: group.group.clone(),
+                partition: id.partition.0,
+                offset: offset.0,
+                metadata: metadata.clone(),
+            })
+    });
+    Ok(v1::RestoreTopicResponse {
+        point: Some(point_wire(plan.point)),
+        topic: plan.topics.first().map(|it| v1::BackupTopic {
+            name,
+            ..topic_wire(it)
+        }),
+        group_offsets: offsets.collect(),
+        notes: plan.notes,
+    })
+}
+
+pub(super) async fn claim_store(
+    broker: &Broker,
+    request: Request<v1::ClaimObjectStoreRequest>,
+) -> Result<v1::ClaimObjectStoreResponse, ApiError> {
+    points::claim_store(&broker.backups, &caller(&request, Listener::Client)).await?;
+    Ok(v1::ClaimObjectStoreResponse {})
 }

@@ -11,6 +11,8 @@ use ottla_broker_mirror::Mirror;
 use ottla_broker_mirror::check::Checked;
 use ottla_broker_mirror::promotion::Switched;
 use ottla_broker_mirror::status::{self, MirrorStatus, TopicStatus};
+use ottla_broker_mirror::way_back::SourceWrite;
+use ottla_model::Offset;
 use ottla_model::error::ApiError;
 use ottla_proto::handlers::MirrorService;
 use ottla_proto::status::to_status;
@@ -127,12 +129,50 @@ impl MirrorService for MirrorRpc {
         }))
     }
 
+    async fn read_mirror_source(
+        &self,
+        it: Request<v1::ReadMirrorSourceRequest>,
+    ) -> Answer<v1::ReadMirrorSourceResponse> {
+        let read = permitted!(self, it, &it.name, |mirror| mirror.read_source(
+            &it.topic,
+            it.partition,
+            it.offset.map(Offset)
+        ));
+        Ok(Response::new(v1::ReadMirrorSourceResponse {
+            log_start_offset: read.start.0,
+            last_stable_offset: read.last_stable.0,
+            high_watermark: read.high_watermark.0,
+            batches: read.batches,
+            next_offset: read.next.0,
+        }))
+    }
+
+    async fn write_mirror_source(
+        &self,
+        it: Request<v1::WriteMirrorSourceRequest>,
+    ) -> Answer<v1::WriteMirrorSourceResponse> {
+        let write = SourceWrite {
+            batch: it.get_ref().batch.clone(),
+            group_offsets: it.get_ref().group_offsets.clone().into_iter().collect(),
+        };
+        let (base, problems) = permitted!(self, it, &it.name, |mirror| mirror.write_source(
+            &it.topic,
+            it.partition,
+            write
+        ));
+        Ok(Response::new(v1::WriteMirrorSourceResponse {
+            base_offset: base.0,
+            problems,
+        }))
+    }
+
     async fn verify_mirror_groups(
         &self,
         it: TopicsRequest,
     ) -> Answer<v1::VerifyMirrorGroupsResponse> {
         let synced = permitted!(self, it, &it.name, |mirror| mirror
             .verify_groups(&it.topics));
+        let notes = synced.notes();
         let differing = synced.differing.into_iter();
         let (mut active, differing): (Vec<_>, _) =
             differing.partition(|it| synced.active_at_source.contains(it));
@@ -141,6 +181,7 @@ impl MirrorService for MirrorRpc {
             groups: count(synced.groups.len()),
             differing,
             active,
+            notes,
         }))
     }
 }
@@ -184,6 +225,7 @@ fn topic_wire(topic: TopicStatus, with_partitions: bool) -> v1::MirrorTopic {
     let partitions = partitions.map(|it| v1::MirrorPartition {
         partition: it.id.partition.0,
         end_offset: it.end.map(|it| it.0),
+        first_missing_offset: it.complete_to.map(|it| it.0),
         source_end_offset: it.source_end.map(|it| it.0),
         lag: lag_wire(Lag::of([it])),
         error: it.error.clone(),

@@ -69,6 +69,20 @@ impl OperationsService for OperationsRpc {
         answer(backup::restore(self.broker()?, request).await)
     }
 
+    async fn restore_topic(
+        &self,
+        request: Request<v1::RestoreTopicRequest>,
+    ) -> Result<Response<v1::RestoreTopicResponse>, Status> {
+        answer(backup::restore_topic(self.broker()?, request).await)
+    }
+
+    async fn claim_object_store(
+        &self,
+        request: Request<v1::ClaimObjectStoreRequest>,
+    ) -> Result<Response<v1::ClaimObjectStoreResponse>, Status> {
+        answer(backup::claim_store(self.broker()?, request).await)
+    }
+
     async fn plan_reassignment(
         &self,
         request: Request<v1::PlanReassignmentRequest>,

@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use ottla_access::Access;
 use ottla_broker_base::Isolation;
 use ottla_broker_cluster::decisions::decide;
+use ottla_broker_core::mirror::CopiedGroups;
 use ottla_metadata::MetadataImage;
 use ottla_model::admin::{AdminRequest, CreateTopic};
 use ottla_model::config::{MirrorConfig, TopicConfig};
@@ -88,7 +89,7 @@ impl Mirror<'_> {
             notes.push(format!("the sizes of topics are unknown: {error}"));
             BTreeMap::new()
         });
-        let topics = measured(source, &mut survey, &sizes).await;
+        let topics = measured(source, &mut survey, &sizes, config.start_timestamp).await;
         let query = OffsetQuery {
             groups: &filters.groups,
             topics: topics.iter().map(|it| it.name.as_str()).collect(),
@@ -116,6 +117,11 @@ impl Mirror<'_> {
                 groups.share_groups
             ));
         }
+        let hidden = CopiedGroups {
+            may_lack_groups: source.may_hide_groups().await,
+            ..CopiedGroups::default()
+        };
+        notes.extend(hidden.notes());
         notes.push(NEVER_COPIED.to_owned());
         let mut problems = survey.problems.sentences();
         if topics.is_empty() && problems.is_empty() {
@@ -134,17 +140,24 @@ impl Mirror<'_> {
     }
 }
 
+/// A mirror stops only after `delete.retention.min.ms`.
+pub(super) fn tombstone_risk(topic: &TopicConfig, mirror: &MirrorConfig) -> Option<String> {
+    let ms = topic.delete_retention_ms;
+    let is_short = u128::from(ms.unsigned_abs()) < mirror.delete_retention_min.as_millis();
+    (topic.cleanup.compact && is_short).then(|| {
+        format!(
+            "delete.retention.ms={ms}: a copy that is behind for longer can miss tombstones; \
+             `ottla mirror verify` finds that"
+        )
+    })
+}
+
 /// Notes the compacted topics whose tombstones could go unnoticed.
 fn note_retention(survey: &mut Survey, image: &MetadataImage, mirror: &MirrorConfig) {
     for (topic, _) in &survey.followed {
         let own = topic.set.iter().map(|(name, value)| (&**name, &**value));
         let config = TopicConfig::inherit(&own.collect(), &image.cluster_overrides());
-        let (ms, least) = (config.delete_retention_ms, mirror.delete_retention_min);
-        if config.cleanup.compact && u128::from(ms.unsigned_abs()) < least.as_millis() {
-            let note = format!(
-                "delete.retention.ms={ms}: a copy that is behind for longer can miss tombstones; \
-                 verify it before the promotion"
-            );
+        if let Some(note) = tombstone_risk(&config, mirror) {
             survey.notes.add(topic.name.as_str(), note);
         }
     }
@@ -155,6 +168,7 @@ async fn measured(
     source: &Source,
     survey: &mut Survey,
     sizes: &BTreeMap<String, i64>,
+    since: Option<i64>,
 ) -> Vec<CheckedTopic> {
     let names = survey.followed.iter().map(|(it, _)| it.name.as_str());
     let topics: Vec<_> = names
@@ -163,13 +177,24 @@ async fn measured(
     let partitions: Vec<_> = topics.iter().flat_map(|(name, it)| it.each(name)).collect();
     let list = |time| source.offsets(&partitions, time, Isolation::Uncommitted);
     let (starts, ends) = (list(position::EARLIEST).await, list(position::LATEST).await);
-    let mut ranges = starts.into_iter().zip(ends);
+    let at_since = match since {
+        Some(time) => list(time).await,
+        None => starts.clone(),
+    };
+    let mut ranges = starts.into_iter().zip(ends).zip(at_since);
     let each = topics.into_iter().map(|(name, topic)| {
-        let mut records = Some(0_i64);
-        for range in ranges.by_ref().take(topic.partitions.len()) {
+        let (mut records, mut skipped) = (Some(0_i64), 0_i64);
+        for (range, at_since) in ranges.by_ref().take(topic.partitions.len()) {
             records = match range {
                 (Ok(Some(start)), Ok(Some(end))) => {
-                    records.map(|it| it.saturating_add(end - start))
+                    let first = match at_since {
+                        Ok(found) if !survey.compacted.contains(name) => {
+                            found.unwrap_or(end).min(end).max(start)
+                        }
+                        _ => start,
+                    };
+                    skipped = skipped.saturating_add(first - start);
+                    records.map(|it| it.saturating_add(end - first))
                 }
                 (Err(error), _) | (_, Err(error)) if records.is_some() => {
                     survey
@@ -180,11 +205,16 @@ async fn measured(
                 _ => None,
             };
         }
+        // The source tells only what is on its disks. Records are taken to have one size.
+        let share = records
+            .filter(|_| skipped > 0)
+            .map_or(1.0, |it| it as f64 / (it as f64 + skipped as f64));
+        let bytes = sizes.get(name).filter(|_| !survey.tiered.contains(name));
         CheckedTopic {
             name: name.clone(),
             partitions: topic.partitions.len(),
             records,
-            bytes: sizes.get(name).copied(),
+            bytes: bytes.map(|it| (*it as f64 * share) as i64),
         }
     });
     each.collect()

@@ -44,12 +44,14 @@ pub(super) fn sync<'a>(
             Ok::<_, ApiError>(source.groups(&query).await)
         };
         let commits = match read.await {
-            Ok(read) => limited(read, &topics, request.progress, &mut copied),
+            Ok(read) => limited(read, &topics, &request, &mut copied),
             Err(error) => {
                 copied.errors.push(error.message);
                 return copied;
             }
         };
+        copied.may_lack_groups =
+            request.mode != OffsetSync::Periodic && source.may_hide_groups().await;
         let outcomes =
             offset_import::commit(&mirrors.groups, request.mode, image.offset, &commits).await;
         for (group, outcome) in outcomes
@@ -70,11 +72,11 @@ pub(super) fn sync<'a>(
     })
 }
 
-/// The offsets in these topics, none beyond its copy: a consumer would be out of range.
+/// The offsets in these topics, none outside its copy: a consumer would be out of range.
 fn limited(
     read: SourceGroups,
     topics: &BTreeMap<&str, TopicId>,
-    progress: &MirrorProgress,
+    request: &Request<'_>,
     copied: &mut CopiedGroups,
 ) -> Vec<MirroredGroup> {
     copied.errors = read.errors;
@@ -85,8 +87,13 @@ fn limited(
             .into_iter()
             .filter_map(|(topic, index, offset, metadata)| {
                 let id = TopicIdPartition::new(*topics.get(&*topic)?, PartitionIndex(index));
-                let end = progress.partitions.get(&id)?.end?;
-                Some((id, offset.min(end), metadata))
+                let copy = request.progress.partitions.get(&id)?;
+                let skips_old = request.config.start_timestamp.is_some();
+                Some((
+                    id,
+                    copied.offset_in_copy(&group.name, offset, copy, skips_old)?,
+                    metadata,
+                ))
             });
         let offsets = Vec::from_iter(offsets);
         if !offsets.is_empty() {

@@ -15,6 +15,7 @@ mod sync;
 mod topics;
 pub mod verify;
 mod view;
+pub mod way_back;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -326,7 +327,13 @@ impl<'a> Mirror<'a> {
                     "the whole mirror is paused; resume it first".to_owned(),
                 ));
             }
-            self.record_transition(ids_of(&topics), Transition::Resume { accepts_loss })
+            // Nobody has seen what a topic would lose that has not stopped.
+            let transitions = topics.iter().map(|topic| {
+                let accepts_loss =
+                    accepts_loss && (!names.is_empty() || topic.state() == MirrorState::Stopped);
+                (topic.id, Transition::Resume { accepts_loss })
+            });
+            self.change(MirrorChange::Transition(transitions.collect()))
                 .await?;
             self.change(MirrorChange::SetPaused(false)).await?;
             let loss = if accepts_loss { ", accepting loss" } else { "" };

@@ -12,7 +12,7 @@ use ottla_broker_core::mirror::{
     MirrorTopicView, PromotedTopics, Promotion, PromotionCall, PromotionEffect, PromotionInput,
     PromotionKind, PromotionReply, PromotionRequest, SourceEnd, SourceEnds, refusal,
 };
-use ottla_metadata::MetadataImage;
+use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_model::ErrorCode;
 use ottla_model::config::MirrorConfig;
 use ottla_model::error::ApiError;
@@ -22,8 +22,10 @@ use ottla_shell::tasks::Task;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use crate::check::tombstone_risk;
 use crate::source::{Source, SourceCoordinators, position};
 use crate::status::{TopicStatus, gather};
+use crate::survey::TopicNotes;
 use crate::topics::TopicSync;
 use crate::view::view_of;
 use crate::{Mirror, commits, find, groups, schemas, wait_for_deadline};
@@ -127,13 +129,38 @@ impl Mirror<'_> {
             .names
             .iter()
             .filter_map(|name| image.topic_by_name(name));
+        let mut notes = TopicNotes::default();
+        for topic in topics.clone() {
+            for note in known_risks(image, &mirror.config, topic) {
+                notes.add(topic.name.as_str(), note);
+            }
+        }
         let topics = topics.filter_map(|topic| TopicStatus::of(mirror, topic, &promoted.progress));
         Ok(Switched {
             topics: topics.collect(),
             groups: promoted.groups,
-            warnings: promoted.warnings,
+            warnings: [promoted.warnings, notes.sentences()].concat(),
         })
     }
+}
+
+/// How a topic that has become writable may differ from its source, or lack a backup.
+fn known_risks(image: &MetadataImage, mirror: &MirrorConfig, topic: &TopicImage) -> Vec<String> {
+    let has_lost = topic
+        .mirrored
+        .as_ref()
+        .is_some_and(|it| it.has_accepted_loss);
+    let lost =
+        "it was resumed with --accept-loss, so it may lack records, and deleted keys may stay";
+    let gap = topic
+        .backup_gap()
+        .filter(|_| !image.tiers.is_empty() && !topic.is_excluded_from_backup());
+    let risks = [
+        has_lost.then(|| lost.to_owned()),
+        tombstone_risk(&topic.config, mirror),
+        gap.map(|why| format!("it is in no backup: {why}")),
+    ];
+    risks.into_iter().flatten().collect()
 }
 
 struct PromotionCalls<'a> {

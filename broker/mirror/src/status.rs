@@ -42,9 +42,12 @@ pub fn report<'a>(
             .filter(|(_, it)| it.state.is_writable());
         for (id, _) in writable.flat_map(|(topic, _)| topic.iter()) {
             let replica = mirrors.manager.get(id);
-            if let Some(end) = replica.and_then(|it| it.with_core(|core| core.barrier_offset())) {
+            if let Some((Some(end), complete_to)) =
+                replica.map(|it| it.with_core(|core| (core.barrier_offset(), core.complete_to())))
+            {
                 partitions.push(PartitionProgress {
                     end: Some(end),
+                    complete_to,
                     ..PartitionProgress::new(id)
                 });
             }

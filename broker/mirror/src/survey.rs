@@ -1,6 +1,6 @@
 //! Reads the source's topics, ACLs and quotas, and says what this cluster has to change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_access::{Access, AccessChange, Pattern, PatternKind, Resource, ResourceKind};
 use ottla_broker_core::mirror::{follow_settings, some_of};
@@ -43,6 +43,9 @@ pub struct Survey {
     /// Why selected topics are not copied.
     pub problems: TopicNotes,
     pub notes: TopicNotes,
+    /// The copied topics that are compacted, and those that are tiered at the source.
+    pub compacted: BTreeSet<String>,
+    pub tiered: BTreeSet<String>,
 }
 
 /// `mirror` is `None` for one that does not exist yet.
@@ -87,6 +90,18 @@ pub async fn topics(
                 continue;
             }
         };
+        let named_if = |key: &str, word: &str| {
+            settings
+                .iter()
+                .any(|it| it.name == key && it.value.contains(word))
+                .then(|| name.to_string())
+        };
+        survey
+            .compacted
+            .extend(named_if("cleanup.policy", "compact"));
+        survey
+            .tiered
+            .extend(named_if("remote.storage.enable", "true"));
         let known = own.map(|it| overrides(&it.configs)).unwrap_or_default();
         let changes = follow_settings(&settings, &known, &image.cluster_overrides());
         (changes.notes.into_iter()).for_each(|it| survey.notes.add(name.as_str(), it));

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::Isolation;
@@ -13,18 +12,16 @@ use ottla_broker_core::mirror::{
 use ottla_broker_replicas::replica::Replica;
 use ottla_broker_service::committed::aborted_in;
 use ottla_broker_service::lookup::{self, PartitionRef, TopicRef};
-use ottla_kafka::messages::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+
 use ottla_model::batch::{adopt_batch, joined, next_batch};
 use ottla_model::error::ApiError;
 use ottla_model::mirror::OffsetSync;
-use ottla_model::{ErrorCode, Offset, PartitionIndex, ProducerId};
+use ottla_model::{ErrorCode, Offset, PartitionIndex};
 
 use super::status::gather;
 use super::{Mirror, find, groups, ids_of};
 use crate::Mirrors;
-use crate::source::{At, Source, code_name, position};
-
-const READ_BYTES: usize = 4 << 20;
+use crate::source::{At, READ_BYTES, Read, Source, position};
 
 #[derive(Debug)]
 pub struct Verified {
@@ -34,12 +31,10 @@ pub struct Verified {
 }
 
 /// One of the two logs.
-enum Log<'a> {
+pub(super) enum Log<'a> {
     Source(&'a Source, At<'a>),
     Local(&'a Mirrors, &'a Arc<Replica>),
 }
-
-type Read = (Bytes, Vec<(ProducerId, Offset)>);
 
 fn unavailable(code: ErrorCode) -> ApiError {
     ApiError::new(code, "this broker cannot read the partition now")
@@ -47,7 +42,7 @@ fn unavailable(code: ErrorCode) -> ApiError {
 
 impl Log<'_> {
     /// Its start and its last stable offset.
-    async fn range(&self) -> Result<(Offset, Offset), ApiError> {
+    pub(super) async fn range(&self) -> Result<(Offset, Offset), ApiError> {
         match self {
             Log::Source(source, at) => {
                 let list = async |time| {
@@ -73,7 +68,7 @@ impl Log<'_> {
     /// Batches from an offset on, and their aborted transactions.
     async fn read(&self, from: Offset) -> Result<Read, ApiError> {
         match self {
-            Log::Source(source, at) => fetch(source, *at, from).await,
+            Log::Source(source, at) => source.read(*at, from, Isolation::Committed).await,
             Log::Local(mirrors, replica) => loop {
                 let bounds = replica.fetch_bounds(None).map_err(unavailable)?;
                 let limit = bounds.stable.unwrap_or(from);
@@ -93,7 +88,7 @@ impl Log<'_> {
     }
 
     /// Queues the next batches with records that begin below `end`, and moves the position.
-    async fn advance(
+    pub(super) async fn advance(
         &self,
         (position, end): (&mut Offset, Offset),
         queue: &mut VecDeque<SideBatch>,
@@ -128,55 +123,6 @@ impl Log<'_> {
     }
 }
 
-async fn fetch(source: &Source, at: At<'_>, from: Offset) -> Result<Read, ApiError> {
-    let max_bytes = i32::try_from(READ_BYTES).unwrap_or(i32::MAX);
-    let partitions = vec![FetchPartition {
-        partition: at.partition,
-        current_leader_epoch: at.source.leader_epoch,
-        fetch_offset: from.0,
-        partition_max_bytes: max_bytes,
-        ..FetchPartition::default()
-    }];
-    let request = FetchRequest {
-        // Long enough for a read from tiered storage.
-        max_wait_ms: 10_000,
-        min_bytes: 1,
-        max_bytes,
-        isolation_level: 1,
-        topics: vec![FetchTopic {
-            topic: at.topic.into(),
-            partitions,
-            ..FetchTopic::default()
-        }],
-        ..FetchRequest::default()
-    };
-    loop {
-        let called = source.call(at.source.leader, 4..=12, &request).await;
-        let (response, _): (FetchResponse, _) = called?;
-        let result = response
-            .topics
-            .into_iter()
-            .flat_map(|it| it.partitions)
-            .next();
-        match result.map(|it| (it.error_code, it)) {
-            Some((0, it)) if !it.records.0.is_empty() || response.throttle_time_ms == 0 => {
-                let aborted = it.aborted_transactions.iter().flatten();
-                let aborted =
-                    aborted.map(|it| (ProducerId(it.producer_id), Offset(it.first_offset)));
-                return Ok((joined(it.records.0), aborted.collect()));
-            }
-            // The source holds its next response back until the quota allows it.
-            Some((0, _)) | None if response.throttle_time_ms > 0 => {}
-            other => {
-                let code = code_name(other.map_or(response.error_code, |(code, _)| code));
-                return Err(refusal(format!(
-                    "cannot read the source at offset {from}: {code}"
-                )));
-            }
-        }
-    }
-}
-
 impl Mirror<'_> {
     /// Compares a partition that this broker leads, without a deadline.
     pub fn verify_partition<'a>(
@@ -203,15 +149,9 @@ impl Mirror<'_> {
                 &mirror.config,
                 Some(mirror.definition.source_cluster.clone()),
             );
-            let found = source.metadata(Some(vec![name.to_owned()])).await?;
-            let pinned = topic.mirrored.source_id;
-            let found = found
-                .get(name)
-                .filter(|it| pinned.is_none() || it.id == pinned);
-            let at = found.and_then(|it| it.each(name).find(|at| at.partition == index));
-            let at = at.ok_or_else(|| {
-                refusal("the source has deleted the topic, or created it again".to_owned())
-            })?;
+            let at = source
+                .find_partition(name, index, topic.mirrored.source_id)
+                .await?;
             let logs = [Log::Source(&source, at), Log::Local(mirrors, &replica)];
             let barrier = replica.with_core(|core| core.barrier_offset());
             let is_compacted = image

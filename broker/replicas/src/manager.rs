@@ -482,7 +482,12 @@ fn assignment(
             Some(MirrorState::Promoting) => Writes::Switching,
             Some(_) => Writes::Mirror,
         },
-        tier: image.tiers.get(&id).cloned(),
+        // A replica knows nothing of uploads that are only for the backup.
+        tier: image
+            .tiers
+            .get(&id)
+            .filter(|_| topic.config.is_tiered)
+            .cloned(),
         is_from_earlier_run,
     }
 }

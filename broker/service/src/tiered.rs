@@ -7,7 +7,7 @@ use ottla_broker_replicas::replica::Replica;
 use ottla_broker_tier as tier;
 use ottla_broker_tier::Tiering;
 use ottla_model::admin::AdminRequest;
-use ottla_model::config::{DEFAULT_REMOTE_STORAGE, REMOTE_STORAGE, Scope};
+use ottla_model::config::{DEFAULT_REMOTE_STORAGE, REMOTE_BACKUP, REMOTE_STORAGE, Scope};
 use ottla_model::error::ApiError;
 use ottla_model::tier::{TierChange, TierRequest};
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
@@ -27,7 +27,7 @@ impl DataPlane {
     }
 }
 
-/// Refuses to tier a topic without an object store.
+/// Refuses to tier or back up a topic without an object store.
 pub fn check_request(broker: &BrokerContext, request: &AdminRequest) -> Result<(), ApiError> {
     let (scope, key, settings) = match request {
         AdminRequest::CreateTopic(it) => (Scope::Topic, REMOTE_STORAGE, &it.configs),
@@ -35,12 +35,12 @@ pub fn check_request(broker: &BrokerContext, request: &AdminRequest) -> Result<(
         AdminRequest::AlterCluster(it) => (Scope::Cluster, DEFAULT_REMOTE_STORAGE, &it.set),
         _ => return Ok(()),
     };
-    let enables = |(name, value): &(String, String)| {
-        name == key && matches!(scope.check(name, value), Ok("true"))
-    };
-    if broker.config.object_store.is_some() || !settings.iter().any(enables) {
+    let enabled = settings.iter().find(|(name, value)| {
+        [key, REMOTE_BACKUP].contains(&&**name) && matches!(scope.check(name, value), Ok("true"))
+    });
+    let Some((key, _)) = enabled.filter(|_| broker.config.object_store.is_none()) else {
         return Ok(());
-    }
+    };
     let message = format!(
         "{key}=true is refused, because {}",
         no_object_store(broker).message

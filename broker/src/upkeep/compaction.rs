@@ -147,11 +147,15 @@ impl Compaction {
             Some((bound, (remembered, aborted))) => {
                 let now = self.clock.wall();
                 let aborted = aborted.iter().map(|it| ((it.producer, it.first), it.last));
+                let backed_up_to = self.tiering.as_ref().and_then(|it| it.uploaded_to(id));
                 let producers = KnownProducers {
                     remembered,
                     aborted: aborted.collect(),
                     others_compacted_to: replica.with_core(Partition::others_compacted_to),
-                    keeps_tombstones_from: replica.with_core(Partition::tier).map(|_| Offset::ZERO),
+                    keeps_tombstones_from: replica
+                        .with_core(Partition::tier)
+                        .map(|_| Offset::ZERO)
+                        .or(backed_up_to),
                 };
                 // Later records must not replace those that a restore point has yet to upload.
                 let cut = self.tiering.as_ref().and_then(|it| it.pending_cut(id));

@@ -36,9 +36,12 @@ impl Tiering {
     pub fn upload_cuts(&self, attempt: u64) -> Result<Captured, ApiError> {
         let (mut cuts, image) = (self.cuts.lock(), self.image.current());
         let leader_epoch = |id: TopicIdPartition| {
-            let is_backed_up = image.topic(id.topic)?.config.backup_gap().is_none();
+            let is_backed_up = image.topic(id.topic)?.backup_gap().is_none();
             is_backed_up.then_some(image.partition(id)?.leader_epoch)
         };
+        if let Some(age_max) = image.cluster_config().point_age_max {
+            cuts.abandon_slow(self.clock.now(), age_max);
+        }
         cuts.poll_uploads(self.clock.now(), attempt, &leader_epoch)
     }
 

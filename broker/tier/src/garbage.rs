@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_broker_core::tier::{Activity, parse_key};
+use ottla_broker_core::tier::{Activity, Garbage, LeaderLog, parse_key};
 use ottla_model::backup::PointId;
 use ottla_model::error::ApiError;
 use ottla_model::tier::{Tier, TierRequest};
 use ottla_model::{MetadataOffset, NodeId, TopicId, TopicIdPartition};
 use tokio::time::{Instant, sleep};
 
-use super::Tiering;
+use super::{Tiering, storage_error};
 
 /// Each sweep has the ids of all objects of a partition in memory.
 pub const SWEEPS_MAX: usize = 8;
@@ -43,6 +43,30 @@ impl Purge {
 }
 
 impl Tiering {
+    /// Objects that compaction has replaced go only if their replacements are there.
+    pub(super) async fn delete_garbage(
+        &self,
+        log: &LeaderLog,
+        garbage: &Garbage,
+    ) -> Result<(), ApiError> {
+        let (folder, cluster) = (self.bucket.folder(log.id), self.bucket.cluster());
+        if log.config.cleanup.compact {
+            let stored = self.bucket.sizes(&folder).await?;
+            if let Some(id) = garbage
+                .kept()
+                .find(|id| id.is_own(cluster) && !stored.contains_key(id))
+            {
+                self.bucket.suspects.add(log.id, *id);
+                return Err(storage_error(format!(
+                    "old objects stay, because {id} is missing in {folder}"
+                )));
+            }
+        }
+        self.bucket
+            .delete_if(&folder, parse_key, |id| garbage.contains(id))
+            .await
+    }
+
     pub(super) async fn follow_oldest_point(self: &Arc<Self>) {
         loop {
             sleep(PURGE_CHECK_INTERVAL).await;
@@ -82,7 +106,8 @@ impl Tiering {
                 let (since, has_purged) = entry.or_insert_with(|| (Instant::now(), false));
                 let delay = image.cluster_config().remote_delete_delay;
                 let due = Purge::due(since.elapsed(), delay, *has_purged);
-                let Some(purge) = due.filter(|_| first == Some(local)) else {
+                let Some(purge) = due.filter(|_| first == Some(local) && self.bucket.is_writable())
+                else {
                     continue;
                 };
                 *has_purged = true;

@@ -4,9 +4,11 @@
 mod bucket;
 mod cuts;
 mod garbage;
+mod inventory;
 mod pace;
 mod points;
 mod reads;
+mod release;
 mod rewrite;
 mod runner;
 mod schedule;
@@ -14,10 +16,11 @@ mod schemas;
 mod search;
 mod sharing;
 mod status;
+mod suspects;
 mod upload;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -27,10 +30,12 @@ use ottla_broker_cluster::decisions::decide;
 use ottla_broker_cluster::image::ImageStore;
 use ottla_broker_core::backup::LogCuts;
 use ottla_broker_replicas::disk_reads::DiskReads;
+use ottla_broker_replicas::replica::Replica;
+use ottla_metadata::MetadataImage;
 use ottla_model::admin::AdminRequest;
 use ottla_model::error::ApiError;
 use ottla_model::tier::{Tier, TierRequest};
-use ottla_model::{ErrorCode, TopicIdPartition};
+use ottla_model::{ErrorCode, IncarnationId, NodeId, Offset, TopicIdPartition};
 use ottla_shell::Clock;
 use ottla_shell::env::ObjectStore;
 use ottla_shell::tasks::Task;
@@ -62,8 +67,10 @@ pub struct Tiering {
     searches: Semaphore,
     rounds: Arc<Semaphore>,
     sweeps: Arc<Semaphore>,
-    /// Whether most brokers are known to have the same store.
-    is_shared: AtomicBool,
+    releases: Semaphore,
+    verified_mib: Semaphore,
+    node: NodeId,
+    incarnation: IncarnationId,
     /// Then nothing in the store is written or deleted.
     pub is_read_only: bool,
     cuts: Mutex<LogCuts>,
@@ -94,7 +101,10 @@ impl Tiering {
             searches: Semaphore::new(search::SEARCHES_MAX),
             rounds: Arc::new(Semaphore::new(ROUNDS_MAX)),
             sweeps: Arc::new(Semaphore::new(garbage::SWEEPS_MAX)),
-            is_shared: AtomicBool::new(false),
+            releases: Semaphore::new(release::RELEASES_MAX),
+            verified_mib: Semaphore::new(inventory::VERIFIED_MIB_MAX as usize),
+            node: config.node_id,
+            incarnation: config.incarnation,
             is_read_only: config.is_store_read_only,
             cuts: Mutex::default(),
             oldest_point: Mutex::default(),
@@ -116,6 +126,11 @@ impl Tiering {
         Task::request(work).start_in_on(&mut task, &self.runtime);
         let joined = task.join_next().await.and_then(Result::ok);
         joined.unwrap_or_else(|| Err(storage_error("the broker is shutting down")))
+    }
+
+    /// The first offset that is not uploaded; `None` for a partition without uploads.
+    pub fn uploaded_to(&self, id: TopicIdPartition) -> Option<Offset> {
+        self.image.current().tiers.get(&id).map(|tier| tier.end)
     }
 
     /// Whether the metadata still has this state. If not, its objects may be gone.
@@ -140,6 +155,14 @@ pub fn commit<'a>(
         let decided = decide(controllers, image, deadline, None, request).await;
         decided.map(drop).map_err(|refused| refused.error)
     })
+}
+
+/// The committed state. The replica knows that only if the topic is tiered.
+fn tier_of(image: &MetadataImage, replica: &Replica) -> Option<Tier> {
+    match image.topic(replica.id.topic)?.config.is_tiered {
+        true => replica.with_core(|core| core.tier()),
+        false => image.tiers.get(&replica.id).map(|tier| **tier),
+    }
 }
 
 fn storage_error(message: impl Into<String>) -> ApiError {

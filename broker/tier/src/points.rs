@@ -2,6 +2,7 @@
 //! with a `StoredRestorePoint`.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use ottla_model::{ClusterId, MetadataOffset};
 use ottla_proto::{backup, v1};
 use prost::Message;
 
+use super::inventory::Inspection;
 use super::{Tiering, storage_error};
 
 const FOLDER: &str = "restore-points";
@@ -120,14 +122,36 @@ impl Tiering {
         })
     }
 
-    pub fn check_manifest(
+    /// Fails unless the manifest is intact, and the store lists each of its objects in full size.
+    pub fn check_objects(
         self: &Arc<Self>,
         partition: TierChange,
     ) -> BoxFuture<'_, Result<(), ApiError>> {
-        Box::pin(async move {
-            let (this, manifest) = (Arc::clone(self), partition.upload.map(|(it, _)| it));
-            self.run(async move { this.bucket.manifest(partition.id, manifest).await.map(drop) })
-                .await
-        })
+        let this = Arc::clone(self);
+        Box::pin(self.run(async move {
+            let Some((manifest, end)) = partition.upload else {
+                return Ok(());
+            };
+            let mut inspection = Inspection::new(&this, partition.id);
+            inspection
+                .read_manifest(manifest, partition.start..end)
+                .await?;
+            inspection.check_sizes().await?;
+            let Some((first, others)) = inspection.found.faults.split_first() else {
+                return Ok(());
+            };
+            let Range { start, end } = Some(first.offsets.clone())
+                .filter(|it| !it.is_empty())
+                .unwrap_or(partition.start..end);
+            let more = match others.len() {
+                0 => String::new(),
+                count => format!(", and {count} more"),
+            };
+            Err(storage_error(format!(
+                "offsets {start} to {}: {}{more}",
+                end.0 - 1,
+                first.description
+            )))
+        }))
     }
 }

@@ -15,6 +15,7 @@ use ottla_model::batch::each_batch;
 use ottla_model::error::ApiError;
 use parking_lot::Mutex;
 
+use super::inventory::Inspection;
 use super::runner::TierRunner;
 
 /// Each rewrite has a table of keys and an object in memory.
@@ -53,7 +54,8 @@ impl TierRunner {
             cleaner.in_transaction = state.in_transaction;
             cleaner.first_expiring = state.first_expiring;
         }
-        let builder = SegmentBuilder::new(merge.id, merge.base, merge.dated);
+        let mut builder = SegmentBuilder::new(merge.id, merge.base, merge.dated);
+        builder.set_uploader(self.snapshot().log.leader_epoch);
         let object_bytes = self.snapshot().log.plan.object_bytes;
         let mut rewriter = Rewriter::new(builder, chunk_bytes(object_bytes));
         let mut is_changed = merge.must_upload;
@@ -75,6 +77,12 @@ impl TierRunner {
             self.tiering
                 .put_segment(self.replica.id, segment.entry, parts)
                 .await?;
+            // The objects that it replaces may be the only other copy.
+            let mut inspection = Inspection::new(&self.tiering, self.replica.id);
+            inspection.verify_checksums(vec![segment.entry]).await?;
+            if let Some(fault) = inspection.found.faults.pop() {
+                return Err(super::storage_error(fault.description));
+            }
             uploaded = Some(segment.entry);
         }
         let cleaner = self

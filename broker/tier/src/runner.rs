@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ottla_broker_core::partition::{FetchBounds, Input};
 use ottla_broker_core::tier::{
     Entry, LeaderLog, TierEffect, TierEvent, TierInput, TierPermit, TierRewrite, TierRound,
-    TierView, parse_key,
+    TierView,
 };
 use ottla_broker_replicas::replica::Replica;
 use ottla_log::Cleaner;
@@ -23,7 +23,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 
-use super::Tiering;
+use super::inventory::Inspection;
+use super::{Tiering, tier_of};
 
 /// Lets one runner drive rounds and rewrites.
 pub trait TierMachine: Send {
@@ -83,8 +84,9 @@ pub struct TierRunner {
 impl Tiering {
     pub(super) fn view(&self, replica: &Replica) -> TierView {
         let (image, id) = (self.image.current(), replica.id);
-        let (leader_epoch, tier, wanted_producers) =
-            replica.with_core(|core| (core.leader_epoch(), core.tier(), core.wanted_producers()));
+        let tier = tier_of(&image, replica);
+        let (leader_epoch, wanted_producers) =
+            replica.with_core(|core| (core.leader_epoch(), core.wanted_producers()));
         TierView {
             wall_time: self.clock.wall(),
             random: env::random(),
@@ -93,7 +95,9 @@ impl Tiering {
             tier,
             wanted_producers,
             config: image.topic(id.topic).map(|topic| Arc::clone(&topic.config)),
-            is_store_shared: self.is_shared.load(Ordering::Relaxed),
+            may_write: self.bucket.is_writable(),
+            audit_interval: image.cluster_config().audit_interval,
+            has_suspect_object: self.bucket.suspects.has_new(id),
             upload_interval: image.cluster_config().upload_interval,
             delete_delay: image.cluster_config().remote_delete_delay,
             backup: image.backup,
@@ -212,12 +216,15 @@ impl TierRunner {
                 TierEvent::Done
             }
             TierEffect::DeleteGarbage(garbage) => {
-                let is_garbage = |object| garbage.contains(object);
-                bucket
-                    .delete_if(&bucket.folder(id), parse_key, is_garbage)
+                tiering
+                    .delete_garbage(&self.snapshot().log, &garbage)
                     .await?;
                 TierEvent::Done
             }
+            TierEffect::Audit(request) => {
+                TierEvent::Audited(Box::pin(Inspection::new(&tiering, id).audit(request)).await?)
+            }
+            TierEffect::RebuildSegment(source) => Box::pin(self.rebuild_segment(source)).await?,
             TierEffect::LearnKeys(segment) => self.learn_keys(segment).await?,
             TierEffect::MergeSegments(merge) => self.merge_segments(merge).await?,
             effect => {
@@ -234,6 +241,20 @@ impl TierRunner {
             TierEffect::Release(permit) => drop(self.permits.remove(&permit)),
             TierEffect::UploadSegment => self.start_upload(),
             TierEffect::CompleteCut { cut, change } => tiering.complete_cut(&cut, change),
+            TierEffect::AbandonCut(cut) => {
+                tiering
+                    .cuts
+                    .lock()
+                    .abandon(tiering.clock.now(), partition, &cut)
+            }
+            TierEffect::SkipProducers { end } => self.replica.step(Input::TieredProducers {
+                end,
+                producers: Default::default(),
+            }),
+            TierEffect::ObjectsRepaired(count) => {
+                tiering.bucket.repairs.fetch_add(count as u64, Relaxed);
+                tracing::warn!(%partition, count, "replaced objects that were missing or corrupt");
+            }
             TierEffect::CreateCleaner(setup) => self.create_cleaner(setup),
             TierEffect::ObjectsCompacted { to } => {
                 tracing::info!(%partition, %to, "compacted the objects");

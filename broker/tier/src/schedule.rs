@@ -14,15 +14,16 @@ use ottla_broker_core::tier::{
 use ottla_broker_replicas::manager::ReplicaManager;
 use ottla_broker_replicas::replica::Replica;
 use ottla_metadata::{MetadataImage, TopicImage};
-use ottla_model::config::Retention;
-use ottla_model::{DirectoryId, MetadataOffset, Offset, TimestampMs, TopicIdPartition};
+
+use ottla_model::tier::Tier;
+use ottla_model::{Backoff, DirectoryId, MetadataOffset, Offset, TimestampMs, TopicIdPartition};
 use ottla_shell::tasks::{self, Task};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Tiering;
 use super::runner::{LogSnapshot, TierRunner};
+use super::{Tiering, release, tier_of};
 
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
 
@@ -44,6 +45,9 @@ struct TieredReplica {
     write_permit: Arc<Semaphore>,
     timer: UploadTimer,
     remote_bytes: u64,
+    release: Arc<Mutex<Backoff>>,
+    /// How many objects are lost, and a warning for people.
+    lost: Option<(usize, String)>,
 }
 
 impl Default for TieredReplica {
@@ -54,6 +58,8 @@ impl Default for TieredReplica {
             write_permit: Arc::new(Semaphore::new(1)),
             timer: UploadTimer::default(),
             remote_bytes: 0,
+            release: Arc::new(Mutex::new(release::BACKOFF)),
+            lost: None,
         }
     }
 }
@@ -63,6 +69,8 @@ struct Seen {
     replica: Arc<Replica>,
     uploaded_to: Offset,
     backlog_bytes: u64,
+    /// The records below this offset are due to leave the disk.
+    releasable: Option<(Tier, Offset)>,
     leader: Option<(LeaderLog, FetchBounds)>,
 }
 
@@ -89,7 +97,7 @@ impl Tiering {
         }
         let (local, [purger, checker, follower]) = (config.node_id, [self; 3].map(Arc::clone));
         let purge = async move { purger.purge_dropped(local).await };
-        let check = async move { checker.check_sharing(local).await };
+        let check = async move { checker.check_sharing().await };
         let follow = async move { follower.follow_oldest_point().await };
         for task in [
             Task::lasting("tiering-purge", purge),
@@ -116,12 +124,20 @@ impl Schedule {
                 self.check(&mut tiered, seen);
                 self.replicas.insert(id, tiered);
             }
+            self.tiering
+                .bucket
+                .suspects
+                .retain(|id| self.replicas.contains_key(id));
             let (replicas, now) = (self.replicas.values(), self.tiering.clock.now());
             let due = replicas
                 .clone()
                 .filter_map(|tiered| tiered.timer.due_since());
             let mut status = self.tiering.status.lock();
             status.lag = due.min().map_or(Duration::ZERO, |since| now.since(since));
+            status.lost = replicas
+                .clone()
+                .filter_map(|tiered| tiered.lost.clone())
+                .collect();
             status.remote_bytes = replicas.map(|tiered| tiered.remote_bytes).sum();
         }
     }
@@ -129,7 +145,7 @@ impl Schedule {
     async fn look_at_all(&mut self) -> Vec<Seen> {
         let (store, now) = (Arc::clone(&self.tiering.image), self.tiering.clock.wall());
         let (image, mut saved) = (store.current(), Arc::clone(&self.saved));
-        let tiered = image.topics.iter().filter(|it| it.config.is_tiered);
+        let tiered = image.topics.iter().filter(|it| it.is_uploaded());
         let ids = tiered.flat_map(TopicImage::iter).map(|(id, _)| id);
         let mut replicas: Vec<_> = ids.filter_map(|id| self.manager.get(id)).collect();
         // Before the registration, settings may be outdated.
@@ -177,6 +193,12 @@ impl Schedule {
     fn check(&mut self, tiered: &mut TieredReplica, seen: Seen) {
         let (tiering, replica) = (&self.tiering, &seen.replica);
         let (now, view) = (tiering.clock.now(), tiering.view(replica));
+        if let Some((tier, end)) = seen.releasable.filter(|_| view.may_write)
+            && let Ok(backoff) = Arc::clone(&tiered.release).try_lock_owned()
+        {
+            let release = Arc::clone(tiering).release(Arc::clone(replica), tier, end, backoff);
+            Task::finite("tiering-release", release).start_in(&mut self.runners);
+        }
         let mut leader = seen.leader.filter(|_| !tiering.is_read_only);
         let (log, cut) = (
             leader.as_mut().map(|(log, _)| log),
@@ -207,6 +229,9 @@ impl Schedule {
             let mut effects = Vec::new();
             round.step(now, input, &mut effects);
             tiered.remote_bytes = round.remote_bytes();
+            tiered.lost = snapshot
+                .as_ref()
+                .and_then(|it| super::status::describe_loss(&it.log, round.lost_objects()));
             if !effects.is_empty() {
                 let runner = new_runner();
                 let run = async move { runner.run(&mut *round, effects).await };
@@ -220,8 +245,7 @@ fn generation(image: &MetadataImage, id: TopicIdPartition) -> Option<MetadataOff
     image.tiers.get(&id).map(|it| it.generation)
 }
 
-/// Also applies the local retention, which followers leave to their leader unless their disk is
-/// full. Blocks.
+/// Followers leave the local retention to their leader, unless their disk is full. Blocks.
 fn look_at(
     replica: Arc<Replica>,
     image: &MetadataImage,
@@ -229,31 +253,34 @@ fn look_at(
     now: TimestampMs,
 ) -> Option<Seen> {
     let (topic, log) = (image.topic(replica.id.topic)?, replica.log());
-    let (tier, bounds) = replica.with_core(|core| (core.tier(), core.fetch_bounds(None).ok()));
+    let (tier, bounds) = (
+        tier_of(image, &replica),
+        replica.with_core(|core| core.fetch_bounds(None).ok()),
+    );
     let start_by = |limits, latest, bound| {
-        let start = log.retained_by(limits, latest, now, bound);
-        start.ok().flatten().unwrap_or(Offset::ZERO)
+        // The log of a topic that is not tiered applies its own retention.
+        let start = topic
+            .config
+            .is_tiered
+            .then(|| log.retained_by(limits, latest, now, bound));
+        start.and_then(|it| it.ok()?).unwrap_or(Offset::ZERO)
     };
     // A timestamp in the future keeps its record, but not on the disks.
     let expired = |limits, bound| start_by(limits, Some(now), bound);
     let (config, is_full) = (&topic.config, replica.dir().space.is_short());
     let mut local = config.local_retention();
-    if is_full {
-        local = Retention {
-            bytes: Some(0),
-            ..local
-        };
-    }
+    local.bytes = is_full.then_some(0).or(local.bytes);
     let is_saved = generation(saved, replica.id) == tier.map(|it| it.generation);
-    if let Some(tier) = tier.filter(|_| is_saved && (bounds.is_some() || is_full)) {
-        let from = tier.start.max(expired(local, tier.end));
-        if from > log.log_start() {
-            replica.step(Input::Retain { from });
-        }
+    let retained = tier.filter(|_| config.is_tiered && is_saved && (bounds.is_some() || is_full));
+    if let Some(tier) = retained.filter(|tier| tier.start > log.log_start()) {
+        replica.step(Input::Retain { from: tier.start });
     }
+    let releasable = retained
+        .map(|tier| (tier, expired(local, tier.end)))
+        .filter(|(_, end)| *end > log.log_start());
     let uploaded_to = tier.map_or(log.log_start(), |it| it.end);
     let backlog = Backlog(log.segments_from(uploaded_to));
-    let backlog_bytes = match config.is_copy_disabled {
+    let backlog_bytes = match config.is_tiered && config.is_copy_disabled {
         true => 0,
         false => backlog.estimated_bytes(uploaded_to..Offset(i64::MAX)),
     };
@@ -284,5 +311,6 @@ fn look_at(
         uploaded_to,
         backlog_bytes,
         leader,
+        releasable,
     })
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_broker_core::tier::Activity;
+use ottla_broker_core::tier::{Activity, LeaderLog, LostObject};
 use ottla_model::error::ApiError;
 use ottla_model::units::{show_bytes_about, show_duration};
 use ottla_model::{Instant, TopicIdPartition};
@@ -25,6 +25,8 @@ pub struct Status {
     pub backlog_bytes: u64,
     /// Of the partitions led here.
     pub remote_bytes: u64,
+    /// For each partition led here that has lost objects: their number, and a warning.
+    pub lost: Vec<(usize, String)>,
     /// For how long the oldest upload has been due.
     pub lag: Duration,
     /// Until the first log directory is full, if the backlog keeps growing.
@@ -40,7 +42,37 @@ impl Status {
     }
 }
 
+pub(super) fn describe_loss(log: &LeaderLog, lost: &[LostObject]) -> Option<(usize, String)> {
+    let first = lost.iter().min_by_key(|it| it.offsets.start)?;
+    let end = lost.iter().map(|it| it.offsets.end).max()?;
+    let (topic, partition) = (&log.topic, log.id.partition);
+    let more = match lost.len() - 1 {
+        0 => String::new(),
+        count => format!(", and so are those of {count} more objects below offset {end}"),
+    };
+    let text = format!(
+        "{topic}-{partition}: offsets {} to {} are lost{more}: {}, and the disks lack its records; \
+         put an intact copy back, or delete all earlier records with `ottla topic trim {topic} \
+         --partition {partition} --before-offset {end}`",
+        first.offsets.start,
+        first.offsets.end.0 - 1,
+        first.description
+    );
+    Some((lost.len(), text))
+}
+
 impl Tiering {
+    /// Why this broker cannot write to its store, if that has lasted for some seconds.
+    pub fn store_problem(&self) -> Option<String> {
+        let (_, text) = self
+            .status
+            .lock()
+            .errors
+            .get(&(None, Activity::Check))?
+            .clone();
+        text.filter(|_| !self.bucket.is_writable())
+    }
+
     pub(super) fn report(
         &self,
         activity: Activity,
@@ -63,7 +95,7 @@ impl Tiering {
         }
         if let Some((_, text)) = errors.get_mut(&(id, activity)).filter(|it| is_recent(it.0)) {
             *text = Some(error);
-        } else if errors.len() < ERRORS_MAX {
+        } else if errors.len() < ERRORS_MAX || activity == Activity::Check {
             tracing::warn!(?activity, error, "tiered storage failed, and is retried");
             errors.insert((id, activity), (now, Some(error)));
         }
@@ -82,7 +114,12 @@ impl Tiering {
             .errors
             .values()
             .filter(|(at, _)| now.since(*at) < ERROR_SHOWN);
-        let mut problems = Vec::from_iter(errors.filter_map(|(_, text)| text.clone()));
+        let lost = status
+            .lost
+            .iter()
+            .take(ERRORS_MAX)
+            .map(|(_, text)| text.clone());
+        let mut problems = Vec::from_iter(lost.chain(errors.filter_map(|(_, text)| text.clone())));
         problems.dedup();
         if status.lag > LAG_WARNING || (status.lag.as_secs() > 0 && !problems.is_empty()) {
             let lag = show_duration(Duration::from_secs(status.lag.as_secs()));

@@ -8,7 +8,7 @@ use ottla_broker_core::tier::{
     encode, partition_changed, seal,
 };
 use ottla_broker_replicas::replica::end_of;
-use ottla_model::batch::{BatchHeader, empty_batches};
+use ottla_model::batch::{BatchHeader, each_batch, empty_batches};
 use ottla_model::error::ApiError;
 use ottla_model::tier::ObjectId;
 use ottla_model::{LeaderEpoch, Offset, TopicIdPartition};
@@ -49,6 +49,19 @@ impl Tiering {
     }
 }
 
+/// Shortens a gap that compaction has extended beyond `limit`.
+fn end_at(batches: &mut Vec<Bytes>, limit: Offset) {
+    batches.retain(|part| !part.is_empty());
+    if let Some(part) = batches.last_mut()
+        && let Some((last, _)) = each_batch(part).last()
+        && last.is_filler()
+        && last.next_offset() > limit
+    {
+        part.truncate(part.len() - last.size);
+        batches.push(empty_batches(last.base_offset, limit, last.leader_epoch).into());
+    }
+}
+
 impl TierRunner {
     pub(super) async fn read_segment(
         &mut self,
@@ -62,6 +75,9 @@ impl TierRunner {
         } = source;
         let (replica, LogSnapshot { log, bounds }) = (&self.replica, self.snapshot());
         let mut builder = SegmentBuilder::new(id, base, self.tiering.clock.wall());
+        if cut.is_none() {
+            builder.set_uploader(log.leader_epoch);
+        }
         if base < bounds.local_start {
             // A replica deleted them before it knew that the topic is tiered.
             tracing::warn!(partition = %replica.id, from = %base, to = %bounds.local_start,
@@ -102,11 +118,35 @@ impl TierRunner {
                     batches.insert(0, empty_batches(from, first, LeaderEpoch(0)).into());
                 }
             }
+            end_at(&mut batches, limit);
             builder.push(batches, cut.as_ref().map_or(&aborted, |cut| &cut.aborted));
         }
         let (segment, parts) = builder.finish();
         self.segment = Some((segment.entry, parts));
         Ok(TierEvent::SegmentRead(segment))
+    }
+
+    pub(super) async fn rebuild_segment(
+        &mut self,
+        source: SegmentSource,
+    ) -> Result<TierEvent, ApiError> {
+        // Never closed.
+        let _permit = self.tiering.upload_permits().acquire_owned().await;
+        let limit = source.limit;
+        self.read_segment(source).await?;
+        let (entry, parts) = self.segment.take().expect("a segment that was just read");
+        if entry.end > limit {
+            return Err(storage_error(format!(
+                "the disk has other batches than the store at offset {limit}"
+            )));
+        }
+        self.tiering
+            .put_segment(self.replica.id, entry, parts)
+            .await?;
+        Ok(TierEvent::SegmentsMerged {
+            uploaded: Some(entry),
+            cleaner: None,
+        })
     }
 
     pub(super) fn start_upload(&mut self) {

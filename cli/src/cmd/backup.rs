@@ -1,4 +1,4 @@
-//! `ottla cluster backup`, `ottla cluster restore` and `ottla drill restore`.
+//! `ottla cluster backup`, `restore` and `claim-store`, and `ottla drill restore`.
 
 use std::fmt::Write as _;
 use std::path::{PathBuf, absolute};
@@ -14,6 +14,7 @@ use ottla_views::clock::now_ms;
 use ottla_views::timestamp::{self, PointInTime};
 
 use crate::args::{OutputArgs, RequestArgs, at_least_one};
+use crate::confirm::confirm;
 use crate::exit::{CommandError, CommandResult, Exit};
 use crate::output::{self, Table, counted};
 use crate::{duration, session, signals};
@@ -31,7 +32,7 @@ pub struct BackupArgs {
 }
 
 #[derive(Debug, Args)]
-struct PointArgs {
+pub struct PointArgs {
     /// The id of a restore point, or of a cluster for its newest; needed if the store has several
     /// clusters
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
@@ -42,7 +43,7 @@ struct PointArgs {
 }
 
 impl PointArgs {
-    fn request(self) -> v1::RestoreClusterRequest {
+    pub fn request(self) -> v1::RestoreClusterRequest {
         v1::RestoreClusterRequest {
             from: self.from.unwrap_or_default(),
             before_ms: self.before.map(|it| it.millis(now_ms())),
@@ -89,12 +90,39 @@ pub struct DrillArgs {
     output: OutputArgs,
 }
 
+#[derive(Debug, Args)]
+pub struct ClaimArgs {
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    yes: bool,
+    #[command(flatten)]
+    request: RequestArgs,
+}
+
+pub async fn claim_store(args: ClaimArgs) -> CommandResult {
+    let operations = session::open(&args.request).await?.operations();
+    if !args.yes {
+        let consequence = "any other cluster with this cluster's id loses its objects in the store";
+        confirm(
+            &format!("Claim the object store? Note that {consequence}."),
+            consequence,
+        )?;
+    }
+    operations.claim_object_store().await?;
+    let text = "claimed the object store; `ottla cluster backup --now` uploads what is missing\n";
+    Ok(output::print(
+        args.request.output.output,
+        &serde_json::json!({"claimed": true}),
+        |_| text.to_owned(),
+    )?)
+}
+
 fn age(point: &v1::RestorePoint, now_ms: i64) -> Duration {
     Duration::from_secs(now_ms.saturating_sub(point.time_ms).max(0) as u64 / 1_000)
 }
 
 /// With milliseconds, so that `--before` with this time takes this point.
-fn when(point: &v1::RestorePoint) -> String {
+pub fn when(point: &v1::RestorePoint) -> String {
     let (time, age) = (
         timestamp::show(point.time_ms),
         show_duration(age(point, now_ms())),
@@ -113,18 +141,19 @@ pub async fn backup(args: BackupArgs) -> CommandResult {
     );
     if !args.now {
         let backup = operations.describe_backup().await?;
-        return Ok(output::print(format, &backup, |it| {
-            backup_text(it, args.all)
-        })?);
+        output::print(format, &backup, |it| backup_text(it, args.all))?;
+        return verdict(&backup.topics, &backup.problems);
     }
     let point = operations.create_restore_point().await?;
     output::print(format, &point, |it| {
         format!("made the restore point {} of {}\n", it.id, when(it))
     })?;
-    if let Ok(backup) = operations.describe_backup().await {
-        warn_of_gaps(&backup.topics);
+    let backup = operations.describe_backup().await?;
+    warn_of_gaps(&backup.topics);
+    for problem in &backup.problems {
+        output::note(format_args!("warning: {problem}"));
     }
-    Ok(())
+    verdict(&backup.topics, &backup.problems)
 }
 
 fn backup_text(backup: &v1::DescribeBackupResponse, lists_all: bool) -> String {
@@ -164,17 +193,23 @@ fn backup_text(backup: &v1::DescribeBackupResponse, lists_all: bool) -> String {
     if !backup.points.is_empty() {
         text = text + "\n" + &table.render();
     }
-    text + &topics_text(
-        &backup.topics,
-        if own == 0 {
-            "with the next point"
-        } else {
-            "yes"
-        },
-    )
+    text += &topics_text(&backup.topics);
+    text.extend(backup.problems.iter().map(|it| format!("problem: {it}\n")));
+    text
 }
 
-fn topics_text(topics: &[v1::BackupTopic], covered: &str) -> String {
+fn is_unprotected(topic: &v1::BackupTopic) -> bool {
+    !topic.incomplete.is_empty() && !topic.is_excluded
+}
+
+fn verdict(topics: &[v1::BackupTopic], problems: &[String]) -> CommandResult {
+    match problems.is_empty() && !topics.iter().any(is_unprotected) {
+        true => Ok(()),
+        false => Err(CommandError::condition_told("the backup has problems")),
+    }
+}
+
+fn topics_text(topics: &[v1::BackupTopic]) -> String {
     if topics.is_empty() {
         return String::new();
     }
@@ -186,7 +221,9 @@ fn topics_text(topics: &[v1::BackupTopic], covered: &str) -> String {
             .map(|it| it.end_offset - it.start_offset)
             .sum();
         let state = match &*topic.incomplete {
-            "" => covered.to_owned(),
+            "" if topic.awaits_point => "not before the next point".to_owned(),
+            "" => "yes".to_owned(),
+            reason if topic.is_excluded => format!("excluded: {reason}"),
             reason => format!("no: {reason}"),
         };
         table.row([
@@ -200,7 +237,7 @@ fn topics_text(topics: &[v1::BackupTopic], covered: &str) -> String {
 }
 
 fn warn_of_gaps(topics: &[v1::BackupTopic]) {
-    let incomplete = Vec::from_iter(topics.iter().filter(|it| !it.incomplete.is_empty()));
+    let incomplete = Vec::from_iter(topics.iter().filter(|it| is_unprotected(it)));
     if let Some(first) = incomplete.first() {
         let more = match incomplete.len() - 1 {
             0 => String::new(),
@@ -227,14 +264,7 @@ fn restored_text(verb: &str, it: &v1::RestoreClusterResponse) -> String {
         point.id,
         counts.join(", ")
     );
-    text += &topics_text(
-        &it.topics,
-        if it.problems.is_empty() {
-            "yes"
-        } else {
-            "unless named below"
-        },
-    );
+    text += &topics_text(&it.topics);
     text.extend(it.notes.iter().map(|it| format!("note: {it}\n")));
     text.extend(it.problems.iter().map(|it| format!("problem: {it}\n")));
     text
@@ -242,10 +272,7 @@ fn restored_text(verb: &str, it: &v1::RestoreClusterResponse) -> String {
 
 fn outcome(restored: &v1::RestoreClusterResponse) -> CommandResult {
     warn_of_gaps(&restored.topics);
-    match restored.problems.is_empty() {
-        true => Ok(()),
-        false => Err(CommandError::condition_told("the backup has problems")),
-    }
+    verdict(&[], &restored.problems)
 }
 
 pub async fn restore(args: RestoreArgs) -> CommandResult {
@@ -259,7 +286,9 @@ pub async fn restore(args: RestoreArgs) -> CommandResult {
         .operations()
         .restore_cluster(request)
         .await?;
-    let verb = if args.dry_run {
+    let verb = if restored.was_complete {
+        "nothing was changed; an earlier command has restored"
+    } else if args.dry_run {
         "would restore"
     } else {
         "restored"
@@ -304,6 +333,18 @@ pub async fn drill(args: DrillArgs) -> CommandResult {
         report.restored.problems.push(format!(
             "the restore point is older than {}",
             show_duration(most)
+        ));
+    }
+    let unprotected = report
+        .restored
+        .topics
+        .iter()
+        .filter(|it| is_unprotected(it))
+        .count();
+    if unprotected > 0 {
+        report.restored.problems.push(format!(
+            "the point lacks records of {}",
+            counted(unprotected, "topic")
         ));
     }
     output::print(args.output.output, &report, drill_text)?;

@@ -14,7 +14,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::args::{KeyValue, RequestArgs, at_least_one, key_value};
-use crate::cmd::backup::{self, BackupArgs, RestoreArgs};
+use crate::cmd::backup::{self, BackupArgs, ClaimArgs, RestoreArgs};
 use crate::cmd::broker::{self, ListedBroker};
 use crate::cmd::upgrade::{self, CanStopArgs, UpgradeArgs};
 use crate::exit::{CommandError, CommandResult, Exit};
@@ -38,9 +38,15 @@ pub enum ClusterCommand {
     /// Check whether a node can stop without making anything unavailable; exits with 3 if not
     CanStop(CanStopArgs),
     /// Show the restore points in the object store and which topics they cover, or make one
+    ///
+    /// Looks for every object of the newest point. Exits with 3 if a topic is not backed up
     Backup(BackupArgs),
     /// Fill a new cluster from a restore point; exits with 3 if a part is corrupt
     Restore(RestoreArgs),
+    /// Take over an object store that was emptied, or that another cluster with this id has used
+    ///
+    /// Never run this on a clone that has the original's store: the clone would delete its objects
+    ClaimStore(ClaimArgs),
 }
 
 #[derive(Debug, Args)]
@@ -92,6 +98,7 @@ pub async fn run(command: ClusterCommand) -> CommandResult {
         ClusterCommand::Upgrade(args) => upgrade::upgrade(args).await,
         ClusterCommand::CanStop(args) => upgrade::can_stop(args).await,
         ClusterCommand::Backup(args) => backup::backup(args).await,
+        ClusterCommand::ClaimStore(args) => backup::claim_store(args).await,
         ClusterCommand::Restore(args) => backup::restore(args).await,
     }
 }

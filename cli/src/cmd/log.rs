@@ -1,5 +1,7 @@
 //! `ottla log`: inspects the files of a stopped node, read-only and without a cluster.
 
+mod committed;
+
 use std::fs::File;
 use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;
@@ -19,6 +21,7 @@ use ottla_node::directory;
 use ottla_views::record::RecordView;
 use serde::Serialize;
 
+use self::committed::CommittedTransactions;
 use crate::args::OutputArgs;
 use crate::exit::{CommandError, CommandResult, Exit};
 use crate::output::{self, OutputFormat, counted, stdout_error};
@@ -43,6 +46,10 @@ pub struct DumpArgs {
     /// Also list the records in each batch
     #[arg(long)]
     records: bool,
+    /// Leave out transactions that the files do not show as committed. Give one partition's files,
+    /// in order
+    #[arg(long)]
+    read_committed: bool,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -148,10 +155,34 @@ fn heading() -> String {
     )
 }
 
+fn committed_in(files: &[PathBuf]) -> CommandResult<CommittedTransactions> {
+    let mut found = CommittedTransactions::default();
+    for path in files {
+        open(path)?;
+        let summary = dump_segment(&RealDisk, path, &mut |it| {
+            found.observe(&it.header, it.validity.is_ok())
+        })?;
+        if summary.trailing_bytes > 0 {
+            found.skip_unreadable();
+        }
+    }
+    if found.undecided() > 0 {
+        output::note(format_args!(
+            "warning: left out {} without a known outcome",
+            counted(found.undecided(), "transaction")
+        ));
+    }
+    Ok(found)
+}
+
 fn dump(args: &DumpArgs) -> CommandResult {
+    let committed = args
+        .read_committed
+        .then(|| committed_in(&args.files))
+        .transpose()?;
     let mut damaged = false;
     for path in &args.files {
-        let summary = dump_file(args, path)?;
+        let summary = dump_file(args, path, committed.as_ref())?;
         damaged |= summary.invalid > 0 || !is_segment(path, &summary);
         output::note(format_args!(
             "{}: {}",
@@ -189,7 +220,11 @@ fn verdict(path: &Path, summary: &SegmentSummary) -> String {
     )
 }
 
-fn dump_file(args: &DumpArgs, path: &Path) -> CommandResult<SegmentSummary> {
+fn dump_file(
+    args: &DumpArgs,
+    path: &Path,
+    committed: Option<&CommittedTransactions>,
+) -> CommandResult<SegmentSummary> {
     let file = open(path)?;
     let json = args.output.output == OutputFormat::Json;
     let mut out = output::stdout();
@@ -199,7 +234,9 @@ fn dump_file(args: &DumpArgs, path: &Path) -> CommandResult<SegmentSummary> {
     // The visitor cannot return an error: the first one is kept, and later batches are skipped.
     let mut failure: Option<anyhow::Error> = None;
     let summary = dump_segment(&RealDisk, path, &mut |batch| {
-        if failure.is_none() {
+        let is_shown =
+            batch.validity.is_err() || committed.is_none_or(|it| it.contains(&batch.header));
+        if failure.is_none() && is_shown {
             failure = write_batch(args, path, &file, batch, &mut out).err();
         }
     })?;
@@ -537,6 +574,7 @@ mod tests {
         let file = directory.path().join("00000000000000000000.log");
         std::fs::write(&file, bytes).unwrap();
         dump(&DumpArgs {
+            read_committed: false,
             files: vec![file],
             records: false,
             output: OutputArgs {
@@ -577,6 +615,7 @@ mod tests {
         let file = File::open(&path).unwrap();
         for output in [OutputFormat::Json, OutputFormat::Table] {
             let args = DumpArgs {
+                read_committed: false,
                 files: Vec::new(),
                 records: false,
                 output: OutputArgs { output },

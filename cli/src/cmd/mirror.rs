@@ -6,7 +6,8 @@ mod text;
 use std::io::IsTerminal as _;
 
 use clap::{ArgGroup, Args, Subcommand};
-use ottla_views::mirrors::{is_in_order, verify};
+use ottla_client::{Client, ClientError};
+use ottla_views::mirrors::{Transfer, copy_back, is_in_order, save_missing, verify};
 use serde::Serialize;
 
 use crate::args::RequestArgs;
@@ -50,6 +51,15 @@ pub enum MirrorCommand {
     Promote(SwitchArgs),
     /// Make topics writable when the source is gone, and say what may be missing. This is final
     Failover(FailoverArgs),
+    /// Go back: copy the records since the promotion, and the groups' offsets, to the source
+    ///
+    /// This writes to the source. Each run continues the last. Exits with 3 unless the source has
+    /// everything, so also while clients still use the topics here
+    CopyBack(SwitchArgs),
+    /// After a failover, save the records that only the source has into topics named TOPIC.missing
+    ///
+    /// May be repeated. Exits with 3 unless everything is saved
+    SaveMissing(SwitchArgs),
     /// Delete a mirror whose topics are all writable or deleted. The topics stay
     Delete(NameArgs),
 }
@@ -113,7 +123,8 @@ pub struct TopicArgs {
 pub struct ResumeArgs {
     #[command(flatten)]
     of: TopicArgs,
-    /// Go on although the source has deleted records or tombstones that were not copied
+    /// Go on although the source has deleted records or tombstones that were not copied.
+    /// Without --topic, this holds for the topics that have stopped
     #[arg(long)]
     accept_loss: bool,
 }
@@ -123,7 +134,7 @@ pub struct ResumeArgs {
 pub struct SwitchArgs {
     #[command(flatten)]
     of: TopicArgs,
-    /// All read-only topics of the mirror
+    /// All topics of the mirror that the command applies to
     #[arg(long)]
     all: bool,
 }
@@ -186,6 +197,10 @@ pub async fn run(command: MirrorCommand) -> CommandResult {
             )?)
         }
         MirrorCommand::Failover(args) => fail_over(args).await,
+        MirrorCommand::CopyBack(args) => transfer(args.of, copy_back, text::copied_back).await,
+        MirrorCommand::SaveMissing(args) => {
+            transfer(args.of, save_missing, text::saved_missing).await
+        }
         MirrorCommand::Delete(mirror) => {
             let mirrors = session::open(&mirror.request).await?.mirrors();
             mirrors.delete(&mirror.name).await?;
@@ -267,6 +282,17 @@ async fn compare(TopicArgs { mirror, topics }: TopicArgs) -> CommandResult {
     let verified = verified?;
     output::print(mirror.request.output.output, &verified, text::verified)?;
     holds(verified.equal, "the clusters differ")
+}
+
+async fn transfer(
+    TopicArgs { mirror, topics }: TopicArgs,
+    run: impl AsyncFn(&Client, &str, &[String]) -> Result<Transfer, ClientError>,
+    text: fn(&Transfer) -> String,
+) -> CommandResult {
+    let client = session::open(&mirror.request).await?;
+    let done = Box::pin(run(&client, &mirror.name, &topics)).await?;
+    output::print(mirror.request.output.output, &done, text)?;
+    holds(done.problems.is_empty(), "not everything is copied")
 }
 
 async fn fail_over(args: FailoverArgs) -> CommandResult {

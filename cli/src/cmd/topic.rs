@@ -5,6 +5,7 @@ mod create;
 mod describe;
 mod effects;
 mod min_isr;
+mod restore;
 
 use clap::{Args, Subcommand};
 use futures::future::join_all;
@@ -45,6 +46,10 @@ pub enum TopicCommand {
     Delete(DeleteArgs),
     /// Delete the oldest records of a topic
     Trim(super::trim::TrimArgs),
+    /// Bring back a deleted or spoiled topic from a restore point
+    ///
+    /// Takes the newest point that has the topic. The topic can be used at once
+    Restore(restore::RestoreArgs),
 }
 
 #[derive(Debug, Args)]
@@ -72,6 +77,7 @@ pub struct DeleteArgs {
 pub async fn run(command: TopicCommand) -> CommandResult {
     match command {
         TopicCommand::Create(args) => create::create(args).await,
+        TopicCommand::Restore(args) => restore::restore(args).await,
         TopicCommand::List(args) => list(args).await,
         TopicCommand::Describe(args) => describe::describe(args).await,
         TopicCommand::Alter(args) => alter::alter(args).await,

@@ -1,8 +1,11 @@
 //! Orders restore points, and creates the topics of a restore. Every request may be repeated.
 
-use ottla_metadata::{BackupChanged, LEVEL_0_3, MetadataImage, PartitionRestored, TierChanged};
+use ottla_metadata::{
+    BackupChanged, LEVEL_0_3, LEVEL_0_4, MetadataImage, PartitionRestored, TierChanged,
+};
 use ottla_model::admin::{AdminReply, AdminRequest};
 use ottla_model::backup::{BackupRequest, PointId, RESTORING, Restore, RestoredTopic};
+use ottla_model::config::{Scope, TopicConfig};
 use ottla_model::error::ApiError;
 use ottla_model::tier::{ManifestRef, Tier, TierChange};
 use ottla_model::{ErrorCode, LeaderEpoch, MetadataOffset, TimestampMs};
@@ -10,7 +13,8 @@ use ottla_model::{ErrorCode, LeaderEpoch, MetadataOffset, TimestampMs};
 use crate::draft::Draft;
 use crate::placement::place;
 use crate::release::check_nodes;
-use crate::topic;
+use crate::settings::Changes;
+use crate::{tier, topic};
 
 /// More elections than a partition had after its restore point. Clients ignore lower epochs.
 const EPOCH_MARGIN: i32 = 10_000;
@@ -42,7 +46,13 @@ pub(crate) fn decide(
                 .kept
                 .zip(kept)
                 .is_some_and(|(old, new)| new.oldest < old.oldest || new.newest < old.newest);
-            if backup.last_begun != Some(last_begun) || moves_back {
+            let expires = backup
+                .kept
+                .is_some_and(|old| kept.is_none_or(|new| new.oldest != old.oldest));
+            if backup.last_begun != Some(last_begun)
+                || moves_back
+                || (expires && image.holds_points())
+            {
                 return refuse("the restore points have changed meanwhile");
             }
             (backup.kept, backup.last_begun) = (kept, kept.and(backup.last_begun));
@@ -61,6 +71,27 @@ pub(crate) fn decide(
         }
         // A late one must not bring a deleted topic back.
         BackupRequest::RestoreTopic(_) => {}
+        BackupRequest::RestoreSingleTopic { topic, .. } if image.topic(topic.id).is_some() => {}
+        BackupRequest::RestoreSingleTopic {
+            point,
+            mut topic,
+            validate_only,
+        } => {
+            topic.configs = check_single_topic(image, point, &topic)?;
+            if !validate_only {
+                restore_topic(draft, random, topic)?;
+            }
+        }
+        BackupRequest::IssueToken(new) => {
+            check_nodes(image, LEVEL_0_4, "the ownership of object stores")?;
+            if backup
+                .ownership
+                .is_some_and(|old| old != new && old.issued.sequence >= new.issued.sequence)
+            {
+                return refuse("another broker has renewed the ownership of the object store");
+            }
+            backup.ownership = Some(new);
+        }
     }
     if backup != draft.image().backup {
         draft.push(BackupChanged(Box::new(backup)))?;
@@ -79,6 +110,35 @@ pub(crate) fn check_change(image: &MetadataImage, request: &AdminRequest) -> Res
         }
         _ => Ok(()),
     }
+}
+
+/// Returns the topic's checked settings.
+fn check_single_topic(
+    image: &MetadataImage,
+    point: PointId,
+    restored: &RestoredTopic,
+) -> Result<Vec<(String, String)>, ApiError> {
+    check_nodes(image, LEVEL_0_4, "the restore of a topic")?;
+    if image.backup.is_restoring() {
+        return refuse(RESTORING);
+    }
+    let is_kept = image.backup.kept.is_some_and(|kept| kept.oldest <= point);
+    if image.cluster_id == Some(point.cluster) && !is_kept {
+        return refuse(format!("the restore point {point} has expired"));
+    }
+    topic::check_name(image, &restored.name)?;
+    topic::check_replication_factor(image, restored.replication_factor)?;
+    topic::check_record_count(1 + restored.configs.len() + restored.partitions.len())?;
+    let configs = Changes::check(image, Scope::Topic, &restored.configs, &[])?;
+    let config = TopicConfig::inherit(&configs.values().collect(), &image.cluster_overrides());
+    if !config.is_tiered {
+        return refuse("a restored topic needs remote.storage.enable=true to read its records");
+    }
+    tier::check_new(&config)?;
+    Ok(configs
+        .values()
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect())
 }
 
 fn restore_topic(draft: &mut Draft, random: u128, mut it: RestoredTopic) -> Result<(), ApiError> {

@@ -185,6 +185,7 @@ fn create_topic(
         state: MirrorState::Mirroring,
         reason: String::new(),
         synced_at: followed.now,
+        has_accepted_loss: false,
         accepts_loss: false,
     };
     let topic = created.topic;
@@ -213,10 +214,10 @@ fn transition(
     name: &str,
     steps: Vec<(TopicId, Transition)>,
 ) -> Result<(), ApiError> {
-    if steps.len() > METADATA_RECORDS_PER_REQUEST_MAX {
-        return refuse(format!(
-            "at most {METADATA_RECORDS_PER_REQUEST_MAX} topics can change at once"
-        ));
+    let records_per_topic = 1 + usize::from(draft.image().cluster_config().tiers_new_topics);
+    let topics_max = METADATA_RECORDS_PER_REQUEST_MAX / records_per_topic;
+    if steps.len() > topics_max {
+        return refuse(format!("at most {topics_max} topics can change at once"));
     }
     for (id, step) in steps {
         let topic = draft.image().topic(id);
@@ -240,15 +241,20 @@ fn transition(
                 topic.name
             ));
         }
-        let Some(mirrored) = after(before, step) else {
+        let Some(mut mirrored) = after(before, step) else {
             let (topic, state) = (&topic.name, before.state);
             let reason = Some(&before.reason).filter(|it| !it.is_empty());
             let reason = reason.map(|it| format!(": {it}")).unwrap_or_default();
             return refuse(format!("topic {topic} is {state}{reason}"));
         };
+        mirrored.has_accepted_loss |=
+            mirrored.accepts_loss && draft.image().level() >= ottla_metadata::LEVEL_0_4;
         if mirrored != *before {
-            let topic = id;
+            let (topic, is_writable) = (id, mirrored.state.is_writable());
             draft.push(MirrorTopicChanged { topic, mirrored })?;
+            if is_writable {
+                crate::tier::apply_default(draft, topic)?;
+            }
         }
     }
     Ok(())

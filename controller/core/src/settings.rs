@@ -42,6 +42,13 @@ impl Changes {
             let value = scope
                 .check(name, value)
                 .map_err(|error| refuse(error.to_string()))?;
+            if name == ottla_model::config::REMOTE_BACKUP {
+                check_level(
+                    image,
+                    ottla_metadata::LEVEL_0_4,
+                    &format!("the setting {name}"),
+                )?;
+            }
             if scope == Scope::Group || key.needs_level_3(value) {
                 check_level(
                     image,

@@ -178,7 +178,7 @@ pub(crate) fn find_topic<'a>(
     })
 }
 
-fn check_name(image: &MetadataImage, name: &TopicName) -> Result<(), ApiError> {
+pub(crate) fn check_name(image: &MetadataImage, name: &TopicName) -> Result<(), ApiError> {
     if let Err(reserved) = name.check_not_reserved() {
         let message = format!("topic {name} cannot be created: {reserved}");
         return Err(ApiError::new(ErrorCode::InvalidTopic, message).in_field("name"));
@@ -251,7 +251,7 @@ fn check_partition_count(count: i32) -> Result<usize, ApiError> {
     }
 }
 
-fn check_record_count(count: usize) -> Result<(), ApiError> {
+pub(crate) fn check_record_count(count: usize) -> Result<(), ApiError> {
     let most = METADATA_RECORDS_PER_REQUEST_MAX;
     if count <= most {
         return Ok(());

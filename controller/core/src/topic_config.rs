@@ -26,7 +26,8 @@ pub(crate) fn alter_topic(
 ) -> Result<AdminReply, ApiError> {
     let image = draft.image();
     let topic = find_topic(image, &request.name)?;
-    let changes = Changes::check(image, Scope::Topic, &request.set, &request.unset)?;
+    let unset = tier::keeping_tiering(image, topic, &request.unset);
+    let changes = Changes::check(image, Scope::Topic, &request.set, &unset)?;
     let before = overrides(&topic.configs);
     let after = changes.applied_to(before.clone());
     internal_topic::check_config(topic, &after)?;

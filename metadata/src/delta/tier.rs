@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_model::{PartitionIndex, TopicId, TopicIdPartition};
+use ottla_model::tier::Tier;
+use ottla_model::{Offset, PartitionIndex, TopicId, TopicIdPartition};
 
 use super::{MetadataDelta, ReplayError};
 use crate::record::{BackupChanged, PartitionRestored, TierChanged, TierPurged};
@@ -42,15 +43,23 @@ impl MetadataDelta {
         it.tier.as_ref().map_or(Ok(()), |it| self.tier_changed(it))
     }
 
-    /// Ends the remote parts of a topic that is deleted, or no longer tiered.
-    pub(super) fn maybe_drop_tiers(&mut self, topic: TopicId) {
-        if self
+    /// An unclean election may replace records that were uploaded for the backup, so the uploads
+    /// begin anew. The log of a tiered topic continues its uploads instead.
+    pub(super) fn restart_backup(&mut self, id: TopicIdPartition) {
+        let is_tiered = self
             .image
-            .topic(topic)
-            .is_some_and(|it| it.config.is_tiered)
-        {
-            return;
+            .topic(id.topic)
+            .is_some_and(|it| it.config.is_tiered);
+        if !is_tiered && self.image.tiers.contains_key(&id) {
+            self.image
+                .tiers
+                .insert(id, Arc::new(Tier::empty(self.image.offset, Offset::ZERO)));
+            self.changed_tiers.insert(id);
         }
+    }
+
+    /// Ends the remote parts of a topic.
+    pub(super) fn drop_tiers(&mut self, topic: TopicId) {
         let id = |index| TopicIdPartition::new(topic, PartitionIndex(index));
         for (id, _) in self.image.tiers.clone().range(id(0)..=id(i32::MAX)) {
             self.image.tiers.remove(id);

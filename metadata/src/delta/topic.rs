@@ -45,7 +45,7 @@ impl MetadataDelta {
             self.changed_partitions.remove(&partition);
         }
         self.changed_topics.remove(&id);
-        self.maybe_drop_tiers(id);
+        self.drop_tiers(id);
         if let Some(mirrored) = &topic.mirrored
             && let Some(mirror) = self.image.mirror_mut(&mirrored.mirror)
         {
@@ -124,7 +124,11 @@ impl MetadataDelta {
         state.catching_up = catching_up
             .filter(|(node, _)| state.replicas.contains(node) && !state.isr.contains(node))
             .collect();
-        self.put_partition(id, state)
+        self.put_partition(id, state)?;
+        if record.cause == crate::Cause::UncleanElection {
+            self.restart_backup(id);
+        }
+        Ok(())
     }
 
     pub(super) fn config_changed(&mut self, record: &ConfigChanged) -> Result<(), ReplayError> {
@@ -135,7 +139,7 @@ impl MetadataDelta {
                 let topic = topic.ok_or(ReplayError::NoSuchTopic { topic: *id })?;
                 put_config(&mut topic.configs, name, value);
                 self.resolve_topic(*id);
-                self.maybe_drop_tiers(*id);
+
                 self.changed_topics.insert(*id);
             }
             ConfigResource::Group(group) => self.image.put_group_config(group, name, value),
@@ -167,8 +171,13 @@ impl MetadataDelta {
         if *topic.config != config
             && let Some(topic) = self.image.topics.get_mut(id)
         {
+            // A backup lags behind trims, so its objects cannot become a tier of the log.
+            let changes_tiering = topic.config.is_tiered != config.is_tiered;
             topic.config = Arc::new(config);
             self.changed_topics.insert(id);
+            if changes_tiering || !topic.is_uploaded() {
+                self.drop_tiers(id);
+            }
         }
     }
 

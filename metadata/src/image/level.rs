@@ -70,6 +70,8 @@ pub const LEVELS: &[Level] = &[
             "dead letters need the ACLs of whoever configured them",
             "Burrow can read the members of classic groups",
             "Kafka's clients can store ACLs that never match",
+            "backups of topics that are not tiered, and `ottla topic restore`",
+            "a clone of the cluster and a copy of its bucket are recognised",
         ],
     },
 ];

@@ -146,6 +146,13 @@ impl MetadataImage {
         ))
     }
 
+    /// Whether a restored topic still needs objects that only restore points keep.
+    pub fn holds_points(&self) -> bool {
+        self.tiers
+            .values()
+            .any(|tier| tier.manifest.is_some_and(|it| it.holds_points))
+    }
+
     /// Whether this run of the broker is registered. Then the image is newer than everything that
     /// its earlier runs did.
     pub fn is_registered(&self, id: NodeId, incarnation: IncarnationId) -> bool {

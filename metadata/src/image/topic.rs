@@ -26,6 +26,30 @@ pub struct TopicImage {
 }
 
 impl TopicImage {
+    /// Whether leaders upload its records, for tiered storage or only for the backup.
+    pub fn is_uploaded(&self) -> bool {
+        self.config.is_tiered || self.backup_gap().is_none()
+    }
+
+    /// Why restore points lack its records; `None` if they have all.
+    pub fn backup_gap(&self) -> Option<&'static str> {
+        match () {
+            () if self.name.is_internal() => Some("an internal topic"),
+            () if self.read_only().is_some() => Some("a mirror's read-only copy"),
+            () => self.config.backup_gap(),
+        }
+    }
+
+    /// Whether it needs no backup: an operator has said so, or another cluster has the original.
+    pub fn is_excluded_from_backup(&self) -> bool {
+        let is_opted_out = !self.config.wants_backup
+            && self
+                .configs
+                .contains_key(ottla_model::config::REMOTE_BACKUP);
+        self.backup_gap().is_some()
+            && (is_opted_out || self.name.is_internal() || self.read_only().is_some())
+    }
+
     /// Its state while it is a read-only copy.
     pub fn read_only(&self) -> Option<&MirroredTopic> {
         let mirrored = self.mirrored.as_deref();

@@ -40,6 +40,8 @@ pub(crate) struct Wire {
     synced_at_ms: i64,
     #[prost(bool, tag = "7")]
     accepts_loss: bool,
+    #[prost(bool, tag = "8")]
+    has_accepted_loss: bool,
 }
 
 impl WireRecord for MirrorTopicChanged {
@@ -58,6 +60,7 @@ impl WireRecord for MirrorTopicChanged {
             reason: mirrored.reason.clone(),
             synced_at_ms: mirrored.synced_at.0,
             accepts_loss: mirrored.accepts_loss,
+            has_accepted_loss: mirrored.has_accepted_loss,
         }
     }
 
@@ -73,6 +76,7 @@ impl WireRecord for MirrorTopicChanged {
                 reason: wire.reason,
                 synced_at: TimestampMs(wire.synced_at_ms),
                 accepts_loss: wire.accepts_loss,
+                has_accepted_loss: wire.has_accepted_loss,
             },
         })
     }

@@ -59,9 +59,11 @@ fn tier_samples() -> [MetadataRecord; 4] {
         start: Offset(4),
         end: Offset(5),
         manifest: Some(ManifestRef {
+            holds_points: false,
             compactions: 11,
             is_inherited: true,
             id: ObjectId {
+                origin: None,
                 cluster: ottla_model::ClusterId::from_random(12),
                 version: MetadataOffset(6),
                 nonce: 7,
@@ -79,6 +81,7 @@ fn tier_samples() -> [MetadataRecord; 4] {
         time: TimestampMs(2),
     };
     let backup = Backup {
+        ownership: None,
         last_begun: Some(point(3)),
         kept: Some(KeptPoints {
             oldest: point(4),
@@ -127,6 +130,7 @@ fn mirror_samples() -> Vec<MetadataRecord> {
     };
     let topics = [Mirroring, Paused, Stopped, Promoting, Promoted, FailedOver].map(|state| {
         let mirrored = MirroredTopic {
+            has_accepted_loss: false,
             mirror: name(),
             source_id: (state == Stopped).then_some(TopicId::from_bytes([8; 16])),
             state,

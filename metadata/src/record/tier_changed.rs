@@ -52,6 +52,10 @@ struct Manifest {
     compactions: u64,
     #[prost(bool, tag = "8")]
     is_inherited: bool,
+    #[prost(bytes = "vec", optional, tag = "9")]
+    origin: Option<Vec<u8>>,
+    #[prost(bool, tag = "10")]
+    holds_points: bool,
 }
 
 impl WireRecord for TierChanged {
@@ -75,6 +79,8 @@ impl WireRecord for TierChanged {
                 last_epoch: it.last_epoch.0,
                 newest_batch_ms: it.newest_batch.0,
                 cluster: it.id.cluster.as_bytes().to_vec(),
+                origin: it.id.origin.map(|it| it.as_bytes().to_vec()),
+                holds_points: it.holds_points,
                 compactions: it.compactions,
                 is_inherited: it.is_inherited,
             }),
@@ -84,12 +90,15 @@ impl WireRecord for TierChanged {
     fn from_wire(_version: u32, wire: Wire) -> Result<TierChanged, RecordError> {
         let topic = uuid(Self::ID, "topic", TopicId::from_slice, &wire.topic)?;
         let manifest = |it: Manifest| {
+            let origin = |it: Vec<u8>| uuid(Self::ID, "origin", TopicId::from_slice, &it);
             Ok(ManifestRef {
                 id: ObjectId {
                     cluster: uuid(Self::ID, "cluster", ClusterId::from_slice, &it.cluster)?,
                     version: MetadataOffset(it.version),
                     nonce: it.nonce,
+                    origin: it.origin.map(origin).transpose()?,
                 },
+                holds_points: it.holds_points,
                 bytes: it.bytes,
                 last_epoch: LeaderEpoch(it.last_epoch),
                 newest_batch: TimestampMs(it.newest_batch_ms),

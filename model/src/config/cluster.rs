@@ -205,6 +205,11 @@ registry! {
         key("remote.list.offsets.request.timeout.ms", "30000", int_from(1),
             "How long a search by time waits for the object store.");
 
+        audit_interval: Duration = millis,
+        key("remote.log.audit.interval.ms", "3600000", int_from(1_000),
+            "How often a leader compares a partition's objects with its manifest, and verifies the \
+             checksums of some. Kafka has no such setting.");
+
         remote_delete_delay: Duration = millis,
         key("remote.log.delete.delay.ms", "600000", int_from(0),
             "How long objects stay in the store after their records were deleted. Kafka has no \
@@ -247,6 +252,11 @@ registry! {
         key("remote.restore.point.retention.ms", "86400000", long_from(0),
             "How long older restore points stay, with the deleted records that they need. Kafka \
              has no such setting.");
+
+        store_heartbeat_interval: Duration = millis,
+        key("remote.store.heartbeat.interval.ms", "5000", between(200, 600_000),
+            "How often the cluster renews its ownership of the object store. After a restart of \
+             all brokers, uploads wait for twice this time. Kafka has no such setting.");
 
         request_bytes_max: usize = |value| number::<usize>(value).min(PRODUCE_MESSAGE_BYTES_MAX),
         key("socket.request.max.bytes", "104857600", int_from(1),

@@ -137,8 +137,8 @@ pub fn is_mirrored_setting(name: &str) -> bool {
         "min.insync.replicas",
         "unclean.leader.election.enable",
     ];
-    let is_of_tiering = name.starts_with("remote.") || name.starts_with("local.");
+
     Scope::Topic.key(name).is_ok_and(|key| key.has_effect)
         && !LOCAL.contains(&name)
-        && !is_of_tiering
+        && !crate::config::is_tiering_setting(name)
 }

@@ -1,7 +1,8 @@
 //! How the settings of a topic with tiered storage depend on each other (KIP-405, 950 and 1241).
 
-use super::TopicConfig;
+use super::{Overrides, TopicConfig};
 
+pub const REMOTE_BACKUP: &str = "remote.backup.enable";
 pub const REMOTE_STORAGE: &str = "remote.storage.enable";
 pub const DEFAULT_REMOTE_STORAGE: &str = "default.remote.storage.enable";
 
@@ -31,6 +32,29 @@ impl Retention {
 }
 
 impl TopicConfig {
+    /// The cluster's default of the local retention gives way to a shorter retention of the topic.
+    pub(super) fn within_total_retention(mut self, own: &Overrides<'_>) -> TopicConfig {
+        let (total, local) = (self.stated_retention(), self.local_retention());
+        if !self.has_total_retention() {
+            return self;
+        }
+        if local.ms.unwrap_or(i64::MAX) > total.ms.unwrap_or(i64::MAX)
+            && !own.contains_key("local.retention.ms")
+        {
+            self.local_retention_ms = -2;
+        }
+        if local.bytes.unwrap_or(u64::MAX) > total.bytes.unwrap_or(u64::MAX)
+            && !own.contains_key("local.retention.bytes")
+        {
+            self.local_retention_bytes = -2;
+        }
+        self
+    }
+
+    fn has_total_retention(&self) -> bool {
+        self.cleanup.delete || !self.cleanup.compact
+    }
+
     fn stated_retention(&self) -> Retention {
         Retention {
             ms: self.retention_ms,
@@ -65,7 +89,9 @@ impl TopicConfig {
     /// Why restore points lack records of the topic; `None` if they have all.
     pub fn backup_gap(&self) -> Option<&'static str> {
         match () {
-            () if !self.is_tiered => Some("not tiered"),
+            () if !self.is_tiered => {
+                (!self.wants_backup).then_some("not tiered, and no remote.backup.enable")
+            }
             () if self.is_copy_disabled => Some("uploads are disabled"),
             () => self.upload_delay().map(|_| "uploads are delayed"),
         }
@@ -77,12 +103,12 @@ impl TopicConfig {
             return Ok(());
         }
         let (total, local) = (self.stated_retention(), self.local_retention());
-        let has_total = self.cleanup.delete || !self.cleanup.compact;
+
         Err(if !self.is_tiered {
             "remote.storage.enable=false deletes the uploaded records; confirm that with \
              remote.log.delete.on.disable=true, or keep them with remote.log.copy.disable=true"
                 .to_owned()
-        } else if let Some(unit) = local.exceeds(total).filter(|_| has_total) {
+        } else if let Some(unit) = local.exceeds(total).filter(|_| self.has_total_retention()) {
             format!("local.retention.{unit} must not be above retention.{unit}")
         } else if let Some(unit) = total.exceeds(local).filter(|_| self.is_copy_disabled) {
             format!(
@@ -95,4 +121,9 @@ impl TopicConfig {
             return Ok(());
         })
     }
+}
+
+/// Whether a topic setting concerns only tiered storage or the backup.
+pub fn is_tiering_setting(name: &str) -> bool {
+    name.starts_with("remote.") || name.starts_with("local.")
 }

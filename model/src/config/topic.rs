@@ -3,7 +3,7 @@
 use super::key::{Kind, between, entries, int_from, key, long_from};
 use super::registry::{flag, number, optional, registry};
 use super::validation::{STEPS, STRATEGIES, SchemaValidation, SubjectStrategy, TOPIC_NAME};
-use super::{Overrides, REMOTE_STORAGE, Scope, Setting};
+use super::{Overrides, REMOTE_BACKUP, REMOTE_STORAGE, Scope, Setting};
 use crate::compression::Compression;
 use crate::limits::{BATCH_BYTES_MAX, ORDINARY_BATCH_BYTES_MAX};
 
@@ -160,6 +160,12 @@ registry! {
             "Allows `remote.storage.enable=false`, which deletes all that is not on the disks.")
             .at_any_level();
 
+        wants_backup: bool = flag,
+        key(REMOTE_BACKUP, "false", Kind::Boolean,
+            "Whether the records are in restore points although the topic is not tiered. They stay \
+             on the disks. Needs feature level 4. Kafka has no such setting.")
+            .inherits(&[(REMOTE_BACKUP, 1)]);
+
         is_tiered: bool = flag,
         key(REMOTE_STORAGE, "false", Kind::Boolean,
             "Whether records are uploaded to the object store, and read from there once they have \
@@ -309,7 +315,7 @@ impl TopicConfig {
 
     /// The settings that result from a topic's own ones and the cluster's.
     pub fn inherit(own: &Overrides<'_>, cluster: &Overrides<'_>) -> TopicConfig {
-        TopicConfig::read(own, cluster)
+        TopicConfig::read(own, cluster).within_total_retention(own)
     }
 
     /// All settings of a topic with this many replicas.

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_shell::env::ObjectStore;
-use ottla_stores::{Access, Store, parse_options};
+use ottla_stores::{Access, ReloadingStore, Store, parse_options};
 
 use super::NodeError;
 use crate::config::{NodeConfig, TieredStorageSection};
@@ -16,23 +16,29 @@ pub fn open(config: &NodeConfig) -> Result<Option<Arc<dyn ObjectStore>>, NodeErr
         .as_ref()
         .filter(|_| config.roles.broker);
     let store = section.map(open_section).transpose();
-    let store = store.map_err(|error| NodeError(format!("tiered_storage: {error}")))?;
-    Ok(store.map(|it| Arc::new(it) as _))
+    store.map_err(|error| NodeError(format!("tiered_storage: {error}")))
 }
 
-fn open_section(section: &TieredStorageSection) -> Result<Store, String> {
+fn open_section(section: &TieredStorageSection) -> Result<Arc<dyn ObjectStore>, String> {
     if let Some(dir) = section.directory() {
-        return Store::in_directory(dir.as_ref());
+        return Ok(Arc::new(Store::in_directory(dir.as_ref())?));
     }
+    let owned = section.clone();
+    Ok(Arc::new(ReloadingStore::in_cloud(
+        &section.url,
+        Arc::new(move || read_access(&owned)),
+    )?))
+}
+
+fn read_access(section: &TieredStorageSection) -> Result<Access, String> {
     let options = section.options_file.as_deref().map(read_options);
     let variables = std::env::vars_os();
     let variables = variables.filter_map(|it| it.0.into_string().ok().zip(it.1.into_string().ok()));
-    let access = Access {
+    Ok(Access {
         environment: variables.collect(),
         options: options.transpose()?.unwrap_or_default(),
         uses_instance_metadata: section.instance_metadata,
-    };
-    Store::in_cloud(&section.url, &access)
+    })
 }
 
 fn read_options(file: &Path) -> Result<Vec<(String, String)>, String> {

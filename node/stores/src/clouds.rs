@@ -1,6 +1,7 @@
 //! Configures the clients of S3, GCS and Azure. Without credentials each would ask its cloud's
 //! instance metadata service, so that is refused unless a setting allows it.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -19,6 +20,26 @@ pub struct Access {
     /// They override the environment, and later ones override earlier ones.
     pub options: Vec<(String, String)>,
     pub uses_instance_metadata: bool,
+}
+
+impl Access {
+    /// Changes with the options, and with the key files of GCS. The library itself reads the token
+    /// files of the other clouds again. Blocks.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.options.hash(&mut hasher);
+        for (name, path) in self.environment.iter().chain(&self.options) {
+            if let Ok(GoogleConfigKey::ServiceAccount | GoogleConfigKey::ApplicationCredentials) =
+                name.to_ascii_lowercase().parse()
+            {
+                std::fs::metadata(path)
+                    .and_then(|it| it.modified())
+                    .ok()
+                    .hash(&mut hasher);
+            }
+        }
+        hasher.finish()
+    }
 }
 
 struct Cloud {
@@ -60,7 +81,8 @@ impl Cloud {
     fn options<K: FromStr + PartialEq>(&self, access: &Access) -> Result<Vec<(K, String)>, String> {
         let key = |name: &str| name.to_ascii_lowercase().parse::<K>().ok();
         let mut options = Vec::new();
-        for (name, value) in &access.environment {
+        // Sorted, so that `AWS_ENDPOINT_URL_S3` overrides `AWS_ENDPOINT_URL`.
+        for (name, value) in std::collections::BTreeSet::from_iter(&access.environment) {
             let key = key(name).filter(|_| name.starts_with(self.prefix) && !value.is_empty());
             options.extend(key.map(|key| (key, value.clone())));
         }
@@ -129,12 +151,14 @@ pub(crate) fn open(scheme: &str, bucket: &str, access: &Access) -> Result<AnySto
 
 /// TLS protects the body, so its SHA-256 is not signed then: that is most of an upload's CPU time.
 fn s3(access: &Access) -> Result<AmazonS3Builder, String> {
-    let (options, mut builder) = (
+    let (mut options, mut builder) = (
         S3.options(access)?,
         AmazonS3Builder::new().with_unsigned_payload(true),
     );
-    for (key, value) in &options {
+    for (key, value) in &mut options {
         if let AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint = key {
+            // The library prefers one of the two names, wherever that was set.
+            *key = AmazonS3ConfigKey::Endpoint;
             let is_plaintext = is_plaintext(value)?;
             builder = builder
                 .with_allow_http(is_plaintext)

@@ -3,6 +3,7 @@
 
 mod clouds;
 mod options;
+mod reloading;
 
 use std::ops::Range;
 use std::os::unix::fs::DirBuilderExt;
@@ -20,6 +21,7 @@ use ottla_shell::env::{self, ObjectStore, StoreFuture};
 
 pub use clouds::Access;
 pub use options::parse_options;
+pub use reloading::ReloadingStore;
 
 type AnyStore = Box<dyn object_store::ObjectStore>;
 
@@ -45,6 +47,13 @@ impl Store {
             objects: PrefixStore::new(clouds::open(scheme, bucket, access)?, prefix),
             directory: None,
         })
+    }
+
+    fn listing(&self, folder: &str) -> BoxStream<'static, io::Result<(String, u64)>> {
+        let objects = self.objects.list(Some(&folder.into()));
+        objects
+            .map(|it| it.map(|it| (it.location.into(), it.size)).map_err(io_error))
+            .boxed()
     }
 
     pub fn in_directory(dir: &std::path::Path) -> Result<Store, String> {
@@ -135,11 +144,8 @@ impl ObjectStore for Store {
         .boxed()
     }
 
-    fn list(&self, folder: &str) -> BoxStream<'_, io::Result<String>> {
-        let objects = self.objects.list(Some(&folder.into()));
-        objects
-            .map(|it| Ok(it.map_err(io_error)?.location.into()))
-            .boxed()
+    fn list(&self, folder: &str) -> BoxStream<'_, io::Result<(String, u64)>> {
+        self.listing(folder)
     }
 
     fn delete(&self, keys: Vec<String>) -> StoreFuture<'_, ()> {
@@ -176,7 +182,12 @@ mod tests {
         }
         assert!(dir.path().join("my bücket/t/1/a").is_file());
         assert_eq!(store.get("t/1/a", 1..3).await.unwrap(), "bc");
-        let listed: Vec<_> = store.list("t/1").try_collect().await.unwrap();
+        let listed: Vec<_> = store
+            .list("t/1")
+            .map_ok(|it| it.0)
+            .try_collect()
+            .await
+            .unwrap();
         assert_eq!(listed, ["t/1/a"]);
         store.delete(listed.clone()).await.unwrap();
         store.delete(listed).await.unwrap();

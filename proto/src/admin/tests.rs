@@ -101,9 +101,11 @@ fn calls() -> Vec<(AdminRequest, AdminReply, u8)> {
 fn tier_requests() -> [TierRequest; 2] {
     let topic = TopicId::from_bytes([1; 16]);
     let manifest = ManifestRef {
+        holds_points: false,
         compactions: 11,
         is_inherited: true,
         id: ObjectId {
+            origin: None,
             cluster: ottla_model::ClusterId::from_random(12),
             version: MetadataOffset(2),
             nonce: 3,

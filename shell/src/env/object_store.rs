@@ -20,8 +20,8 @@ pub trait ObjectStore: Debug + Send + Sync + 'static {
     /// beyond its end.
     fn get<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes>;
 
-    /// The keys that begin with this path and a `/`, in any order.
-    fn list(&self, folder: &str) -> BoxStream<'_, io::Result<String>>;
+    /// The keys that begin with this path and a `/`, in any order, with their sizes.
+    fn list(&self, folder: &str) -> BoxStream<'_, io::Result<(String, u64)>>;
 
     /// An object that does not exist is no error.
     fn delete(&self, keys: Vec<String>) -> StoreFuture<'_, ()>;

@@ -5,7 +5,7 @@ use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 87] = [
+const RARE_PATHS: [&str; 96] = [
     "access: served",
     "access: changed",
     "access: refused after a revocation",
@@ -43,6 +43,15 @@ const RARE_PATHS: [&str; 87] = [
     "saved metadata checked for a tier",
     "restore point checked",
     "cluster restored",
+    "topic restored",
+    "clone of an earlier moment",
+    "clone of this moment",
+    "broker with a copy of the bucket",
+    "store: segment overwritten",
+    "store: page lost",
+    "store: manifest truncated",
+    "log: replaced objects that were missing",
+    "mirror: stopped before a lost marker",
     "open transaction aborted by a restore",
     "log: compacted the objects",
     "restore repeated",

@@ -15,7 +15,7 @@ use crate::clients::admin::{self, REPLICAS};
 use crate::clients::commits::Committer;
 use crate::clients::read::{self, Cursor};
 use crate::clients::tiering;
-use crate::clients::{Client, metadata, mirror, produce, schemas, share};
+use crate::clients::{Client, bucket, metadata, mirror, produce, schemas, share, topic_restore};
 use crate::plan::{DATA_DIR, LOG_DIRS, Workload};
 use crate::run::Run;
 use crate::world::trace::{self, require};
@@ -66,6 +66,9 @@ pub async fn check(run: &Rc<Run>) {
     for partition in &partitions {
         until("I9", async || takes_records(&mut client, *partition).await).await;
     }
+    if run.plan.has(Workload::BucketFaults) {
+        bucket::intrude(&mut client).await;
+    }
     if run.plan.checks_liveness {
         liveness::check(run).await;
         until("I9", async || is_healed(&mut client).await).await;
@@ -91,6 +94,9 @@ pub async fn check(run: &Rc<Run>) {
             tiering::has_at_most(&run.plan, *it, 1, ".manifest")
         })
         .await;
+    }
+    if run.plan.has(Workload::Restore) && dice::percent(50) {
+        topic_restore::check(&mut client).await;
     }
     for partition in partitions.iter().filter(|it| it.index == 0) {
         let is_deleted = async || admin::delete(&mut client, partition.id()).await;

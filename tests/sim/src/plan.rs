@@ -54,6 +54,10 @@ pub enum Workload {
     Tiering,
     /// All topics are tiered. At the end all disks are lost, and the cluster is restored.
     Restore,
+    /// With `Restore`: topics are backed up without being tiered.
+    Backup,
+    /// The store loses and corrupts objects. A clone starts, and a broker gets a copied bucket.
+    BucketFaults,
     /// Clients of the schema registry, and a topic that validates.
     Schemas,
     /// A secured cluster, whose users get and lose passwords, ACLs and quotas.
@@ -61,7 +65,7 @@ pub enum Workload {
 }
 
 /// With the share of the seeds that have it, in percent.
-pub const WORKLOADS: [(Workload, u32); 22] = [
+pub const WORKLOADS: [(Workload, u32); 24] = [
     (Workload::IdempotentProducer, 70),
     (Workload::TransactionalProducer, 70),
     (Workload::UncommittedReader, 50),
@@ -84,6 +88,8 @@ pub const WORKLOADS: [(Workload, u32); 22] = [
     (Workload::ShareGroup, 35),
     (Workload::Schemas, 25),
     (Workload::Access, 20),
+    (Workload::Backup, 40),
+    (Workload::BucketFaults, 50),
 ];
 
 #[derive(Debug)]
@@ -136,23 +142,14 @@ pub struct Settings {
     leader_rebalance_delay_ms: u64,
     pub balances: bool,
     probation_ms: u64,
-    tiering: [(&'static str, u64); 6],
+    tiering: [(&'static str, u64); 8],
     pub segment_bytes: u64,
     pub delete_retention_ms: u64,
 }
 
 impl Plan {
     pub fn draw() -> Plan {
-        let workloads = WORKLOADS.iter().filter(|(_, share)| percent(*share));
-        let mut workloads: Vec<_> = workloads.map(|(workload, _)| *workload).collect();
-        // The new cluster starts from the same configuration.
-        let others = [Workload::Mirror, Workload::Upgrade, Workload::QuorumChanges];
-        let can_restore = workloads.contains(&Workload::Tiering)
-            && !others.iter().any(|it| workloads.contains(it));
-        workloads.retain(|it| *it != Workload::Restore || can_restore);
-        // Feature level 2 has only one listener.
-        let upgrades = workloads.contains(&Workload::Upgrade);
-        workloads.retain(|it| *it != Workload::Access || !upgrades);
+        let workloads = draw_workloads();
         let (controllers, brokers) = pick(&[
             (1..=3, 1..=3),
             (1..=3, 1..=3),
@@ -296,6 +293,7 @@ impl Plan {
         config.allows_drills = self.has(Workload::Drills);
         config.tiered_storage = self.has(Workload::Tiering).then(Default::default);
         let setting = match self.has(Workload::Restore) {
+            true if self.has(Workload::Backup) => ("remote.backup.enable", "true"),
             true => ("default.remote.storage.enable", "true"),
             false => ("remote.restore.point.max.age.ms", "0"),
         };
@@ -313,6 +311,24 @@ impl Plan {
         }
         config
     }
+}
+
+fn draw_workloads() -> Vec<Workload> {
+    let workloads = WORKLOADS.iter().filter(|(_, share)| percent(*share));
+    let mut workloads: Vec<_> = workloads.map(|(workload, _)| *workload).collect();
+    // The new cluster starts from the same configuration.
+    let others = [Workload::Mirror, Workload::Upgrade, Workload::QuorumChanges];
+    let can_restore =
+        workloads.contains(&Workload::Tiering) && !others.iter().any(|it| workloads.contains(it));
+    workloads.retain(|it| *it != Workload::Restore || can_restore);
+    // Feature level 2 has only one listener.
+    let upgrades = workloads.contains(&Workload::Upgrade);
+    workloads.retain(|it| *it != Workload::Access || !upgrades);
+    let [tiers, restores] =
+        [Workload::Tiering, Workload::Restore].map(|it| workloads.contains(&it));
+    workloads.retain(|it| *it != Workload::Backup || restores);
+    workloads.retain(|it| *it != Workload::BucketFaults || (tiers && !upgrades));
+    workloads
 }
 
 fn draw_topics(workloads: &[Workload]) -> Vec<TopicKind> {
@@ -348,6 +364,8 @@ impl Settings {
             balances: percent(30),
             probation_ms: pick(&[1_000, 4_000]),
             tiering: [
+                ("remote.log.audit.interval.ms", pick(&[2_000, 10_000])),
+                ("remote.store.heartbeat.interval.ms", 1_000),
                 ("remote.log.object.bytes", pick(&[1 << 10, 16 << 10])),
                 ("remote.log.upload.interval.ms", pick(&[0, 3_000])),
                 ("remote.restore.point.max.age.ms", pick(&[1_000, 6_000])),

@@ -35,6 +35,8 @@ struct Observer {
     image: Arc<MetadataImage>,
     /// The highest high watermark that any replica has had.
     committed: BTreeMap<TopicIdPartition, Offset>,
+    /// Where the logs of restored partitions begin. No replica ever has the records before.
+    restored_to: BTreeMap<TopicIdPartition, Offset>,
     /// The local start of each tiered replica at its last check.
     local_starts: BTreeMap<(Host, TopicIdPartition), Offset>,
 }
@@ -74,6 +76,11 @@ impl Observer {
                 }));
             }
         }
+        for (id, tier) in &self.image.tiers {
+            if tier.manifest.is_some_and(|it| it.is_inherited) {
+                self.restored_to.entry(*id).or_insert(tier.end);
+            }
+        }
         for replica in &all {
             let committed = self.committed.entry(replica.id).or_insert(Offset::ZERO);
             *committed = replica.high_watermark.max(*committed);
@@ -84,7 +91,12 @@ impl Observer {
     /// Each replica that the controller may elect has synced all committed records.
     fn check_failover(&self, replica: &ReplicaOffsets) {
         let (node, committed) = (NodeId(replica.host.into()), self.committed[&replica.id]);
-        if replica.durable_end < committed
+        let restored_to = self
+            .restored_to
+            .get(&replica.id)
+            .copied()
+            .unwrap_or_default();
+        if replica.durable_end.max(restored_to) < committed
             && let Some(partition) = self.image.partition(replica.id)
         {
             require!(
@@ -99,7 +111,11 @@ impl Observer {
     /// that leader epoch. That metadata must know the records that are only in the object store.
     fn check_restart(&mut self, run: &Run, replica: &ReplicaOffsets) {
         let (host, id, start) = (replica.host, replica.id, replica.local_start);
-        let tier = self.image.tiers.get(&id);
+        let is_tiered = self
+            .image
+            .topic(id.topic)
+            .is_some_and(|it| it.config.is_tiered);
+        let tier = self.image.tiers.get(&id).filter(|_| is_tiered);
         let needs_tier = tier.is_some_and(|it| it.start < it.end.min(start));
         if !needs_tier || self.local_starts.insert((host, id), start) == Some(start) {
             return;

@@ -9,15 +9,15 @@ use tracing_subscriber::filter::Targets;
 
 use crate::check::{Commits, Copies, Leaders, Records, Shares, TopicKind, Topics};
 use crate::clients::{
-    Burst, Client, access, admin, commits, drills, grpc, members, metadata, mirror, produce, read,
-    restore, schemas, share, tiering, transactions,
+    Burst, Client, access, admin, bucket, commits, drills, grpc, members, metadata, mirror,
+    produce, read, restore, schemas, share, tiering, transactions,
 };
 use crate::plan::{Plan, Workload};
 use crate::world::machine::Machine;
 use crate::world::net::Net;
 use crate::world::process::Clock;
 use crate::world::trace::{self, Outcome};
-use crate::world::{World, dice, os};
+use crate::world::{ClusterClone, World, dice, os};
 use crate::{faults, heal, replicas, restore_points};
 
 /// What the clients, the faults and the checks of a run share.
@@ -43,6 +43,8 @@ pub struct Run {
     pub schemas: RefCell<schemas::Schemas>,
     pub users: RefCell<access::Users>,
     pub burst: Burst,
+    /// The disks of the cluster at some moment during the faults.
+    pub snapshot: RefCell<Option<ClusterClone>>,
 }
 
 impl Run {
@@ -74,7 +76,11 @@ pub fn simulate(seed: u64, log: Option<Targets>) -> Outcome {
         // Never dropped, like the processes that it has.
         let run = &*Box::leak(Box::new(Rc::new(Run {
             plan,
-            world: World { net, machines },
+            world: World {
+                net,
+                machines,
+                clone: RefCell::default(),
+            },
             clock: Clock::default(),
             latest_clock: Cell::default(),
             clocks_jumped: Cell::default(),
@@ -90,6 +96,7 @@ pub fn simulate(seed: u64, log: Option<Targets>) -> Outcome {
             schemas: RefCell::default(),
             users: RefCell::default(),
             burst: Burst::default(),
+            snapshot: RefCell::default(),
         })));
         // A panic is noted as a violation.
         let world = std::panic::AssertUnwindSafe(|| run.world.run(scenario(Rc::clone(run))));
@@ -165,6 +172,8 @@ fn start(workload: Workload, number: usize, client: Client) -> LocalBoxFuture<'s
         Workload::Mirror => mirror::run(client).boxed_local(),
         Workload::Tiering => tiering::run(client).boxed_local(),
         Workload::Restore => restore::copy_bucket(client).boxed_local(),
+        Workload::Backup => std::future::ready(()).boxed_local(),
+        Workload::BucketFaults => bucket::run(client).boxed_local(),
         Workload::ShareGroup => share::run(client, number).boxed_local(),
         Workload::Schemas => schemas::run(client).boxed_local(),
         Workload::Access => access::run(client).boxed_local(),

@@ -28,6 +28,9 @@ pub(super) struct PointAttempt {
     epochs: BTreeMap<TopicIdPartition, LeaderEpoch>,
     /// The groups' offsets, and later the uploaded partitions.
     captured: Captured,
+    /// Whether the point goes on without partitions of users' topics that have no steady leader.
+    skips_offline: bool,
+    skipped: BTreeSet<TopicIdPartition>,
     are_commits_paused: bool,
     written: Option<PointId>,
     committed: Option<KeptPoints>,
@@ -63,7 +66,12 @@ enum AttemptPhase {
 type NextAttemptPhase = Result<AttemptPhase, ApiError>;
 
 impl PointAttempt {
-    pub fn begin(id: u64, time: TimestampMs, effects: &mut Vec<PointEffect>) -> PointAttempt {
+    pub fn begin(
+        id: u64,
+        time: TimestampMs,
+        skips_offline: bool,
+        effects: &mut Vec<PointEffect>,
+    ) -> PointAttempt {
         effects.push(PointEffect::ReadCluster);
         PointAttempt {
             id,
@@ -73,6 +81,8 @@ impl PointAttempt {
             stored: BTreeSet::new(),
             epochs: BTreeMap::new(),
             captured: Captured::default(),
+            skips_offline,
+            skipped: BTreeSet::new(),
             are_commits_paused: false,
             written: None,
             committed: None,
@@ -137,7 +147,7 @@ impl PointAttempt {
                     return Err(refusal(RESTORING));
                 }
                 check_partitions(&metadata, "has no leader", &|partition| {
-                    partition.has_leader
+                    partition.has_leader || self.may_skip(partition)
                 })?;
                 self.brokers = metadata.active_brokers;
                 effects.push(PointEffect::ListPoints);
@@ -212,6 +222,9 @@ impl PointAttempt {
                 }
                 AttemptPhase::Uploading(_, kept) => {
                     self.captured.partitions = result?.partitions;
+                    self.captured
+                        .partitions
+                        .retain(|it| !self.skipped.contains(&it.id));
                     effects.push(PointEffect::SaveSchemas(kept.newest));
                     AttemptPhase::SavingSchemas(kept)
                 }
@@ -266,15 +279,24 @@ impl PointAttempt {
         }
     }
 
+    fn may_skip(&self, partition: &PointPartition) -> bool {
+        self.skips_offline && !partition.topic.is_internal()
+    }
+
     /// Returns the points that stay once this point is complete.
-    fn check_snapshot(&self, snapshot: &PointMetadata) -> Result<KeptPoints, ApiError> {
+    fn check_snapshot(&mut self, snapshot: &PointMetadata) -> Result<KeptPoints, ApiError> {
         let begun = snapshot.backup.last_begun.filter(|id| id.time == self.time);
         let newest = begun.ok_or_else(|| refusal("another broker has begun a restore point"))?;
-        check_partitions(
-            snapshot,
-            "has a new leader, or was too slow",
-            &|partition| self.epochs.get(&partition.id) == Some(&partition.leader_epoch),
-        )?;
+        let is_cut = |it: &PointPartition| self.epochs.get(&it.id) == Some(&it.leader_epoch);
+        check_partitions(snapshot, "has a new leader, or was too slow", &|it| {
+            is_cut(it) || self.may_skip(it)
+        })?;
+        self.skipped = snapshot
+            .partitions
+            .iter()
+            .filter(|it| !is_cut(it))
+            .map(|it| it.id)
+            .collect();
         let oldest = snapshot.backup.kept.map_or(newest, |kept| kept.oldest);
         let (all, retention) = (KeptPoints { oldest, newest }, snapshot.point_retention);
         Ok(retained_points(&self.stored, all, self.time, retention))

@@ -14,6 +14,7 @@ use ottla_model::{ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
 use crate::tier::{Cut, PendingCut};
 
 const LEASE: Duration = Duration::from_secs(5);
+const UPLOAD_TIMEOUT_MIN: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
 pub struct LogCuts(Option<AttemptCuts>);
@@ -21,6 +22,7 @@ pub struct LogCuts(Option<AttemptCuts>);
 #[derive(Debug)]
 struct AttemptCuts {
     attempt: u64,
+    began: Instant,
     lease_end: Instant,
     /// Whether the attempt has asked for the uploads, which it does after its point has begun.
     is_begun: bool,
@@ -43,6 +45,7 @@ impl LogCuts {
         };
         self.0 = Some(AttemptCuts {
             attempt,
+            began: now,
             lease_end: now + LEASE,
             is_begun: false,
             pending: cuts,
@@ -98,6 +101,26 @@ impl LogCuts {
             cuts.uploaded.push(change);
         }
         self.check_invariants();
+    }
+
+    /// The point goes on without this cut, and names the partition as incomplete.
+    pub fn abandon(&mut self, now: Instant, id: TopicIdPartition, cut: &Arc<Cut>) {
+        if let Some(cuts) = self.current(now)
+            && cuts.pending.get(&id).is_some_and(|it| Arc::ptr_eq(it, cut))
+        {
+            cuts.pending.remove(&id);
+        }
+    }
+
+    /// Abandons the cuts whose uploads would make the point too old for all other partitions.
+    pub fn abandon_slow(&mut self, now: Instant, point_age_max: Duration) {
+        let timeout = UPLOAD_TIMEOUT_MIN.max(point_age_max / 4);
+        if let Some(cuts) = self
+            .current(now)
+            .filter(|cuts| now.since(cuts.began) > timeout)
+        {
+            cuts.pending.clear();
+        }
     }
 
     /// No cut is uploaded before its point has begun, and no cut is uploaded twice.

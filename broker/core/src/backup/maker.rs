@@ -16,6 +16,8 @@ use super::points::point_age;
 use super::{BackupStatus, PointAge, PointEffect, PointInput, refusal};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// After so many failed attempts, a partition without a leader is not just in an election.
+const ATTEMPTS_WITH_ALL_PARTITIONS: u32 = 5;
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// A scheduled attempt may take as long as a point may be old, and at least so long.
 const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_secs(30);
@@ -183,7 +185,8 @@ impl RestorePointMaker {
                 }
             }
         };
-        let attempt = PointAttempt::begin(status.random, status.wall_time, effects);
+        let skips_offline = self.backoff.attempts() >= ATTEMPTS_WITH_ALL_PARTITIONS;
+        let attempt = PointAttempt::begin(status.random, status.wall_time, skips_offline, effects);
         MakerPhase::Attempting { attempt, deadline }
     }
 

@@ -14,13 +14,17 @@ pub fn point_age(point: PointId, now: TimestampMs) -> Duration {
     Duration::from_millis(now.0.abs_diff(point.time.0))
 }
 
-/// What retention leaves of the kept points. The newest always stays.
+/// What retention leaves of the kept points. The newest always stays, and with an unlimited
+/// retention all stay.
 pub fn retained_points(
     stored: &BTreeSet<PointId>,
     kept: KeptPoints,
     now: TimestampMs,
     retention: Duration,
 ) -> KeptPoints {
+    if retention == Duration::MAX {
+        return kept;
+    }
     let recent = stored
         .range(kept.oldest..=kept.newest)
         .rev()

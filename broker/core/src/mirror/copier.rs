@@ -26,7 +26,7 @@ const CONFIRMATION: Duration = Duration::from_secs(3);
 const MAGIC_AT: usize = 16;
 
 const COPY_AGAIN: &str = "to copy it again, delete the topic here";
-const GO_ON: &str = "to go on without them, resume with --accept-loss";
+const GO_ON: &str = "to go on without them, resume it with --topic and --accept-loss";
 
 /// Why a topic cannot go on. Its records stay.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -54,11 +54,15 @@ pub enum StopReason {
     Overtaken { end: Offset, start: Offset },
     #[error(
         "the copy was behind for {}, longer than delete.retention.ms, and the source's compaction \
-         may have removed tombstones and transaction markers, without which deleted keys stay \
-         and aborted records may count as committed; {COPY_AGAIN}; {GO_ON}",
+         may have removed tombstones, without which deleted keys stay; {COPY_AGAIN}; {GO_ON}",
         show_measured(*behind)
     )]
     MissedTombstones { behind: Duration },
+    #[error(
+        "the source has compacted away the transaction that is open here since offset {first}, so \
+         it is unknown whether that was aborted; {COPY_AGAIN}"
+    )]
+    MissedMarker { first: Offset },
     #[error("the batch at offset {at} has message format v{magic}; only v2 can be mirrored")]
     OldFormat { at: Offset, magic: u8 },
     #[error("the batch at offset {at} has {bytes} bytes; at most {BATCH_BYTES_MAX} can be stored")]

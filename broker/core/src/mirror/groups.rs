@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ottla_model::ErrorCode;
-use ottla_model::mirror::{MirrorState, OffsetSync};
+use ottla_model::mirror::{MirrorState, OffsetSync, PartitionProgress};
+use ottla_model::{ErrorCode, Offset};
 
 use super::some_of;
 
@@ -39,10 +39,43 @@ pub struct CopiedGroups {
     /// These groups have consumed further in this cluster.
     pub ahead_here: BTreeSet<String>,
     pub active_at_source: BTreeSet<String>,
+    /// These groups have yet to read records that are older than the copy.
+    pub behind_copy: BTreeSet<String>,
+    /// The source lists only the groups that the mirror's user may describe.
+    pub may_lack_groups: bool,
     pub errors: Vec<String>,
 }
 
 impl CopiedGroups {
+    /// A group's offset here; `None` if the copy's end is unknown. With `skips_old`, the source has
+    /// older records, and a group among those must not be reset past the whole copy.
+    pub fn offset_in_copy(
+        &mut self,
+        group: &str,
+        offset: Offset,
+        copy: &PartitionProgress,
+        skips_old: bool,
+    ) -> Option<Offset> {
+        let start = copy.start.filter(|start| offset < *start);
+        self.behind_copy.extend(start.map(|_| group.to_owned()));
+        Some(start.filter(|_| skips_old).unwrap_or(offset).min(copy.end?))
+    }
+
+    /// Names the groups that the copy cannot serve.
+    pub fn notes(&self) -> Vec<String> {
+        let behind = format!(
+            "these groups are behind the start of the copy, and miss the records before it: {}",
+            some_of(self.behind_copy.iter().cloned())
+        );
+        let hidden = "groups that the mirror's user may not describe at the source are not copied; \
+                      with Describe on the cluster there, the mirror names them";
+        let behind = (!self.behind_copy.is_empty()).then_some(behind);
+        behind
+            .into_iter()
+            .chain(self.may_lack_groups.then(|| hidden.to_owned()))
+            .collect()
+    }
+
     /// Names the groups that were left alone, if there are any.
     pub(super) fn active_here_note(&self) -> Option<String> {
         let groups = some_of(self.active_here.iter().cloned());
@@ -52,7 +85,7 @@ impl CopiedGroups {
 
     /// What an operator must know after the last copy before a promotion.
     pub(super) fn promotion_warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
+        let mut warnings = self.notes();
         if !self.ahead_here.is_empty() {
             warnings.push(format!(
                 "these groups have consumed here, and keep offsets beyond the source's; reset \

@@ -6,6 +6,7 @@ mod appended;
 mod compare;
 mod copier;
 mod groups;
+mod markers;
 mod messages;
 mod progress;
 mod promotion;
@@ -16,6 +17,7 @@ mod view;
 pub use compare::{Comparison, SideBatch, Verdict, mark_aborted};
 pub use copier::{Copier, LocalCopy, Rules, SourceOffsets, Start, StopReason, tombstone_limit};
 pub use groups::{CopiedGroups, takes_offset};
+pub use markers::MarkerCheck;
 pub use messages::{no_such_mirror, refusal, some_of, source_timeout};
 pub use progress::{Lag, Meter, MirrorProgress};
 pub use promotion::{

@@ -66,7 +66,9 @@ fn risk(name: &str, value: &str) -> Option<String> {
         "message.format.version" if is_old(value) => {
             "a batch in a format before v2 would stop the topic"
         }
-        "remote.storage.enable" if value == "true" => "tiered records are copied to local disks",
+        "remote.storage.enable" if value == "true" => {
+            "tiered records are copied to local disks; their size is unknown"
+        }
         "unclean.leader.election.enable" if value == "true" => {
             "an unclean election at the source can stop the topic"
         }

@@ -42,6 +42,20 @@ impl Partition {
         end.filter(|_| is_led && self.leader_epoch() >= PROMOTED_EPOCH)
     }
 
+    /// The first record that the barrier has aborted, or else the barrier's offset. `None` once the
+    /// log has no mirrored record, because the barrier may then lie below the log's start.
+    pub fn complete_to(&self) -> Option<Offset> {
+        let (barrier, producers) = (self.barrier_offset()?, self.log.producers()?);
+        if barrier > Offset::ZERO && barrier <= self.log.start() {
+            return None;
+        }
+        let aborted = producers
+            .aborted_in(barrier, barrier)
+            .into_iter()
+            .map(|it| it.first);
+        Some(aborted.fold(producers.stable_end(barrier), Ord::min))
+    }
+
     pub(super) fn on_mirrored(&mut self, now: Instant, it: Mirrored, effects: &mut Vec<Effect>) {
         let first = it.headers.first();
         let checked = first.map(|it| self.check_mirrored(it.leader_epoch, it.base_offset));

@@ -50,11 +50,13 @@ impl LeaderStep<'_> {
             .ok_or_else(partition_changed)
     }
 
-    /// The current state, while it has objects and the topic's settings are those of the log.
+    /// The current state, while it has objects, and no repair or change of settings has intervened.
     pub fn tier_to_rewrite(&self) -> Result<Tier, ApiError> {
         let tier = self.tier()?;
         let has_same_config = self.view.config.as_ref() == Some(&self.log.config);
-        match has_same_config && tier.manifest.is_some() && self.view.is_store_shared {
+        let rewrites = |tier: Tier| tier.manifest.map(|manifest| manifest.compactions);
+        let is_unrepaired = rewrites(tier) == self.log.tier.and_then(rewrites);
+        match has_same_config && tier.manifest.is_some() && is_unrepaired && self.view.may_write {
             true => Ok(tier),
             false => Err(partition_changed()),
         }
@@ -67,6 +69,7 @@ impl LeaderStep<'_> {
             cluster: self.view.cluster,
             version: tier.version,
             nonce: self.view.random,
+            origin: None,
         };
         self.unconfirmed.0.insert(id);
         id

@@ -9,7 +9,7 @@ use ottla_model::error::ApiError;
 use ottla_model::tier::{ManifestRef, ObjectId, TierChange};
 use ottla_model::{ErrorCode, Offset, ProducerId, TimestampMs};
 
-use super::{Cut, Entry, Garbage, Kind, Manifest};
+use super::{AuditRequest, Cut, Entry, Garbage, Kind, Manifest};
 
 /// Each effect names the [`super::TierEvent`] that answers it, unless it fails. Apart from
 /// `UploadSegment`, at most one effect awaits its answer at a time.
@@ -25,6 +25,16 @@ pub enum TierEffect {
     LoadProducers { manifest: ManifestRef, end: Offset },
     /// `ManifestLoaded`. Without a reference, the manifest is empty.
     LoadManifest(Option<ManifestRef>),
+    /// Lets the replica go on without the producers of a lost manifest. No answer.
+    SkipProducers { end: Offset },
+    /// `Audited`.
+    Audit(AuditRequest),
+    /// Builds an object from the local log, and uploads it: `SegmentsMerged`.
+    RebuildSegment(SegmentSource),
+    /// For the log and the metrics. No answer.
+    ObjectsRepaired(usize),
+    /// Lets the restore point that made the cut go on without this partition. No answer.
+    AbandonCut(Arc<Cut>),
     /// `PageLoaded`.
     LoadPage(Entry),
     /// Builds an object from the local log: `SegmentRead`.
@@ -88,6 +98,8 @@ pub enum Activity {
     Cleanup,
     Check,
     Rewrite,
+    Audit,
+    Release,
 }
 
 /// The records of a new segment. The segment ends before `limit` if it is full.

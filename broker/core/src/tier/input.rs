@@ -9,7 +9,7 @@ use ottla_model::error::ApiError;
 use ottla_model::tier::{ManifestRef, ObjectId, Tier};
 use ottla_model::{ClusterId, LeaderEpoch, Offset, TimestampMs, TopicIdPartition, TopicName};
 
-use super::{CleanerState, Cut, Entry, Manifest, Segment, UploadPlan};
+use super::{CleanerState, Cut, Entry, Inventory, Manifest, Segment, UploadPlan};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct TierInput {
@@ -31,9 +31,12 @@ pub struct TierView {
     pub wanted_producers: Option<(ManifestRef, Offset)>,
     /// `None` if the topic is deleted.
     pub config: Option<Arc<TopicConfig>>,
-    /// Whether most brokers are known to have the same object store. If not, nothing is uploaded.
-    pub is_store_shared: bool,
+    /// Whether the store is known to be the cluster's. If not, nothing is uploaded or deleted.
+    pub may_write: bool,
     pub upload_interval: Duration,
+    pub audit_interval: Duration,
+    /// Whether a download has found an object missing or corrupt since the last audit.
+    pub has_suspect_object: bool,
     /// How long readers of a replaced state have to finish.
     pub delete_delay: Duration,
     pub backup: Backup,
@@ -61,6 +64,16 @@ pub struct LeaderLog {
     pub expired_locally: Offset,
 }
 
+impl LeaderLog {
+    /// Readers of a tiered topic change to the disks, which may have older records of a key.
+    pub(super) fn keeps_tombstones_from(&self) -> Offset {
+        match self.config.is_tiered {
+            true => self.local_start,
+            false => self.high_watermark,
+        }
+    }
+}
+
 /// The regular check, or the result of a [`super::TierEffect`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum TierEvent {
@@ -76,6 +89,7 @@ pub enum TierEvent {
     NoPermit,
     ManifestLoaded(Arc<Manifest>),
     PageLoaded(Vec<Entry>),
+    Audited(Inventory),
     SegmentRead(Segment),
     /// These results arrive in any order, also while another effect is under way.
     SegmentUploaded {

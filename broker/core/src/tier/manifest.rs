@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use ottla_model::config::Retention;
 use ottla_model::tier::ObjectId;
-use ottla_model::{Offset, TimestampMs};
+use ottla_model::{Offset, TimestampMs, TopicId};
 use serde::{Deserialize, Serialize};
 
 use super::LastPass;
@@ -41,6 +41,7 @@ impl Entry {
     /// The content of this page, with current totals.
     pub fn segments_of_page(&self, stored: &[Entry]) -> Vec<Entry> {
         let mut segments = stored.to_vec();
+        inherit_origin(self.id.origin, &mut segments);
         recount(self.total_bytes - self.bytes, &mut segments);
         segments
     }
@@ -68,6 +69,40 @@ pub struct Manifest {
 }
 
 impl Manifest {
+    /// Lists segments in new pages, which are returned, beside `pages`.
+    pub fn rebuilt(
+        mut segments: Vec<Entry>,
+        mut pages: Vec<Entry>,
+        mut new_id: impl FnMut() -> ObjectId,
+    ) -> (Manifest, Vec<(ObjectId, Bytes)>) {
+        segments.sort_by_key(|it| it.base);
+        let (most, mut written) = (PAGE_ENTRIES_MIN.max(segments.len().isqrt()), Vec::new());
+        let runs = segments.chunk_by(|one, next| one.end == next.base);
+        for (entry, page) in runs
+            .flat_map(|run| run.chunks(most))
+            .filter_map(|it| page(new_id(), it))
+        {
+            pages.push(entry);
+            written.push((entry.id, page));
+        }
+        pages.sort_by_key(|it| it.base);
+        recount(0, &mut pages);
+        (
+            Manifest {
+                pages,
+                ..Manifest::default()
+            },
+            written,
+        )
+    }
+
+    /// This manifest as a topic sees it that has read it from the folder of `origin`.
+    #[must_use]
+    pub fn with_origin(mut self, origin: Option<TopicId>) -> Manifest {
+        inherit_origin(origin, self.pages.iter_mut().chain(&mut self.segments));
+        self
+    }
+
     pub fn total_bytes(&self) -> u64 {
         let last = self.segments.last().or(self.pages.last());
         last.map_or(0, |it| it.total_bytes)
@@ -125,6 +160,12 @@ impl Manifest {
         self.pages.sort_by_key(|it| it.base);
         recount(0, self.pages.iter_mut().chain(&mut self.segments));
         written
+    }
+}
+
+fn inherit_origin<'a>(origin: Option<TopicId>, entries: impl IntoIterator<Item = &'a mut Entry>) {
+    for entry in entries {
+        entry.id.origin = entry.id.origin.or(origin);
     }
 }
 

@@ -61,6 +61,7 @@ impl ManifestUpload {
             newest_batch: TimestampMs(i64::MIN),
             compactions: 0,
             is_inherited: false,
+            holds_points: false,
         });
         Ok(Some(ManifestRef {
             id,

@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 const MAGIC: [u8; 4] = *b"OTT1";
-const TRAILER_BYTES: usize = 12;
+pub const TRAILER_BYTES: usize = 12;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -70,6 +70,15 @@ pub fn unseal(id: impl Display, section: &[u8]) -> Result<&[u8], Corruption> {
         .ok_or(Corruption)?;
     let is_intact = found == trailer(id, content).as_flattened();
     is_intact.then_some(content).ok_or(Corruption)
+}
+
+/// The size of the section that ends with this trailer.
+pub fn section_bytes(trailer: &[u8]) -> Result<u64, Corruption> {
+    let length = trailer
+        .first_chunk()
+        .filter(|_| trailer.ends_with(&MAGIC))
+        .ok_or(Corruption)?;
+    Ok(u64::from(u32::from_be_bytes(*length)) + TRAILER_BYTES as u64)
 }
 
 /// A section with JSON.

@@ -69,6 +69,7 @@ pub fn upload_limit(
     expired: impl FnOnce(Retention, Offset) -> Offset,
 ) -> Offset {
     match config.upload_delay() {
+        _ if !config.is_tiered => stable,
         _ if config.is_copy_disabled => Offset::ZERO,
         Some(delay) if !is_full => expired(delay, stable),
         _ => stable,

@@ -132,7 +132,7 @@ impl Replacement {
                 self.continues_at = next.map(|segment| segment.base);
                 return self.end_merging(pass, step);
             };
-            let must_upload = group.len() > 1 || first.id.cluster != step.view.cluster;
+            let must_upload = group.len() > 1 || !first.id.is_own(step.view.cluster);
             if !must_upload && self.cleaner.is_none() {
                 self.new.push(first);
                 continue;
@@ -218,6 +218,7 @@ impl Replacement {
         if self.continues_at.is_none() {
             manifest.compactions += u64::from(self.cleaner.is_some());
             manifest.is_inherited = false;
+            manifest.holds_points = false;
         }
         // The controller checks the leader epoch and the version, but not the topic's settings.
         step.tier_to_rewrite()?;

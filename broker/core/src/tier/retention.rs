@@ -36,6 +36,11 @@ pub(super) enum RetentionPhase {
 impl RetentionPhase {
     pub fn begin(step: &mut LeaderStep<'_>, oldest: Option<OldestSegment>) -> NextPhase<Self> {
         let (tier, began) = (step.tier()?, step.view.wall_time);
+        // The backup of a topic that is not tiered follows the retention and the trims of its log.
+        if !step.log.config.is_tiered && step.log.local_start > tier.start {
+            step.commit(step.log.local_start, None);
+            return Ok(Some(RetentionPhase::Committing(None)));
+        }
         let is_unchanged = |oldest: OldestSegment| {
             let stays = retains(step.log, tier, oldest.total_bytes, began);
             oldest.tier == tier && stays(&oldest.segment)
@@ -94,7 +99,7 @@ fn retains(
     remote_bytes: u64,
     now: TimestampMs,
 ) -> impl Fn(&Entry) -> bool + use<> {
-    let limits = log.config.retention();
+    let limits = log.config.is_tiered.then(|| log.config.retention());
     let total_bytes = remote_bytes + log.plan.backlog.certain_bytes(tier.end);
-    move |entry| entry.is_retained(limits, now, total_bytes)
+    move |entry| limits.is_none_or(|limits| entry.is_retained(limits, now, total_bytes))
 }

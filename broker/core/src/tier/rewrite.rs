@@ -224,7 +224,7 @@ impl PassPlanner {
         let has_expiring = last_pass.is_some_and(|last| {
             last.has_expiring(
                 &log.config,
-                log.local_start,
+                log.keeps_tombstones_from(),
                 self.began,
                 check_interval(step),
             )
@@ -237,7 +237,7 @@ impl PassPlanner {
             dirty: dirty.offsets.clone(),
             now: self.began,
             delete_retention_ms: log.config.delete_retention_ms,
-            keeps_tombstones_from: log.local_start,
+            keeps_tombstones_from: log.keeps_tombstones_from(),
         }));
         let pass = RewritePass::compaction(dirty.offsets.clone(), self.began);
         begin_pass(pass, step)

@@ -1,6 +1,7 @@
 //! The rounds of one replica. In a round, a replica loads the producers that it lacks. A leader
-//! then applies retention, uploads, completes the cut of a restore point, and deletes garbage. A
-//! round in which nothing is due sends no request, and a failed activity does not stop the next.
+//! then applies retention, audits and repairs its objects, uploads, completes the cut of a restore
+//! point, and deletes garbage. A round in which nothing is due sends no request, and a failed
+//! activity does not stop the next.
 //!
 //! Invariants: nothing is committed that was not uploaded, and nothing is deleted that the
 //! committed state or a restore point names.
@@ -12,8 +13,11 @@ use std::time::Duration;
 use ottla_model::error::ApiError;
 use ottla_model::{Backoff, Instant, LeaderEpoch, MetadataOffset};
 
+use super::audit::{AuditRequest, AuditSchedule, LostObject};
 use super::context::{LeaderStep, NextPhase, UnconfirmedObjects};
-use super::effect::is_partition_changed;
+use super::effect::{is_partition_changed, partition_changed};
+use super::repair::TierRepair;
+use super::repair_plan::RepairPlan;
 use super::retention::{OldestSegment, RetentionPhase};
 use super::sweep::{SweepPhase, SweepSchedule};
 use super::upload::{StoredSegments, TierUpload, UploadPhase};
@@ -52,6 +56,8 @@ enum LeaderPhase {
     CreatingTier,
     Retention(RetentionPhase),
     AwaitingWritePermit,
+    Audit(AuditRequest),
+    Repair(Box<TierRepair>),
     /// First the records that are due, then the tail of a cut.
     Upload(TierUpload, UploadPhase),
     Sweep(SweepPhase),
@@ -63,6 +69,7 @@ struct RoundActivities {
     oldest: Option<OldestSegment>,
     stored: StoredSegments,
     sweeps: SweepSchedule,
+    audits: AuditSchedule,
     /// Whether an activity of the round under way has failed.
     has_failed: bool,
 }
@@ -122,6 +129,11 @@ impl TierRound {
         oldest.map_or(0, |oldest| oldest.remote_bytes())
     }
 
+    /// What the last audit could not repair.
+    pub fn lost_objects(&self) -> &[LostObject] {
+        &self.activities.audits.lost
+    }
+
     pub fn check_invariants(&self) {
         let stored = &self.activities.stored;
         stored.check_invariants(&self.unconfirmed);
@@ -153,7 +165,11 @@ impl TierRound {
                 ..TierRound::default()
             };
         }
-        self.retry_at.take_if(|retry_at| *retry_at <= now);
+        // A restore point does not wait for the back-off of a partition that it leaves out.
+        let has_cut = log.as_ref().is_some_and(|log| log.cut.is_some());
+        let abandons_cut = has_cut && !self.lost_objects().is_empty();
+        self.retry_at
+            .take_if(|retry_at| *retry_at <= now || abandons_cut);
         if self.retry_at.is_some() || (log.is_none() && view.wanted_producers.is_none()) {
             return RoundPhase::Idle;
         }
@@ -249,9 +265,20 @@ impl RoundActivities {
                 let next = phase.on_event(step, &mut self.oldest, event);
                 self.continue_retention(step, next)
             }
-            LeaderPhase::AwaitingWritePermit => {
-                let next = TierUpload::begin(step, &mut self.stored);
-                self.continue_upload(step, next)
+            LeaderPhase::AwaitingWritePermit => match self.audits.due(step) {
+                Some(request) => {
+                    step.effects.push(TierEffect::Audit(request));
+                    Some(LeaderPhase::Audit(request))
+                }
+                None => self.begin_upload(step),
+            },
+            LeaderPhase::Audit(request) => {
+                let next = self.on_audited(step, &request, event);
+                self.continue_repair(step, next)
+            }
+            LeaderPhase::Repair(repair) => {
+                let next = repair.on_event(step, event);
+                self.continue_repair(step, next)
             }
             LeaderPhase::Upload(upload, phase) => {
                 let is_tail = upload.is_tail();
@@ -287,12 +314,56 @@ impl RoundActivities {
         Some(LeaderPhase::AwaitingWritePermit)
     }
 
+    fn on_audited(
+        &mut self,
+        step: &mut LeaderStep<'_>,
+        request: &AuditRequest,
+        event: TierEvent,
+    ) -> NextPhase<Box<TierRepair>> {
+        let TierEvent::Audited(found) = event else {
+            return Err(event.into_error());
+        };
+        if !found.faults.is_empty() && step.tier()? != request.tier {
+            return Err(partition_changed());
+        }
+        self.audits.on_audited(step, request, &found);
+        let config = &step.log.config;
+        let plan = RepairPlan::of(request, &found, config.cleanup.compact && !config.is_tiered);
+        self.audits.lost = plan.lost;
+        TierRepair::begin(step, request.tier, found, plan.patches)
+    }
+
+    fn continue_repair(
+        &mut self,
+        step: &mut LeaderStep<'_>,
+        next: NextPhase<Box<TierRepair>>,
+    ) -> Option<LeaderPhase> {
+        if let Ok(Some(repair)) = next {
+            return Some(LeaderPhase::Repair(repair));
+        }
+        self.audits.end(step, next.is_ok());
+        self.record(Activity::Audit, next.map(drop), step.effects);
+        self.begin_upload(step)
+    }
+
+    fn begin_upload(&mut self, step: &mut LeaderStep<'_>) -> Option<LeaderPhase> {
+        let next = TierUpload::begin(step, &mut self.stored);
+        self.continue_upload(step, next)
+    }
+
     fn continue_upload(
         &mut self,
         step: &mut LeaderStep<'_>,
         next: NextPhase<(TierUpload, UploadPhase)>,
     ) -> Option<LeaderPhase> {
         let next = match next {
+            next @ Ok(Some(_)) => next,
+            ended if !self.audits.covers_cut(step) => ended,
+            ended if !self.audits.lost.is_empty() => {
+                step.effects
+                    .extend(step.log.cut.clone().map(TierEffect::AbandonCut));
+                ended
+            }
             Ok(None) => TierUpload::begin_tail(step, &mut self.stored),
             next => next,
         };
@@ -309,6 +380,10 @@ impl RoundActivities {
         }
         step.effects.push(TierEffect::Release(TierPermit::Write));
         self.record(Activity::Upload, next.map(drop), step.effects);
+        // The garbage may have the last copy of lost records.
+        if !self.audits.lost.is_empty() {
+            return None;
+        }
         SweepPhase::begin(step, &mut self.sweeps).map(LeaderPhase::Sweep)
     }
 

@@ -14,7 +14,7 @@ use ottla_model::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 use super::manifest::Entry;
-use super::object::{Corruption, encode};
+use super::object::{Corruption, decode, encode};
 use crate::producers::Aborted;
 
 /// The size of a chunk, unless it is one larger batch.
@@ -27,6 +27,47 @@ pub fn chunk_bytes(object_bytes: usize) -> usize {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Index {
     pub chunks: Vec<ChunkEntry>,
+    /// The epoch of the leader that has uploaded it for the partition. Absent in the tail of a
+    /// restore point, and before version 0.4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uploaded_in: Option<i32>,
+}
+
+impl Index {
+    /// What a manifest would say of the segment; `None` if no manifest may list it.
+    pub fn entry(
+        &self,
+        id: ObjectId,
+        section_bytes: u64,
+        now: TimestampMs,
+    ) -> Option<(Entry, LeaderEpoch)> {
+        let (first, last) = (self.chunks.first()?, self.chunks.last()?);
+        let entry = Entry {
+            id,
+            base: first.offsets.start,
+            end: last.offsets.end,
+            bytes: last.bytes.end,
+            total_bytes: 0,
+            section_bytes,
+            max_timestamp: self.chunks.iter().map(|it| it.max_timestamp).max()?,
+            dated: now,
+        };
+        Some((entry, LeaderEpoch(self.uploaded_in?)))
+    }
+}
+
+/// Verifies all checksums of a whole object.
+pub fn verify_segment(segment: &Entry, object: &Bytes) -> Result<(), Corruption> {
+    let index: Index = decode(
+        segment.id,
+        object.get(segment.bytes as usize..).ok_or(Corruption)?,
+    )?;
+    index.chunks.iter().try_for_each(|chunk| {
+        let batches = object.get(chunk.bytes.start as usize..chunk.bytes.end as usize);
+        chunk
+            .verify(object.slice_ref(batches.ok_or(Corruption)?))
+            .map(drop)
+    })
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -159,6 +200,11 @@ impl SegmentBuilder {
             index: Index::default(),
             parts: Vec::new(),
         }
+    }
+
+    /// See [`Index::uploaded_in`].
+    pub fn set_uploader(&mut self, epoch: LeaderEpoch) {
+        self.index.uploaded_in = Some(epoch.0);
     }
 
     pub fn end(&self) -> Offset {

@@ -20,6 +20,11 @@ pub struct Garbage {
 }
 
 impl Garbage {
+    /// The objects that replace the garbage.
+    pub fn kept(&self) -> impl Iterator<Item = &ObjectId> {
+        self.listed.iter()
+    }
+
     /// An object can be committed only on top of the version in its name. So an older object that a
     /// state does not list is in no later state either, whoever leads and whatever the clocks say.
     pub fn contains(&self, id: ObjectId) -> bool {
@@ -61,6 +66,10 @@ impl SweepPhase {
     /// `None` if no sweep is due.
     pub fn begin(step: &mut LeaderStep<'_>, schedule: &mut SweepSchedule) -> Option<Self> {
         let needed = oldest_needed(step.view).filter(|tier| schedule.swept != Some(*tier))?;
+        // The manifest of a topic that was being restored may have expired with its origin.
+        if !step.view.may_write || needed.manifest.is_some_and(|it| it.holds_points) {
+            return None;
+        }
         let (tier, since) = *schedule.next.get_or_insert((needed, step.now));
         if step.now.since(since) < step.view.delete_delay {
             return None;

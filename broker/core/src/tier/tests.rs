@@ -1,3 +1,5 @@
+mod audit_stories;
+mod ownership_stories;
 mod rewrite_stories;
 mod round_stories;
 mod world;
@@ -22,6 +24,7 @@ const ID: ObjectId = ObjectId {
     cluster: ClusterId::ZERO,
     version: MetadataOffset(7),
     nonce: 255,
+    origin: None,
 };
 
 fn at(seconds: u64) -> Instant {

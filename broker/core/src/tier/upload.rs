@@ -65,7 +65,7 @@ type NextUpload = NextPhase<(TierUpload, UploadPhase)>;
 impl TierUpload {
     /// Uploads the records that the plan says are due.
     pub fn begin(step: &mut LeaderStep<'_>, stored: &mut StoredSegments) -> NextUpload {
-        if !step.view.is_store_shared {
+        if !step.view.may_write {
             stored.uncommitted.clear();
             return Ok(None);
         }
@@ -87,9 +87,7 @@ impl TierUpload {
     pub fn begin_tail(step: &mut LeaderStep<'_>, stored: &mut StoredSegments) -> NextUpload {
         let tier = step.tier()?;
         let is_ready = |cut: &Arc<Cut>| {
-            cut.stable <= tier.end
-                && cut.end <= step.log.high_watermark
-                && step.view.is_store_shared
+            cut.stable <= tier.end && cut.end <= step.log.high_watermark && step.view.may_write
         };
         let cut = step.log.cut.clone().filter(is_ready);
         let is_same_cut = Option::zip(cut.as_ref(), stored.tail_of.as_ref())

@@ -2,6 +2,7 @@
 
 #![allow(clippy::too_many_lines, reason = "its functions are tables")]
 
+mod copies;
 mod schemas;
 mod share;
 
@@ -57,41 +58,11 @@ fn drill_rows() -> [(&'static str, Row); 4] {
     calls.map(|call| (call, row(Stranger::IsRefused, &alter, &request)))
 }
 
-fn mirror_rows() -> Vec<(&'static str, Row)> {
-    let (alter, configure) = (cluster(Operation::Alter), cluster(Operation::AlterConfigs));
-    let read = (Operation::Read, ResourceKind::Topic, "t");
-    let calls: [(_, &[Right]); 10] = [
-        ("MirrorService/CreateMirror", &[alter, configure]),
-        ("MirrorService/AlterMirror", &[alter, configure]),
-        ("MirrorService/DeleteMirror", &[alter]),
-        (
-            "MirrorService/DescribeMirrors",
-            &[cluster(Operation::Describe)],
-        ),
-        ("MirrorService/PauseMirror", &[alter]),
-        ("MirrorService/ResumeMirror", &[alter]),
-        ("MirrorService/PromoteMirror", &[alter]),
-        ("MirrorService/FailOverMirror", &[alter]),
-        ("MirrorService/VerifyMirrorGroups", &[alter]),
-        ("MirrorService/CheckMirror", &[alter]),
-    ];
-    let rows = calls
-        .into_iter()
-        .map(|(call, rights)| (call, row(Stranger::IsRefused, rights, &())));
-    let verify = v1::VerifyMirrorPartitionRequest {
-        name: "m".to_owned(),
-        topic: "t".to_owned(),
-        partition: 0,
-    };
-    let verify = row(Stranger::IsRefused, &[alter, read], &verify);
-    rows.chain([("MirrorService/VerifyMirrorPartition", verify)])
-        .collect()
-}
-
 pub fn rows() -> BTreeMap<&'static str, Row> {
     let mut all = BTreeMap::new();
     all.extend(drill_rows());
-    all.extend(mirror_rows());
+    all.extend(copies::mirror_rows());
+    all.extend(copies::restore_rows());
     all.extend(log_rows());
     all.extend(admin_rows());
     all.extend(cluster_rows());

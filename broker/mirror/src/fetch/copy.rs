@@ -152,12 +152,14 @@ impl Copy {
             let open = core.producers().map(|it| it.in_transaction().len());
             (core.latest_offset().ok(), open.unwrap_or(0))
         });
+        let log_start = self.local().start;
         let mut state = self.state.lock();
         state.copier.note_committed(end.unwrap_or_default());
         let synced_at = state.copier.synced_at();
         let mut progress = PartitionProgress {
             end,
             source_end: state.copier.source_end(),
+            start: Some(log_start.max(state.copier.wanted_start())),
             synced_age: synced_at.map(|at| now.since(at)),
             has_caught_up: state.copier.has_caught_up(),
             open_transactions: open,

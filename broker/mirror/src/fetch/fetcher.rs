@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_broker_base::Isolation;
-use ottla_broker_core::mirror::{Rules, SourceOffsets, Start, StopReason};
+use ottla_broker_core::mirror::{MarkerCheck, Rules, SourceOffsets, Start, StopReason};
 use ottla_broker_replicas::replica::{Waiter, end_of};
 use ottla_kafka::messages::fetch::{
     FetchPartition, FetchPartitionResponse, FetchRequest, FetchResponse, FetchTopic,
@@ -291,7 +291,7 @@ async fn fetch(
             result.ok_or_else(|| SourceError::Failed("Fetch lacks the partition".to_owned()))
         });
         let is_taken = match result {
-            Ok(result) => take(link, &part, asked_at, result).await,
+            Ok(result) => take(link, source, &part, asked_at, result).await,
             Err(error) => {
                 part.fail(clock.now(), &error);
                 false
@@ -314,20 +314,30 @@ impl Part {
 }
 
 /// Appends what the source has sent of one partition. Returns whether all went well.
-async fn take(link: &Link, part: &Part, asked_at: Instant, result: FetchPartitionResponse) -> bool {
+async fn take(
+    link: &Link,
+    source: &Source,
+    part: &Part,
+    asked_at: Instant,
+    result: FetchPartitionResponse,
+) -> bool {
     let (copy, clock) = (&part.copy, link.context.clock);
-    let overlap = overlap(link, copy).await;
+    let records = joined(result.records.0);
+    let marker_check = check_markers(source, part, Offset(result.log_start_offset), &records).await;
+    let checked = overlap(link, copy)
+        .await
+        .and_then(|overlap| Ok((overlap, marker_check?)));
     let (mut state, now) = (copy.state.lock(), clock.now());
     if state.ticket != part.ticket {
         return false;
     }
-    let copied = match (result.error_code, overlap) {
+    let copied = match (result.error_code, checked) {
         (0, _) if result.diverging_epoch.end_offset >= 0 => {
             let at = Offset(result.diverging_epoch.end_offset);
             Err(StopReason::Diverged { at })
         }
-        (0, Ok(overlap)) => {
-            let records = joined(result.records.0);
+        (0, Ok((_, Some(reason)))) => Err(reason),
+        (0, Ok((overlap, None))) => {
             (state.copier).copy(now, (copy.local(), &overlap), &records, part.rules)
         }
         (0, Err(error)) => {
@@ -361,6 +371,42 @@ async fn take(link: &Link, part: &Part, asked_at: Instant, result: FetchPartitio
     copy.follow_start(&state);
     link.copied_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     true
+}
+
+/// Reads the source until it is known whether the gaps in `records` hide a transaction marker.
+async fn check_markers(
+    source: &Source,
+    part: &Part,
+    source_start: Offset,
+    records: &Bytes,
+) -> Result<Option<StopReason>, String> {
+    let (copy, local) = (&part.copy, part.copy.local());
+    // An empty log has no record to hide.
+    if records.is_empty() || local.start == local.end {
+        return Ok(None);
+    }
+    let open = copy
+        .replica
+        .with_core(|core| Some(core.producers()?.open_transactions().clone()));
+    let mut check = MarkerCheck::new(
+        open.ok_or("the log's transactions are being loaded")?,
+        local.end,
+        records,
+    );
+    check.skip_to(source_start);
+    let at = At {
+        topic: &copy.topic,
+        partition: copy.replica.id.partition.0,
+        source: part.source,
+    };
+    while let Ok(Some(from)) = check.next_read() {
+        let read = source.read(at, from, Isolation::Uncommitted).await;
+        check.on_read(&read.map_err(|error| error.message)?.0);
+        if check.next_read() == Ok(Some(from)) {
+            return Err(format!("the source returns nothing at offset {from}"));
+        }
+    }
+    Ok(check.next_read().err())
 }
 
 /// The log's batches from the position on, which the source's are compared with.

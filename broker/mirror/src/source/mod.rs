@@ -1,11 +1,12 @@
-//! Calls to a mirror's source, as an ordinary client of Kafka's protocol. None changes anything
-//! there.
+//! Calls to a mirror's source, as an ordinary client of Kafka's protocol. Only `records` can
+//! change anything there.
 
 mod access;
 mod commits;
 mod coordinators;
 mod dial;
 mod groups;
+mod records;
 mod registry;
 mod topics;
 
@@ -27,6 +28,7 @@ use tokio::time::{Instant, timeout};
 pub use coordinators::SourceCoordinators;
 use dial::{Address, Dialer, Open};
 pub use groups::{OffsetQuery, SourceGroups};
+pub use records::{READ_BYTES, Read};
 pub use topics::{At, SourcePartition, SourceTopic, position};
 
 /// The most idle connections to one broker.

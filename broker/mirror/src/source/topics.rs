@@ -114,6 +114,48 @@ impl Source {
         Ok(topics.into_iter().filter_map(SourceTopic::of).collect())
     }
 
+    /// A partition of the topic that has the `pinned` id.
+    pub async fn find_partition<'a>(
+        &self,
+        topic: &'a str,
+        partition: i32,
+        pinned: Option<TopicId>,
+    ) -> Result<At<'a>, SourceError> {
+        let found = self.metadata(Some(vec![topic.to_owned()])).await?;
+        let found = found
+            .get(topic)
+            .filter(|it| it.error_code == 0 && (pinned.is_none() || it.id == pinned));
+        let found = found.ok_or_else(|| {
+            SourceError::Failed("it has deleted the topic, or created it again".to_owned())
+        })?;
+        let source = usize::try_from(partition)
+            .ok()
+            .and_then(|it| found.partitions.get(it));
+        let source = *source.ok_or_else(|| {
+            SourceError::Failed(format!(
+                "its topic has no partition {partition}; add partitions there"
+            ))
+        })?;
+        Ok(At {
+            topic,
+            partition,
+            source,
+        })
+    }
+
+    /// Without Describe on the cluster, the source lists only groups that the user may describe.
+    pub async fn may_hide_groups(&self) -> bool {
+        let request = DescribeLogDirsRequest {
+            topics: Some(Vec::new()),
+        };
+        let response = self
+            .call_any::<_, DescribeLogDirsResponse>(3..=4, &request)
+            .await;
+        response.is_ok_and(|it| {
+            it.error_code == ottla_model::ErrorCode::ClusterAuthorizationFailed.number()
+        })
+    }
+
     /// The effective settings of each topic.
     pub async fn settings(
         &self,

@@ -31,6 +31,26 @@ const ERRORS: Family = Family::counter(
     "Calls of the object store that failed despite their retries.",
     &[],
 );
+const LOST: Family = Family::gauge(
+    "ottla_tiered_lost_objects",
+    "Missing or corrupt objects of the partitions led here whose records the disks lack.",
+    &[],
+);
+const REPAIRED: Family = Family::counter(
+    "ottla_tiered_repaired_objects_total",
+    "Missing or corrupt objects that were uploaded again.",
+    &[],
+);
+const UNPROTECTED: Family = Family::gauge(
+    "ottla_tiered_unprotected_topics",
+    "Topics whose records the backup lacks, without excluded topics. One broker reports them.",
+    &[],
+);
+const BLOCKED: Family = Family::gauge(
+    "ottla_tiered_writes_blocked",
+    "1 if the store is in use, and is read-only or not confirmed to be this cluster's.",
+    &[],
+);
 const REMOTE: Family = Family::gauge(
     "ottla_tiered_remote_bytes",
     "Bytes of batches that the object store has of the partitions led here.",
@@ -68,6 +88,8 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
     };
     let (bucket, cached) = (&tiering.bucket, tiering.cached_bytes());
     let point = backup::age(&broker.backups).unwrap_or_default();
+    let unprotected = backup::unprotected_topics(&broker.backups).len();
+    let is_blocked = tiering.is_store_in_use() && !bucket.is_writable();
     let status = tiering.status.lock();
     for (family, value) in [
         (&CACHED, cached as u64),
@@ -75,12 +97,19 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
         (&TIME_LEFT, status.disk_lasts().as_secs()),
         (&DOWNLOADED, bucket.downloaded_bytes.load(Relaxed)),
         (&ERRORS, bucket.errors.load(Relaxed)),
+        (
+            &LOST,
+            status.lost.iter().map(|(count, _)| *count as u64).sum(),
+        ),
         (&REMOTE, status.remote_bytes),
+        (&REPAIRED, bucket.repairs.load(Relaxed)),
         (&POINT_AGE, point.age.as_secs()),
         (&POINT_AGE_MAX, point.limit.as_secs()),
+        (&UNPROTECTED, unprotected as u64),
         (&BACKLOG, status.backlog_bytes),
         (&LAG, status.lag.as_secs()),
         (&UPLOADED, bucket.uploaded_bytes.load(Relaxed)),
+        (&BLOCKED, is_blocked.into()),
     ] {
         sheet.open(family).put(&[], value);
     }

@@ -2,7 +2,7 @@
 
 use ottla_client::v1::{CheckMirrorResponse, Mirror, MirrorLag, MirrorTopic, SwitchMirrorResponse};
 use ottla_model::units::show_bytes_about;
-use ottla_views::mirrors::{self, Verification, duration, is_writable, lag};
+use ottla_views::mirrors::{self, Transfer, Verification, duration, is_writable, lag};
 use ottla_views::text::counted;
 
 use crate::output::{Table, or_dash};
@@ -133,7 +133,7 @@ pub fn verified(verified: &Verification) -> String {
         false => "the clusters differ, or could not be compared",
     };
     format!(
-        "{}{}{}{}{}\n{verdict}; compared the offsets of {}\n",
+        "{}{}{}{}{}{}\n{verdict}; compared the offsets of {}\n",
         table.render(),
         list("differences", examples),
         list("not compared", errors.iter().chain(&verified.problems)),
@@ -145,6 +145,7 @@ pub fn verified(verified: &Verification) -> String {
             "groups that have members, and other offsets for now",
             &verified.active_groups
         ),
+        list("notes", &verified.notes),
         counted(verified.groups, "group"),
     )
 }
@@ -183,6 +184,7 @@ pub fn failed_over(switched: &SwitchMirrorResponse) -> String {
         "KNOWN MISSING",
         "COMPLETE UNTIL",
         "ABORTED",
+        "FIRST MISSING",
     ]);
     let unknown = |it: Option<String>| it.unwrap_or_else(|| "unknown".to_owned());
     for topic in &switched.topics {
@@ -200,6 +202,7 @@ pub fn failed_over(switched: &SwitchMirrorResponse) -> String {
                 unknown(records.map(|it| it.to_string())),
                 unknown(ms.map(|_| format!("{} ago", duration(ms)))),
                 open_transactions.to_string(),
+                or_dash(it.first_missing_offset),
             ]);
         }
     }
@@ -209,11 +212,41 @@ pub fn failed_over(switched: &SwitchMirrorResponse) -> String {
     );
     let general = "what the source got after COMPLETE UNTIL may be missing, and groups may read \
                    their last records again";
-    let warnings = [general].into_iter().chain(aborted);
+    let warnings = [general]
+        .into_iter()
+        .chain(aborted)
+        .chain(switched.warnings.iter().map(String::as_str));
     format!(
         "{}\nfailed over {}\n{}",
         table.render(),
         topics_of(switched),
         list("warnings", warnings)
+    )
+}
+
+fn transferred(transfer: &Transfer, heading: &str, success: &str) -> String {
+    let mut table = Table::new(["TOPIC", heading]);
+    for topic in &transfer.topics {
+        table.row([topic.name.clone(), topic.records.to_string()]);
+    }
+    match transfer.problems.is_empty() {
+        true => format!("{}\n{success}\n", table.render()),
+        false => table.render() + &list("not complete", &transfer.problems),
+    }
+}
+
+pub fn copied_back(transfer: &Transfer) -> String {
+    transferred(
+        transfer,
+        "COPIED RECORDS",
+        "the source has all records and group offsets of these topics",
+    )
+}
+
+pub fn saved_missing(transfer: &Transfer) -> String {
+    transferred(
+        transfer,
+        "SAVED RECORDS",
+        "what only the source had of these topics is in TOPIC.missing",
     )
 }

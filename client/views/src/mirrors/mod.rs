@@ -1,5 +1,9 @@
-//! Mirrors in words, and the comparison of a mirror with its source.
+//! Mirrors in words, the comparison of a mirror with its source, and the ways back.
 
+mod copy_back;
+mod readers;
+mod save_missing;
+mod transfer;
 mod verify;
 
 use std::time::Duration;
@@ -8,6 +12,9 @@ use ottla_client::v1::{Mirror, MirrorLag, MirrorTopic};
 use ottla_model::units::{show_bytes_about, show_measured};
 
 use crate::text::{counted, or_dash};
+pub use copy_back::copy_back;
+pub use save_missing::save_missing;
+pub use transfer::{Transfer, TransferredTopic};
 pub use verify::{Verification, VerifiedTopic, verify};
 
 /// A copy that had everything so recently keeps up with a source that is written to.

@@ -26,6 +26,8 @@ pub struct Verification {
     pub differing_groups: Vec<String>,
     /// Groups whose offsets differ while they have members on either side.
     pub active_groups: Vec<String>,
+    /// Groups that were not compared, or that the copy cannot serve.
+    pub notes: Vec<String>,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -114,6 +116,7 @@ pub async fn verify(
         groups: groups.groups,
         differing_groups,
         active_groups: groups.active,
+        notes: groups.notes,
     })
 }
 

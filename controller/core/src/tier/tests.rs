@@ -18,9 +18,11 @@ fn change(id: TopicIdPartition, start: i64, upload: Option<(ManifestRef, Offset)
 
 fn upload(fixture: &Fixture, id: TopicIdPartition, end: i64) -> AdminRequest {
     let manifest = ManifestRef {
+        holds_points: false,
         compactions: 11,
         is_inherited: false,
         id: ObjectId {
+            origin: None,
             cluster: ottla_model::ClusterId::from_random(12),
             version: fixture.image().tiers[&id].version,
             nonce: end as u64,

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Partition, TopicKind};
+use super::Partition;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Copy {
@@ -24,11 +24,6 @@ impl Copy {
     /// Whether compaction may remove records that the source keeps.
     pub fn has_own_records(self) -> bool {
         self.may_have_aborted || self.is_written
-    }
-
-    /// Whether aborted records may count as committed, and replace others.
-    pub fn may_lack_markers(self) -> bool {
-        self.may_lack_tombstones && self.source.kind == TopicKind::Compacted
     }
 }
 

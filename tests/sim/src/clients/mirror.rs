@@ -167,6 +167,10 @@ async fn operate(client: &mut Client) -> Check {
             }
             continue;
         }
+        if reason.contains("has compacted away the transaction") {
+            give_up_source(client, topic.kind).await?;
+            continue;
+        }
         let accept_loss = reason.contains("--accept-loss");
         let may_lose = topic.kind != TopicKind::Plain;
         require!(
@@ -191,6 +195,20 @@ async fn operate(client: &mut Client) -> Check {
         call(client, request, async |to, it| to.resume_mirror(it).await).await?;
     }
     Ok(())
+}
+
+/// A copy that has stopped before a lost marker cannot be resumed.
+async fn give_up_source(client: &Client, kind: TopicKind) -> Check {
+    require!(
+        "I13",
+        kind == TopicKind::Compacted,
+        "{kind:?} lacks a marker"
+    );
+    if !mark(client, kind, |it| it.may_have_aborted = true) {
+        return Ok(());
+    }
+    trace::count("mirror: stopped before a lost marker");
+    fail_over(client, kind).await
 }
 
 /// Changes the copies of a topic. Returns whether any are known.
@@ -343,6 +361,7 @@ pub async fn finish(source: &mut Client) {
         )
         .await;
     }
+    let copies = run.copies.borrow().clone();
     if schemas::were_used(client) && copies.values().any(|it| !it.may_have_aborted) {
         schemas::check_versions(client, u64::MAX).await;
         schemas::check_new_id(client).await;
@@ -376,7 +395,16 @@ async fn promote(client: &mut Client, kind: TopicKind) {
     }
     until("I13", async || {
         operate(client).await?;
-        promote(client).await
+        let has_failed_over = client
+            .run
+            .copies
+            .borrow()
+            .values()
+            .any(|it| it.source.kind == kind && it.may_have_aborted);
+        match has_failed_over {
+            true => fail_over(client, kind).await,
+            false => promote(client).await,
+        }
     })
     .await;
 }

@@ -3,6 +3,7 @@
 
 pub mod access;
 pub mod admin;
+pub mod bucket;
 mod burst;
 pub mod commits;
 mod connection;
@@ -17,6 +18,7 @@ pub mod restore;
 pub mod schemas;
 pub mod share;
 pub mod tiering;
+pub mod topic_restore;
 pub mod transactions;
 
 use std::collections::BTreeMap;

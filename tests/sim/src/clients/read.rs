@@ -225,13 +225,8 @@ impl Cursor {
         if offset < self.position {
             return;
         }
-        let may_be_aborted = self.copy.is_some_and(Copy::may_lack_markers);
-        note_read(
-            history,
-            self.origin,
-            record,
-            self.is_committed && !may_be_aborted,
-        );
+
+        note_read(history, self.origin, record, self.is_committed);
         self.skip(history, offset);
         self.delivered.push(offset);
         self.position = offset + 1;
@@ -241,9 +236,7 @@ impl Cursor {
     fn skip(&self, history: &mut Records, to: i64) {
         let is_compacted = self.partition.kind == TopicKind::Compacted;
         let may_differ = self.copy.is_some_and(|it| {
-            it.may_have_aborted && self.is_committed
-                || it.has_own_records() && is_compacted
-                || it.may_lack_markers()
+            it.may_have_aborted && self.is_committed || it.has_own_records() && is_compacted
         });
         if self.origin == self.partition || !may_differ {
             history.gap(self.origin, self.position..to, self.is_committed);

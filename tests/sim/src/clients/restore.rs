@@ -28,7 +28,7 @@ pub async fn copy_bucket(client: Client) {
 }
 
 /// Repeats a call until it succeeds.
-async fn until<T, E: std::fmt::Debug>(mut call: impl AsyncFnMut() -> Result<T, E>) -> T {
+pub async fn until<T, E: std::fmt::Debug>(mut call: impl AsyncFnMut() -> Result<T, E>) -> T {
     let mut result = None;
     let attempt = async || {
         call()
@@ -70,6 +70,13 @@ async fn is_independent(client: &Client) -> heal::Check {
     }
 }
 
+fn names_harmed_object(problem: &str) -> bool {
+    store::state()
+        .harmed
+        .iter()
+        .any(|key| problem.contains(key))
+}
+
 pub async fn check(mut client: Client) {
     let Some(point) = store::state()
         .copy
@@ -99,9 +106,10 @@ pub async fn check(mut client: Client) {
         trace::count("restore repeated");
     }
     let restored = until(async || restore(&client, point).await).await;
+
     require!(
         "I14",
-        restored.problems.is_empty(),
+        restored.problems.iter().all(|it| names_harmed_object(it)),
         "{:?}",
         restored.problems
     );
@@ -112,7 +120,7 @@ pub async fn check(mut client: Client) {
         .for_each(|(it, end)| run.records.borrow_mut().restore(*it, *end));
     let point_ms = complete_before_ms(&run, point);
     // Without a tiered topic, no point of its own replaces the source's.
-    if !ends.is_empty() && dice::percent(50) {
+    if !ends.is_empty() && restored.problems.is_empty() && dice::percent(50) {
         until(async || is_independent(&client).await).await;
         let is_of_source = |key: &String| key.contains(&point.cluster.to_string());
         let state = &mut *store::state();

@@ -41,6 +41,9 @@ pub async fn run(mut client: Client) {
         let Some(partition) = client.run.topics.borrow().pick(|_| true) else {
             continue;
         };
+        if client.run.plan.has(Workload::Backup) && partition.kind != TopicKind::Retained {
+            continue;
+        }
         // Only this kind may lose its oldest records at any time.
         let (what, is_on) = match partition.kind == TopicKind::Retained && dice::percent(10) {
             true => ("tiering disabled", "false"),

@@ -55,6 +55,18 @@ impl Machine {
         }
     }
 
+    /// A machine with a snapshot of this machine's disk.
+    pub fn snapshot(&self, net: &Net) -> Machine {
+        let disk = self.disk.fork();
+        disk.crash();
+        Machine {
+            disk,
+            clock: Arc::clone(&self.clock),
+            has_corruption: self.has_corruption,
+            ..Machine::new(self.host, self.config.clone(), self.timing, net)
+        }
+    }
+
     /// Runs for one millisecond.
     pub fn run(&mut self) {
         if self.process.is_none() && self.down_until <= os::now() {

@@ -23,10 +23,20 @@ use machine::Machine;
 use net::{Host, Net};
 use thread::Thread;
 
+/// In the trace, the hosts of a clone follow this number.
+const CLONE_HOSTS: Host = 50;
+
 pub struct World {
     pub net: Net,
     /// The machine with the host number 1 comes first.
     pub machines: Vec<RefCell<Machine>>,
+    pub clone: RefCell<Option<ClusterClone>>,
+}
+
+/// Copies of machines, with the same addresses in a network of their own.
+pub struct ClusterClone {
+    pub net: Net,
+    pub machines: Vec<Machine>,
 }
 
 impl World {
@@ -47,6 +57,13 @@ impl World {
                 let mut machine = machine.borrow_mut();
                 trace::set_node(Some(machine.host));
                 machine.run();
+            }
+            if let Some(clone) = &mut *self.clone.borrow_mut() {
+                clone.net.lock().deliver();
+                for machine in &mut clone.machines {
+                    trace::set_node(Some(CLONE_HOSTS + machine.host));
+                    machine.run();
+                }
             }
             trace::set_node(None);
             thread.run_with(local);

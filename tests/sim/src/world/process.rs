@@ -112,7 +112,10 @@ impl Process {
             network: Arc::new(interface.clone()),
             random: Arc::new(Dice),
             spawner: threads.clone(),
-            object_store: config.tiered_storage.as_ref().map(|_| Arc::new(Store) as _),
+            object_store: config
+                .tiered_storage
+                .as_ref()
+                .map(|it| Arc::new(Store(it.url.clone())) as _),
             supervisor: Arc::default(),
         };
         let (controls, (exits, exit)) = (Arc::default(), oneshot::channel());

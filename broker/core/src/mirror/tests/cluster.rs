@@ -71,6 +71,7 @@ impl ModelCluster {
             name: TopicName::new(name).unwrap(),
             partition_count: 2,
             mirrored: Arc::new(MirroredTopic {
+                has_accepted_loss: false,
                 mirror: self.mirror.name.clone(),
                 source_id: None,
                 state: MirrorState::Mirroring,

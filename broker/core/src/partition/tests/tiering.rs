@@ -7,9 +7,11 @@ use super::*;
 fn elected(epochs: &[(i32, i64)], log_end: i64, newest_batch: i64) -> Replica {
     let version = MetadataOffset(1);
     let manifest = Some(ManifestRef {
+        holds_points: false,
         compactions: 11,
         is_inherited: false,
         id: ObjectId {
+            origin: None,
             cluster: ottla_model::ClusterId::from_random(12),
             version,
             nonce: 0,

@@ -157,7 +157,7 @@ fn a_sweep_deletes_nothing_while_a_page_cannot_be_read() {
 #[test]
 fn nothing_is_uploaded_to_a_store_that_other_brokers_lack() {
     let mut world = World::new();
-    (world.log_end, world.is_store_shared) = (Offset(30), false);
+    (world.log_end, world.may_write) = (Offset(30), false);
     world.settle();
     assert_eq!((world.tier().end, world.store.len()), (Offset(0), 0));
 }

@@ -17,7 +17,7 @@ use ottla_model::{
     TimestampMs, TopicId, TopicIdPartition, TopicName,
 };
 
-use self::store::Object;
+pub use self::store::Object;
 use crate::tier::*;
 
 const PARTITION: TopicIdPartition = TopicIdPartition {
@@ -65,11 +65,17 @@ pub struct World {
     pub cluster: ClusterId,
     pub config: Arc<TopicConfig>,
     pub log_end: Offset,
+    pub local_start: Offset,
+    /// Objects that the store has lost by itself.
+    pub lost: BTreeMap<ObjectId, Object>,
+    /// The segments that a manifest may list, as their indexes describe them.
+    labelled: Vec<Entry>,
+    pub has_suspect_object: bool,
     /// The records of an open transaction at the end of the log.
     pub open_records: i64,
     pub tier: Option<Tier>,
     pub store: BTreeMap<ObjectId, Object>,
-    pub is_store_shared: bool,
+    pub may_write: bool,
     /// Requests fail while this holds for them.
     pub fails: fn(&TierEffect) -> bool,
     /// The table of keys is full at this offset.
@@ -88,7 +94,11 @@ pub struct World {
 }
 
 pub fn config(settings: &[(&str, &str)]) -> Arc<TopicConfig> {
-    Arc::new(TopicConfig::resolve(settings.iter().copied()))
+    Arc::new(TopicConfig::resolve(
+        [("remote.storage.enable", "true")]
+            .into_iter()
+            .chain(settings.iter().copied()),
+    ))
 }
 
 /// Runs a story without a fault, and then once for each step with the fault before that step.
@@ -112,10 +122,14 @@ impl World {
             cluster: ClusterId::ZERO,
             config: config(&[]),
             log_end: Offset(0),
+            local_start: Offset::ZERO,
+            lost: BTreeMap::new(),
+            labelled: Vec::new(),
+            has_suspect_object: false,
             open_records: 0,
             tier: None,
             store: BTreeMap::new(),
-            is_store_shared: true,
+            may_write: true,
             fails: |_| false,
             keys_fit_to: Offset(i64::MAX),
             history: Vec::new(),
@@ -201,7 +215,8 @@ impl World {
 
     /// Cuts the log until a leader has uploaded its cut.
     pub fn begin_point(&mut self) {
-        while self.point.is_none() {
+        while self.point.is_none() && self.count(|it| matches!(it, TierEffect::AbandonCut(_))) == 0
+        {
             let id = PointId {
                 cluster: self.cluster,
                 offset: MetadataOffset(self.metadata_offset),
@@ -220,6 +235,14 @@ impl World {
         }
     }
 
+    /// The offsets that the leader reports as lost.
+    pub fn lost_offsets(&self) -> Vec<(i64, i64)> {
+        let lost = self.brokers[self.epoch.0 as usize % 2].round.lost_objects();
+        lost.iter()
+            .map(|it| (it.offsets.start.0, it.offsets.end.0))
+            .collect()
+    }
+
     pub fn expire_point(&mut self) {
         (self.point, self.backup) = (None, Backup::default());
     }
@@ -236,7 +259,7 @@ impl World {
             id: PARTITION,
             topic: TopicName::new("t").unwrap(),
             leader_epoch,
-            local_start: Offset(0),
+            local_start: self.local_start,
             high_watermark: self.log_end,
             tier,
             plan: UploadPlan {
@@ -269,8 +292,10 @@ impl World {
             tier,
             wanted_producers: None,
             config: Some(Arc::clone(&self.config)),
-            is_store_shared: self.is_store_shared,
+            may_write: self.may_write,
             upload_interval: Duration::from_secs(60),
+            audit_interval: Duration::from_secs(86_400),
+            has_suspect_object: self.has_suspect_object,
             delete_delay: Duration::from_secs(1),
             backup: self.backup,
             tier_in_metadata: tier,
@@ -351,7 +376,12 @@ impl World {
                 }
                 return None;
             }
-            TierEffect::Release(_)
+            TierEffect::AbandonCut(_) => {
+                self.cut = None;
+                return None;
+            }
+            TierEffect::ObjectsRepaired(_)
+            | TierEffect::Release(_)
             | TierEffect::CreateCleaner(_)
             | TierEffect::ObjectsCompacted { .. }
             | TierEffect::InheritedObjectsCopied

@@ -25,6 +25,55 @@ fn entry(id: ObjectId, base: Offset, end: Offset) -> Entry {
 }
 
 impl World {
+    pub fn lose(&mut self, is_lost: impl Fn(ObjectId, &Object) -> bool) {
+        self.lost
+            .extend(self.store.extract_if(.., |id, object| is_lost(*id, object)));
+        self.has_suspect_object = true;
+    }
+
+    fn stored_or_lost(&self, id: ObjectId) -> Option<&Object> {
+        self.store.get(&id).or(self.lost.get(&id))
+    }
+
+    pub fn inventory(&self, tier: Tier) -> Inventory {
+        let mut found = Inventory::default();
+        let mut look = |kind, id, offsets| {
+            let description = String::new();
+            found
+                .faults
+                .extend((!self.store.contains_key(&id)).then_some(ObjectFault {
+                    kind,
+                    id,
+                    offsets,
+                    description,
+                }));
+            self.store.get(&id)
+        };
+        if let Some(Object::Manifest(manifest)) = look(
+            Kind::Manifest,
+            tier.manifest.unwrap().id,
+            tier.start..tier.end,
+        ) {
+            for page in manifest.pages.iter().filter(|it| it.end > tier.start) {
+                match look(Kind::Page, page.id, page.base..page.end) {
+                    Some(Object::Page(listed)) => found.segments.extend(listed),
+                    _ => found.unreadable_pages.push(*page),
+                }
+            }
+            found.segments.extend(&manifest.segments);
+        }
+        found.segments.retain(|it| it.end > tier.start);
+        for it in &found.segments {
+            look(Kind::Segment, it.id, it.base..it.end);
+        }
+        let stored = self
+            .labelled
+            .iter()
+            .filter(|it| self.store.contains_key(&it.id));
+        found.unlisted = stored.map(|it| (*it, LeaderEpoch(0))).collect();
+        found
+    }
+
     /// The segments of the committed state.
     pub fn segments(&self) -> Vec<Entry> {
         let tier = self.tier();
@@ -55,12 +104,12 @@ impl World {
         let Some((reference, end)) = upload else {
             return Default::default();
         };
-        let Some(Object::Manifest(manifest)) = self.store.get(&reference.id) else {
+        let Some(Object::Manifest(manifest)) = self.stored_or_lost(reference.id) else {
             panic!("the manifest {} is missing", reference.id);
         };
         let (mut named, mut segments) = (BTreeSet::from([reference.id]), Vec::new());
         for page in manifest.pages.iter().filter(|page| page.end > start) {
-            let Some(Object::Page(listed)) = self.store.get(&page.id) else {
+            let Some(Object::Page(listed)) = self.stored_or_lost(page.id) else {
                 panic!("the page {} is missing", page.id);
             };
             named.insert(page.id);
@@ -72,7 +121,7 @@ impl World {
         assert!(next <= start, "the offsets from {start} are missing");
         for segment in &segments {
             assert!(
-                self.store.contains_key(&segment.id),
+                self.stored_or_lost(segment.id).is_some(),
                 "{segment:?} is missing"
             );
             assert_eq!(segment.base, next);
@@ -99,7 +148,25 @@ impl World {
     }
 
     pub(super) fn answer(&mut self, effect: TierEffect) -> Result<TierEvent, ApiError> {
+        if let TierEffect::ReadSegment(it) | TierEffect::RebuildSegment(it) = &effect
+            && it.cut.is_none()
+        {
+            assert!(it.base >= self.local_start, "the disk lacks {}", it.base);
+            self.labelled.push(entry(
+                it.id,
+                it.base,
+                it.limit.min(it.base + SEGMENT_RECORDS),
+            ));
+        }
         Ok(match effect {
+            TierEffect::Audit(request) => TierEvent::Audited(self.inventory(request.tier)),
+            TierEffect::RebuildSegment(source) => {
+                self.store.insert(source.id, Object::Segment);
+                TierEvent::SegmentsMerged {
+                    uploaded: self.labelled.last().copied(),
+                    cleaner: None,
+                }
+            }
             TierEffect::LoadManifest(None) => TierEvent::ManifestLoaded(Arc::default()),
             TierEffect::LoadManifest(Some(reference)) => match self.get(reference.id)? {
                 Object::Manifest(manifest) => TierEvent::ManifestLoaded(manifest),
