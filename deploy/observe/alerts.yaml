@@ -186,6 +186,40 @@ groups:
           summary: "A restore would lose the last {{ $value | humanizeDuration }}"
           runbook: docs/alerts.md#ottlarestorepointtooold
 
+      - alert: OttlaTieredRecordsLost
+        expr: ottla_tiered_lost_objects > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} objects of {{ $labels.instance }} are lost, and the disks lack their records"
+          runbook: docs/alerts.md#ottlatieredrecordslost
+
+      - alert: OttlaTieredObjectsRepaired
+        expr: increase(ottla_tiered_repaired_objects_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has replaced objects that the store had lost"
+          runbook: docs/alerts.md#ottlatieredobjectsrepaired
+
+      - alert: OttlaObjectStoreBlocked
+        expr: ottla_tiered_writes_blocked > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} uploads nothing to the object store"
+          runbook: docs/alerts.md#ottlaobjectstoreblocked
+
+      - alert: OttlaTopicsNotBackedUp
+        expr: max without (instance) (ottla_tiered_unprotected_topics) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backup lacks records of {{ $value }} topics"
+          runbook: docs/alerts.md#ottlatopicsnotbackedup
+
       - alert: OttlaTieredObjectCorrupt
         expr: increase(ottla_tiered_corruptions_total[15m]) > 0
         labels:
