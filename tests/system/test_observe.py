@@ -400,6 +400,7 @@ def test_object_store(cluster, prometheus):
     prometheus.fires("OttlaTieredUploadsBehind")
     cluster.run("cluster", "alter", "--config=remote.restore.point.max.age.ms=1000")
     prometheus.fires("OttlaRestorePointTooOld")
+    prometheus.fires("OttlaObjectStoreBlocked")
     assert "no restore point for" in cluster.attempt("cluster", "health").stdout
     store.unlink()
     tiers.await_remote(cluster, "tiered")
@@ -407,3 +408,8 @@ def test_object_store(cluster, prometheus):
         segment.write_bytes(segment.read_bytes().replace(b"record", b"RECORD"))
     cluster.spawn(cluster.command("consume", "tiered", "--from-beginning"))
     prometheus.fires("OttlaTieredObjectCorrupt")
+    prometheus.fires("OttlaTieredRecordsLost")
+    prometheus.fires("OttlaTopicsNotBackedUp")
+    for manifest in store.rglob("*.manifest"):
+        manifest.unlink()
+    prometheus.fires("OttlaTieredObjectsRepaired")

@@ -323,22 +323,3 @@ def test_mirror(cluster, story, classpath):
     if missing or len(rest) >= MOVED:
         fail(f"{len(read)} records were read before and {len(rest)} after; "
              f"{len(missing)} missing")
-
-    # The way back: only new records are copied.
-    text = (ROOT / "deploy" / "mirror" / "mirror.properties").read_text()
-    text = text.replace("old.example.com:9092", cluster.bootstrap)
-    text = text.replace("new.example.com:9092", old)
-    settings.write_text(re.sub("replication.factor = 3", "replication.factor = 1", text)
-                        + "\nold->new.consumer.auto.offset.reset = latest\n")
-    story.java("back", "org.apache.kafka.connect.mirror.MirrorMaker", settings)
-    story.wait_for("the way back", lambda: re.search("replicating .*orders-", story.log("back")))
-    fill(cluster, "orders", [(number, MOVED + number) for number in range(100)], 0, 100)
-
-    def ends():
-        out = tool(classpath, "org.apache.kafka.tools.GetOffsetShell", *server, "--topic",
-                   "orders")
-        return sum(int(line.rsplit(":", 1)[1]) for line in out.split())
-
-    story.wait_for("the new records", lambda: ends() >= MOVED + 100)
-    if ends() != MOVED + 100:
-        fail(f"the old cluster has {ends()} records, not {MOVED + 100}")

@@ -124,10 +124,11 @@ def test_a_deleted_topic_returns_with_users_and_acls_and_outlives_its_source(clu
     cluster.run("acl", "add", "--allow", "User:billing", "--operation", "read", "--topic", "orders")
     tiers.create(cluster, "orders")
     tiers.create(cluster, "brief", retention_ms=1)
-    cluster.run("topic", "create", "local")
+    cluster.run("topic", "create", "local", "--config=remote.backup.enable=false")
     cluster.produce("orders", ["first"])
     early, expected = report(cluster, "cluster", "backup", "--now"), access()
     cluster.run("topic", "delete", "orders")
+    cluster.run("topic", "alter", "local", "--delete-config=remote.backup.enable")
     assert "local: not tiered" in cluster.attempt("cluster", "backup", "--now").stderr
     assert "new, empty cluster" in cluster.attempt("cluster", "restore", "--from", early["id"]).stderr
     wipe(cluster)
@@ -150,10 +151,11 @@ def test_a_deleted_topic_returns_with_users_and_acls_and_outlives_its_source(clu
     shown = cluster.run("cluster", "backup").partition(early["id"])[2].split()[0]
     restored = report(cluster, "cluster", "restore", "--before", shown)
     assert "the retention.ms of brief" in restored["notes"][0]
-    assert restored["point"] == early and report(cluster, "cluster", "restore") == restored
+    assert restored["point"] == early and report(cluster, "cluster", "restore") == restored | {"was_complete": True}
     assert access() == expected and "7 partitions" in cluster.run("topic", "create", "new")
     assert f"the restore from {early['id']} is complete" in cluster.run("metadata", "history")
     cluster.produce("orders", ["second"])
+    cluster.run("topic", "delete", "new")
     wait_for("the copy", lambda: not report(cluster, "cluster", "backup")["needs_source"])
     assert "has 1 restore point" in cluster.run("cluster", "backup")
     later = report(cluster, "cluster", "backup", "--now")

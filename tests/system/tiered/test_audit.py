@@ -1,0 +1,226 @@
+"""An operator's mistakes with the bucket lose nothing that a disk has, and are never reported as a good backup."""
+
+import json
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+from confluent_kafka.admin import ConfigResource
+from harness import tiers, wait_for
+from harness.s3 import S3, SECRET
+from mirror.source import Side
+from tiered.test_directory import consume, folder, write
+from tiered.test_restore import drill, report, start_empty, wipe
+
+QUICK = tiers.options({
+    "remote.store.heartbeat.interval.ms": 500, "remote.log.object.bytes": "4KiB", "remote.log.delete.delay.ms": 0,
+    "offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1, "balancer.enable": "false"})
+
+
+@pytest.fixture
+def cluster(request, start_cluster):
+    shape = request.node.get_closest_marker("shape")
+    cluster = start_cluster(*shape.args if shape else ("--nodes", "1"))
+    cluster.run("cluster", "alter", *QUICK)
+    return cluster
+
+
+def health(cluster):
+    return cluster.attempt("cluster", "health").stdout
+
+
+def warns(cluster, text):
+    wait_for(f"the warning '{text}'", lambda: text in health(cluster), 60, 0.2, lambda: health(cluster))
+
+
+def fails(cluster, code, *command):
+    done = cluster.attempt(*command)
+    assert done.returncode == code, done
+    return done.stdout + done.stderr
+
+
+def restart(cluster):
+    cluster.restart_broker(cluster.kill(cluster.nodes[0]["id"]))
+
+
+def flip(path):
+    content = path.read_bytes()
+    path.write_bytes(content[:15] + bytes([content[15] ^ 1]) + content[16:])
+
+
+def files(bucket):
+    return {it.relative_to(bucket) for it in bucket.rglob("*.*") if it.suffix != ".request"}
+
+
+def drilled(cluster):
+    return drill(cluster, "--store", f"file://{cluster.data_dir}/objects")
+
+
+def test_vanished_objects_are_reported_and_uploaded_again(cluster):
+    tiers.create(cluster, "t", local_retention_ms=-2)
+    write(Side(cluster.bootstrap), "t", range(1_000))
+    cluster.run("cluster", "backup", "--now")
+    for kind, harm in ("segment", os.remove), ("segment", lambda it: os.truncate(it, 9)), ("page", flip), ("manifest", os.remove):
+        for path in folder(cluster, "t").glob(f"*.{kind}"):
+            harm(path)
+        assert f".{kind} " in fails(cluster, 3, "cluster", "backup")
+        assert "--allow-incomplete" in fails(cluster, 1, "topic", "restore", "t", "--as", "other")
+        cluster.run("cluster", "backup", "--now")
+    assert "read 1000 committed records" in drilled(cluster).stdout
+
+
+def test_corruption_is_found_before_the_disk_is_freed_and_by_the_regular_audit(cluster):
+    tiers.create(cluster, "t", local_retention_ms=-2)
+    values = write(Side(cluster.bootstrap), "t", range(100))
+    cluster.run("cluster", "backup", "--now")
+    first, second, *_ = folder(cluster, "t").glob("*.segment")
+    flip(first)
+    cluster.run("cluster", "alter", "--config=remote.log.audit.interval.ms=1000")
+    wait_for("the repair", lambda: tiers.metric(cluster, "repaired_objects_total") == [1])
+    cluster.run("cluster", "alter", "--delete-config=remote.log.audit.interval.ms")
+    restart(cluster)
+    flip(second)
+    cluster.run("topic", "alter", "t", "--config=local.retention.ms=0")
+    tiers.await_remote(cluster, "t")
+    assert consume(cluster, "t") == values
+
+
+def test_a_lost_manifest_is_rebuilt_without_the_tail_of_a_point(cluster):
+    side = Side(cluster.bootstrap)
+    tiers.create(cluster, "t")
+    values, producer = write(side, "t", range(1_000)), side.producer("open")
+    producer.begin_transaction()
+    side.write("t", ["committed-later"], producer)
+    cluster.run("cluster", "backup", "--now")
+    producer.commit_transaction()
+    cluster.transactions_end()
+    tiers.await_remote(cluster, "t")
+    for path in [it for it in folder(cluster, "t").iterdir() if it.suffix != ".segment"]:
+        path.unlink()
+    restart(cluster)
+    assert consume(cluster, "t", "--read-committed") == [*values, "committed-later"]
+    cluster.run("cluster", "backup", "--now")
+
+
+@pytest.mark.shape("--controllers", "1", "--brokers", "2")
+def test_a_copy_of_the_bucket_and_an_offline_partition(cluster):
+    one, other = cluster.with_role("broker")
+    for topic, node in ("one", one), ("other", other):
+        cluster.run("topic", "create", topic, "--replica-assignment", str(node["id"]),
+                    "--config=remote.storage.enable=true", "--config=local.retention.ms=0")
+    cluster.run("cluster", "backup", "--now")
+    cluster.kill(other["id"])
+    cluster.produce("one", ["x"])
+    assert "other: partition 0 was offline" in fails(cluster, 3, "cluster", "backup", "--now")
+    cluster.run("topic", "restore", "one", "--as", "proof", "--dry-run")
+    warns(cluster, "the backup lacks records of other")
+
+    copy = cluster.data_dir / "copy"
+    cluster.kill(one["id"])
+    before = files(shutil.copytree(cluster.data_dir / "objects", copy))
+    cluster.restart_broker(one)
+    wait_for("the owner", lambda: files(cluster.data_dir / "objects") - before)
+    cluster.set_config(other, "url", '"file://../copy"')
+    cluster.restart_broker(other)
+    cluster.produce("other", ["y"])
+    warns(cluster, "an outdated copy")
+    assert "an outdated copy" in fails(cluster, 1, "cluster", "backup", "--now", "--timeout", "3s")
+    assert files(copy) == before and tiers.offsets(cluster, "other", "earliest-local") == [0]
+
+
+def test_a_clone_changes_no_object(cluster, directory):
+    """The clone takes the original's place, so that nothing else changes the bucket."""
+    node, bucket = cluster.nodes[0], cluster.data_dir / "objects"
+    tiers.create(cluster, "t")
+    cluster.run("cluster", "backup", "--now")
+    cluster.stop_node(node["id"])
+    shutil.copytree(node["data_dir"], directory / "snapshot")
+    cluster.restart_broker(node)
+    cluster.produce("t", ["production"])
+    tiers.await_remote(cluster, "t")
+    wipe(cluster)
+    shutil.move(directory / "snapshot", node["data_dir"])
+    before = files(bucket)
+    cluster.restart_broker(node)
+    cluster.produce("t", ["staging"])
+    warns(cluster, "this cluster is a clone")
+    cluster.run("topic", "delete", "t")
+    assert "is a clone" in fails(cluster, 1, "cluster", "backup", "--now", "--timeout", "5s")
+    assert files(bucket) == before and tiers.metric(cluster, "writes_blocked") == [1]
+
+
+def test_one_setting_backs_up_all_topics_and_leaves_their_records_on_the_disks(cluster):
+    side = Side(cluster.bootstrap)
+    tiers.create(cluster, "tiered")
+    side.create("plain", configs={"local.retention.ms": "0"})
+    values = write(side, "plain", range(100))
+    assert "plain: not tiered" in fails(cluster, 3, "cluster", "backup", "--now")
+    warns(cluster, "the backup lacks records of plain")
+    assert drilled(cluster).returncode == 3
+    cluster.run("cluster", "alter", "--config=remote.backup.enable=true")
+    assert "not before the next point" in cluster.run("cluster", "backup")
+    side.create("scratch", configs={"remote.backup.enable": "false"})
+    cluster.run("cluster", "backup", "--now")
+    side.trim("plain", 25)
+    cluster.run("cluster", "backup", "--now")
+    assert "backup" not in health(cluster) and tiers.offsets(cluster, "plain", "earliest-local") == [25]
+    assert "exists" in fails(cluster, 1, "topic", "restore", "plain")
+    assert "was not backed up" in fails(cluster, 1, "topic", "restore", "scratch", "--as", "x")
+
+    # The restored topic outlives its origin, and the point.
+    origin = folder(cluster, "plain")
+    cluster.run("topic", "delete", "plain")
+    cluster.run("cluster", "backup", "--now")
+    cluster.run("topic", "restore", "plain")
+    cluster.run("cluster", "alter", "--config=remote.restore.point.retention.ms=0", "--config=remote.restore.point.max.age.ms=2000")
+    wait_for("the end of the origin", lambda: not any(origin.iterdir()))
+    assert consume(cluster, "plain") == values[25:]
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+def test_the_default_of_tiering_refuses_no_ordinary_program(cluster):
+    cluster.run("cluster", "alter", "--config=default.remote.storage.enable=true", "--config=log.local.retention.ms=1d")
+    side = Side(cluster.bootstrap)
+    side.create("t", configs={"retention.ms": "3600000"})
+    side.call("alter_configs", [ConfigResource("topic", "t", set_config={"retention.ms": "60000"})])
+    cluster.run("topic", "alter", "t", "--delete-config=remote.storage.enable")
+    cluster.run("cluster", "backup", "--now")
+    assert "must not be above" in fails(cluster, 1, "topic", "alter", "t", "--config=local.retention.ms=1d")
+
+
+def test_a_restore_says_only_what_it_has_done(cluster):
+    tiers.create(cluster, "t")
+    cluster.produce("t", ["x"])
+    cluster.run("cluster", "alter", "--config=default.replication.factor=3")
+    cluster.run("cluster", "backup", "--now")
+    [segment] = folder(cluster, "t").glob("*.segment")
+    wipe(cluster)
+    config = Path(cluster.nodes[0]["config"])
+    config.write_text(config.read_text().replace("read_only = false\n", "").replace("[tiered_storage]", "[tiered_storage]\nread_only = true"))
+    start_empty(cluster)
+    hidden = segment.rename(segment.with_suffix(".hidden"))
+    assert segment.name in fails(cluster, 3, "cluster", "restore", "--dry-run")
+    hidden.rename(segment)
+    assert "default.replication.factor=3 is not restored" in report(cluster, "cluster", "restore")["notes"][0]
+    assert cluster.run("cluster", "restore").startswith("nothing was changed")
+    warns(cluster, "read_only is set")
+    assert "read_only" in json.loads(fails(cluster, 3, "cluster", "backup", "-o", "json"))["problems"][0]
+    cluster.run("topic", "create", "new")
+    cluster.run("topic", "delete", "t")
+    assert "ottla topic restore" in fails(cluster, 1, "cluster", "restore")
+
+
+def test_rotated_credentials_need_no_restart(cluster, directory, monkeypatch):
+    s3, options = cluster.enter_context(S3(directory)).start(), directory / "s3.properties"
+    # The file's endpoint wins over the environment's, which leads to the proxy.
+    monkeypatch.setenv("AWS_ENDPOINT_URL_S3", f"http://127.0.0.1:{s3.port}")
+    s3.attach(cluster, s3.direct_port)
+    valid = options.read_text()
+    options.write_text(valid.replace(SECRET, "expired"))
+    tiers.create(cluster, "t")
+    warns(cluster, "SignatureDoesNotMatch")
+    cluster.produce("t", ["x"])
+    options.write_text(valid)
+    tiers.await_remote(cluster, "t")
+    assert not s3.counts
