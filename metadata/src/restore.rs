@@ -38,7 +38,7 @@ impl StoredTopic {
             let cut = cuts.get(&partition.id);
             *partition = *cut.unwrap_or(partition);
             let why = match partition.upload {
-                _ if cut.is_none() => "was offline, or could not upload its newest records",
+                _ if cut.is_none() => "was offline, had lost objects, or could not upload in time",
                 Some((manifest, _)) if manifest.holds_points => {
                     "was still being copied after `ottla topic restore`"
                 }

@@ -49,7 +49,8 @@ pub fn make_until(
         let (tiering, now) = (tiering(backups)?, backups.clock.now());
         let deadline = now + deadline.saturating_duration_since(Instant::now());
         let request = RestorePointMaker::for_request(now, deadline, tiering.is_read_only);
-        maker::run(backups, tiering, request).await
+        let made = maker::run(backups, tiering, request).await;
+        made.map_err(|error| tiering.store_problem().map_or(error, refusal))
     })
 }
 

@@ -10,9 +10,9 @@ use ottla_broker_core::backup::{choose_point, point_age, refusal};
 use ottla_broker_service::audit::audit;
 use ottla_broker_service::level::require_level;
 use ottla_metadata::restore::RestorePlan;
-use ottla_metadata::{LEVEL_0_4, MetadataImage};
+use ottla_metadata::{LEVEL_0_4, MetadataImage, TopicImage};
 use ottla_model::admin::AdminRequest;
-use ottla_model::backup::{BackupRequest, RestoredTopic};
+use ottla_model::backup::{BackupRequest, PointId, RestoredTopic};
 use ottla_model::config::TopicConfig;
 use ottla_model::error::ApiError;
 use ottla_model::units::show_duration;
@@ -49,7 +49,7 @@ pub fn restore_topic<'a>(
         let id = new_id(&image, &name, request.request_id)?;
         let mut plan = find_point(backups, &request, id)
             .await
-            .map_err(|it| refusal(it.message))?;
+            .map_err(|it| with_source_hint(&image, &it))?;
         check_objects(tiering(backups)?, &mut plan).await;
         let (point, stored) = (plan.point, &plan.topics[0]);
         if let Some(reason) = stored
@@ -64,7 +64,8 @@ pub fn restore_topic<'a>(
         }
         let mut configs = stored.restored_configs();
         configs.extend(request.configs.clone());
-        plan.notes = Vec::from_iter(check_retention(backups, &plan, &configs, &request)?);
+        let retention = check_retention(backups, &plan, &configs, &request)?;
+        plan.notes.extend(retention);
         let topic = RestoredTopic {
             id,
             name,
@@ -120,6 +121,16 @@ async fn permit(
     }
 }
 
+fn with_source_hint(image: &MetadataImage, error: &ApiError) -> ApiError {
+    let hint = image.backup.restore.map(|it| {
+        format!(
+            "; --from {} has the points from before the cluster's restore",
+            it.source.cluster
+        )
+    });
+    refusal(format!("{}{}", error.message, hint.unwrap_or_default()))
+}
+
 /// For a repeated request, the id of the topic that it has created.
 fn new_id(image: &MetadataImage, name: &TopicName, request_id: u64) -> Result<TopicId, ApiError> {
     let first_half = Some(request_id)
@@ -167,7 +178,12 @@ async fn find_point(
         plan.topics
             .retain(|it| it.topic.name.as_str() == request.topic && it.topic.id != new_id);
         match plan.topics.first() {
-            Some(found) if found.topic.is_uploaded() => return Ok(plan),
+            Some(found) if found.topic.is_uploaded() => {
+                let earlier = stored.range(..id).filter(|it| it.cluster == id.cluster);
+                let earlier = [earlier.clone().next_back().copied(), earlier.min().copied()];
+                plan.notes = Vec::from_iter(find_predecessor(backups, &found.topic, earlier).await);
+                return Ok(plan);
+            }
             Some(_) => reason = "it was not backed up",
             None => {}
         }
@@ -180,6 +196,26 @@ async fn find_point(
         };
         id = choose_point(&stored, own, &from, request.point.before).map_err(none)?;
     }
+}
+
+/// A client may have created the topic again after its deletion.
+async fn find_predecessor(
+    backups: &Backups,
+    topic: &TopicImage,
+    points: [Option<PointId>; 2],
+) -> Option<String> {
+    for id in points.into_iter().flatten() {
+        let image = tiering(backups).ok()?.get_point(id).await.ok()?.image;
+        if image
+            .topic_by_name(topic.name.as_str())
+            .is_some_and(|it| it.id != topic.id)
+        {
+            return Some(format!(
+                "an earlier topic of this name is in the point {id}; --from takes that"
+            ));
+        }
+    }
+    None
 }
 
 /// Refuses a retention that would delete all records at once, unless the caller has chosen it.

@@ -155,14 +155,15 @@ impl MirrorService for MirrorRpc {
             batch: it.get_ref().batch.clone(),
             group_offsets: it.get_ref().group_offsets.clone().into_iter().collect(),
         };
-        let (base, problems) = permitted!(self, it, &it.name, |mirror| mirror.write_source(
+        let written = permitted!(self, it, &it.name, |mirror| mirror.write_source(
             &it.topic,
             it.partition,
             write
         ));
         Ok(Response::new(v1::WriteMirrorSourceResponse {
-            base_offset: base.0,
-            problems,
+            base_offset: written.base_offset.0,
+            problems: written.problems,
+            groups_ahead: written.groups_ahead,
         }))
     }
 
@@ -254,6 +255,7 @@ fn mirror_wire(status: MirrorStatus, with_partitions: bool) -> v1::Mirror {
         topics: topics.map(|it| topic_wire(it, with_partitions)).collect(),
         problems: status.findings.problems,
         notes: status.findings.notes,
+        replaced_topics: status.replaced_topics,
         lacks_offsets: status.findings.lacks_offsets,
     }
 }

@@ -121,6 +121,8 @@ pub struct MirrorStatus {
     /// By name.
     pub topics: Vec<TopicStatus>,
     pub findings: Findings,
+    /// Other topics under the names of topics that the mirror has made writable.
+    pub replaced_topics: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -191,8 +193,15 @@ pub fn describe<'a>(
                 mirrors.permits(caller, Operation::Describe, Resource::topic(&it.name))
             });
             topics.sort_by(|a, b| a.name.cmp(&b.name));
+            let replaced = mirror.released.iter().filter(|name| {
+                image
+                    .topic_by_name(name)
+                    .is_some_and(|it| !mirror.topics.contains(&it.id))
+                    && mirrors.permits(caller, Operation::Describe, Resource::topic(name))
+            });
             MirrorStatus {
                 name: name.clone(),
+                replaced_topics: replaced.cloned().collect(),
                 mirror: Arc::clone(mirror),
                 topics,
                 findings: match mirrors.sees_all_topics(caller) {

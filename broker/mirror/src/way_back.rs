@@ -32,6 +32,14 @@ pub struct SourceWrite {
     pub group_offsets: Vec<(String, i64)>,
 }
 
+#[derive(Default)]
+pub struct SourceWritten {
+    pub base_offset: Offset,
+    /// Why offsets of groups were refused.
+    pub problems: Vec<String>,
+    pub groups_ahead: Vec<String>,
+}
+
 impl Mirror<'_> {
     async fn link_for(
         &self,
@@ -85,13 +93,12 @@ impl Mirror<'_> {
         }))
     }
 
-    /// Returns the batch's offset, and why offsets of groups were refused.
     pub fn write_source<'a>(
         &'a self,
         topic: &'a str,
         partition: i32,
         write: SourceWrite,
-    ) -> BoxFuture<'a, Result<(Offset, Vec<String>), ApiError>> {
+    ) -> BoxFuture<'a, Result<SourceWritten, ApiError>> {
         Box::pin(self.timely(async move {
             let (link, mirrored) = self.link_for(Operation::Write, topic).await?;
             if mirrored.state != MirrorState::Promoted {
@@ -104,25 +111,26 @@ impl Mirror<'_> {
                 .source
                 .find_partition(topic, partition, mirrored.source_id)
                 .await?;
-            let (mut base, mut problems) = (Offset(-1), Vec::new());
+            let mut written = SourceWritten::default();
             if !write.batch.is_empty() {
                 let appended = link.source.append(at, write.batch).await;
-                base = appended
+                written.base_offset = appended
                     .map_err(|error| refusal(format!("cannot write to the source: {error}")))?;
             }
             for (group, offset) in write.group_offsets {
                 self.mirrors
                     .permit(self.caller, Operation::Read, Resource::group(&group))?;
                 match link.source.commit_offset(&group, at, Offset(offset)).await {
-                    Ok(()) => self.audit(format_args!(
+                    Ok(false) => written.groups_ahead.push(group),
+                    Ok(true) => self.audit(format_args!(
                         "group {group:?} is at {offset} in the source's {topic}-{partition}"
                     )),
-                    Err(error) => problems.push(format!(
+                    Err(error) => written.problems.push(format!(
                         "group '{group}' may have members at the source: {error}"
                     )),
                 }
             }
-            Ok((base, problems))
+            Ok(written)
         }))
     }
 }

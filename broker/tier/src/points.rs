@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ottla_broker_base::blocking::read_blocking;
-use ottla_broker_core::tier::{Corruption, seal, unseal};
+use ottla_broker_core::tier::{Activity, Corruption, seal, unseal};
 use ottla_metadata::{MetadataImage, snapshot_from_bytes, snapshot_to_bytes};
 use ottla_model::backup::{Captured, PointId};
 use ottla_model::error::ApiError;
@@ -20,6 +20,7 @@ use prost::Message;
 use super::inventory::Inspection;
 use super::{Tiering, storage_error};
 
+const WATCH_INTERVAL: std::time::Duration = std::time::Duration::from_secs(15);
 const FOLDER: &str = "restore-points";
 const POINT_BYTES_MAX: u64 = 1 << 30;
 
@@ -72,6 +73,31 @@ impl Tiering {
             self.run(async move { this.bucket.list(&folder, parse_key).await })
                 .await
         })
+    }
+
+    /// Reports a newest point that has vanished. Only the first active broker looks for it.
+    pub(super) async fn watch_newest_point(self: Arc<Self>) {
+        loop {
+            let image = self.image.current();
+            let is_first = image
+                .first_active_broker()
+                .is_some_and(|it| it.broker == self.node);
+            let kept = image.backup.kept.filter(|_| is_first);
+            let found = match kept {
+                Some(kept) => Some((kept, self.bucket.download(&key(kept.newest), 0..1).await)),
+                None => None,
+            };
+            match found {
+                Some((kept, Ok(None))) if self.image.current().backup.kept == Some(kept) => {
+                    let text = format!("the newest restore point, {}, was not found", kept.newest);
+                    self.report(Activity::Audit, None, &storage_error(text));
+                }
+                _ => self.resolve(Activity::Audit, None),
+            }
+            let interval = image.cluster_config().audit_interval.min(WATCH_INTERVAL);
+            drop(image);
+            tokio::time::sleep(interval).await;
+        }
     }
 
     pub fn put_point(self: &Arc<Self>, point: RestorePoint) -> BoxFuture<'_, Result<(), ApiError>> {

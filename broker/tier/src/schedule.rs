@@ -103,6 +103,10 @@ impl Tiering {
             Task::lasting("tiering-purge", purge),
             Task::lasting("tiering-store-check", check),
             Task::lasting("tiering-oldest-point", follow),
+            Task::lasting(
+                "tiering-newest-point",
+                Arc::clone(self).watch_newest_point(),
+            ),
         ] {
             task.start_in_on(tasks, &self.runtime);
         }

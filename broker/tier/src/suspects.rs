@@ -19,6 +19,14 @@ struct PartitionSuspects {
 
 impl Suspects {
     pub fn add(&self, partition: TopicIdPartition, id: ObjectId) {
+        // The topic that a restored topic reads from may still have the records on this disk.
+        if let Some(topic) = id.origin {
+            self.add(
+                TopicIdPartition { topic, ..partition },
+                ObjectId { origin: None, ..id },
+            );
+        }
+
         let mut all = self.0.lock();
         let suspects = all.entry(partition).or_default();
         if suspects.objects.len() < SUSPECTS_PER_PARTITION_MAX {

@@ -87,3 +87,25 @@ def test_the_ways_back_find_a_promotion_that_has_left_the_disks(clusters):
     assert "from another producer" in mirror.refused("copy-back", "--all")
     assert mirror.run("copy-back", "--all")["topics"] == [{"name": "back", "records": 0}]
     assert source.values("back") == ["common", "left behind", *values]
+
+
+def test_the_ways_back_name_what_stays_behind(clusters):
+    source, new = Side(clusters[0].bootstrap), clusters[1]
+    for topic in "left-a", "left-b":
+        source.create(topic)
+        source.write(topic, ["common"])
+    source.commit("moved", "left-a", 0)
+    mirror = Mirror(new, "left").create("--source", source.bootstrap, "--topics", "left-.")
+    mirror.run("promote", "--all")
+    mirror.run("pause")
+    source.write("left-a", ["deleted", "undated"], timestamp=-1)
+    source.commit("moved", "left-a", 3)
+    assert "moved" in mirror.run("copy-back", "--all")["notes"][0] and source.committed("moved", "left-a").offset == 3
+    source.trim("left-a", 2)
+    source.create("left-c")
+    new.run("topic", "delete", "left-b")
+    new.run("topic", "create", "left-b")
+    assert "left-b was deleted" in mirror.refused("copy-back", "--all")
+    said = mirror.refused("save-missing", "--all")
+    assert all(it in said for it in ("deleted the offsets 1 to 1", "left-b was deleted", "only the source has the topic left-c")), said
+    assert mirror.here.values("left-a.missing") == ["undated"]

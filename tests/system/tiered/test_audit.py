@@ -184,7 +184,8 @@ def test_the_default_of_tiering_refuses_no_ordinary_program(cluster):
     side = Side(cluster.bootstrap)
     side.create("t", configs={"retention.ms": "3600000"})
     side.call("alter_configs", [ConfigResource("topic", "t", set_config={"retention.ms": "60000"})])
-    cluster.run("topic", "alter", "t", "--delete-config=remote.storage.enable")
+    said = fails(cluster, 0, "topic", "alter", "t", "--delete-config=remote.storage.enable")
+    assert "stays tiered" in said and "will be deleted" not in said
     cluster.run("cluster", "backup", "--now")
     assert "must not be above" in fails(cluster, 1, "topic", "alter", "t", "--config=local.retention.ms=1d")
 
@@ -209,6 +210,19 @@ def test_a_restore_says_only_what_it_has_done(cluster):
     cluster.run("topic", "create", "new")
     cluster.run("topic", "delete", "t")
     assert "ottla topic restore" in fails(cluster, 1, "cluster", "restore")
+
+
+def test_a_restored_topic_has_its_origin_repaired_and_vanished_points_are_a_warning(cluster):
+    for _ in range(2):
+        cluster.run("topic", "delete", "t", "--if-exists")
+        cluster.run("topic", "create", "t", "--config=remote.backup.enable=true")
+        cluster.produce("t", ["x"])
+        cluster.run("cluster", "backup", "--now")
+    flip(next(folder(cluster, "t").glob("*.segment")))
+    assert "an earlier topic of this name" in cluster.run("topic", "restore", "t", "--as", "second")
+    wait_for("the repair", lambda: tiers.metric(cluster, "repaired_objects_total") == [1])
+    shutil.rmtree(cluster.data_dir / "objects/restore-points")
+    warns(cluster, "the newest restore point")
 
 
 def test_rotated_credentials_need_no_restart(cluster, directory, monkeypatch):

@@ -5,7 +5,8 @@ use ottla_broker_base::Isolation;
 use ottla_broker_core::mirror::refusal;
 use ottla_kafka::messages::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use ottla_kafka::messages::group_offsets::{
-    CommitPartition, CommitTopic, OffsetCommitRequest, OffsetCommitResponse,
+    CommitPartition, CommitTopic, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
+    OffsetFetchResponse,
 };
 use ottla_kafka::messages::groups::{FindCoordinatorRequest, FindCoordinatorResponse};
 use ottla_kafka::messages::produce::{
@@ -100,19 +101,35 @@ impl Source {
         check_code("Produce", code).map(|()| Offset(offset))
     }
 
-    /// The source refuses this for a group that has members.
+    /// Returns false if the group has a later offset, which stays. Fails if the group has members.
     pub async fn commit_offset(
         &self,
         group: &str,
         at: At<'_>,
         offset: Offset,
-    ) -> Result<(), SourceError> {
+    ) -> Result<bool, SourceError> {
         let request = FindCoordinatorRequest {
             key: group.into(),
             ..FindCoordinatorRequest::default()
         };
         let found: FindCoordinatorResponse = self.call_any(0..=3, &request).await?;
         check_code("FindCoordinator", found.error_code)?;
+        let request = OffsetFetchRequest {
+            group_id: group.into(),
+            topics: None,
+            ..OffsetFetchRequest::default()
+        };
+        let (known, _): (OffsetFetchResponse, _) =
+            self.call(found.node_id, 2..=7, &request).await?;
+        check_code("OffsetFetch", known.error_code)?;
+        let mut known = known
+            .topics
+            .iter()
+            .filter(|it| *it.name == *at.topic)
+            .flat_map(|it| &it.partitions);
+        if known.any(|it| it.partition_index == at.partition && it.committed_offset > offset.0) {
+            return Ok(false);
+        }
         let partitions = vec![CommitPartition {
             partition_index: at.partition,
             committed_offset: offset.0,
@@ -130,6 +147,6 @@ impl Source {
         let (response, _): (OffsetCommitResponse, _) =
             self.call(found.node_id, 2..=8, &request).await?;
         let result = response.topics.iter().flat_map(|it| &it.partitions).next();
-        check_code("OffsetCommit", result.map_or(-1, |it| it.error_code))
+        check_code("OffsetCommit", result.map_or(-1, |it| it.error_code)).map(|()| true)
     }
 }

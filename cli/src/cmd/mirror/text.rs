@@ -229,9 +229,10 @@ fn transferred(transfer: &Transfer, heading: &str, success: &str) -> String {
     for topic in &transfer.topics {
         table.row([topic.name.clone(), topic.records.to_string()]);
     }
+    let text = table.render() + &list("notes", &transfer.notes);
     match transfer.problems.is_empty() {
-        true => format!("{}\n{success}\n", table.render()),
-        false => table.render() + &list("not complete", &transfer.problems),
+        true => format!("{text}\n{success}\n"),
+        false => text + &list("not complete", &transfer.problems),
     }
 }
 

@@ -82,6 +82,22 @@ pub async fn alter(args: AlterArgs) -> CommandResult {
         if let Err(error) = altering.await {
             return Err(refused(&client, error, &settings).await);
         }
+        let is_on = |name: &str| after.configs.get(name).map(|it| it == "true");
+        // Without that consent, the controller has accepted the request by keeping the setting.
+        if before
+            .configs
+            .get(REMOTE_STORAGE)
+            .is_some_and(|it| it == "true")
+            && is_on(REMOTE_STORAGE).is_none()
+            && is_on("remote.log.delete.on.disable") != Some(true)
+        {
+            output::note(format_args!(
+                "note: the topic stays tiered until {REMOTE_STORAGE}=false"
+            ));
+            after
+                .configs
+                .insert(REMOTE_STORAGE.to_owned(), "true".to_owned());
+        }
         warn(&args.name, &before, &after);
     }
     if let Some(total) = args.partitions {

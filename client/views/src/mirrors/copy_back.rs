@@ -5,15 +5,18 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_client::v1::{
-    CommittedOffset, MirrorPartition, WriteMirrorSourceRequest, WriteMirrorSourceResponse,
+    CommittedOffset, MirrorPartition, MirrorTopic, WriteMirrorSourceRequest,
+    WriteMirrorSourceResponse,
 };
 use ottla_client::{Client, ClientError, Compression, Offset, OffsetSpec, PartitionIndex};
 use ottla_model::batch::{BatchBuilder, NewRecord};
 use serde::{Deserialize, Serialize};
 
 use super::readers::{LocalReader, MirroredPartition};
-use super::transfer::{Failure, Transfer, select_topics};
+use super::transfer::{Failure, PartitionTransfer, Transfer, select_topics};
 
+const TOMBSTONE_NOTE: &str =
+    "the source keeps keys whose tombstones have expired here since the last run";
 const GROUP_PREFIX: &str = "ottla.copy-back.";
 /// Before compression. Half of Kafka's default `max.message.bytes`.
 const BATCH_BYTES: usize = 512 << 10;
@@ -66,33 +69,23 @@ pub async fn copy_back(
     mirror: &str,
     names: &[String],
 ) -> Result<Transfer, ClientError> {
-    let topics = select_topics(client, mirror, names, &["promoted"]).await?;
-    let (mut transfer, mut commits) = (Transfer::default(), BTreeMap::<_, Vec<_>>::new());
+    let selected = select_topics(client, mirror, names, &["promoted"]).await?;
+    let (mut transfer, topics) = (Transfer::begin(&selected), selected.topics);
+    let commits = group_offsets(client, &topics, &mut transfer).await?;
     let own_group = format!("{GROUP_PREFIX}{mirror}");
     let checkpoints = client.groups().offsets(&own_group).await?;
-    let groups = client.groups().list().await?.into_iter();
-    for group in groups.filter(|it| it.protocol != "share" && !it.group.starts_with(GROUP_PREFIX)) {
-        let mut offsets = client.groups().offsets(&group.group).await?;
-        offsets.retain(|offset| topics.iter().any(|it| it.name == offset.topic));
-        if !offsets.is_empty() && group.state != "Empty" {
-            transfer
-                .problems
-                .push(format!("group '{}' still has members here", group.group));
-        }
-        for it in offsets {
-            commits
-                .entry((it.topic, it.partition))
-                .or_default()
-                .push((group.group.clone(), Offset(it.offset)));
-        }
-    }
     for mut topic in topics {
-        let described = client
-            .admin()
-            .describe_topic(&topic.name)
-            .await?
-            .topic
-            .unwrap_or_default();
+        let described = client.admin().describe_topic(&topic.name).await?;
+        if described
+            .configs
+            .iter()
+            .any(|it| it.name == "cleanup.policy" && it.value.contains("compact"))
+        {
+            transfer
+                .notes
+                .push(format!("{}: {TOMBSTONE_NOTE}", topic.name));
+        }
+        let described = described.topic.unwrap_or_default();
         let added = topic.partitions.len() as i32..described.partitions.len() as i32;
         topic
             .partitions
@@ -101,7 +94,7 @@ pub async fn copy_back(
                 first_missing_offset: Some(0),
                 ..MirrorPartition::default()
             }));
-        let copy = async |known: &MirrorPartition, count: &mut u64| {
+        let copy = async |known: &MirrorPartition, done: &mut PartitionTransfer| {
             let partition = MirroredPartition {
                 client,
                 mirror,
@@ -125,12 +118,38 @@ pub async fn copy_back(
                 own_group: &own_group,
                 checkpoint,
             }
-            .run(groups.map_or(&[], |it| it), count)
+            .run(groups.map_or(&[], |it| it), done)
             .await
         };
         transfer.add(&topic, copy).await;
     }
     Ok(transfer)
+}
+
+/// The groups with their offsets, by topic and partition.
+async fn group_offsets(
+    client: &Client,
+    topics: &[MirrorTopic],
+    transfer: &mut Transfer,
+) -> Result<BTreeMap<(String, i32), Vec<(String, Offset)>>, ClientError> {
+    let mut commits = BTreeMap::<_, Vec<_>>::new();
+    let groups = client.groups().list().await?.into_iter();
+    for group in groups.filter(|it| it.protocol != "share" && !it.group.starts_with(GROUP_PREFIX)) {
+        let mut offsets = client.groups().offsets(&group.group).await?;
+        offsets.retain(|offset| topics.iter().any(|it| it.name == offset.topic));
+        if !offsets.is_empty() && group.state != "Empty" {
+            transfer
+                .problems
+                .push(format!("group '{}' still has members here", group.group));
+        }
+        for it in offsets {
+            commits
+                .entry((it.topic, it.partition))
+                .or_default()
+                .push((group.group.clone(), Offset(it.offset)));
+        }
+    }
+    Ok(commits)
 }
 
 /// For a partition whose offset of the promotion has left the disks.
@@ -169,7 +188,11 @@ struct PartitionCopy<'a> {
 }
 
 impl PartitionCopy<'_> {
-    async fn run(mut self, groups: &[(String, Offset)], count: &mut u64) -> Result<(), Failure> {
+    async fn run(
+        mut self,
+        groups: &[(String, Offset)],
+        done: &mut PartitionTransfer,
+    ) -> Result<(), Failure> {
         let first = self.checkpoint;
         if self.partition.call_source(None).await?.high_watermark < first.source_end.0 {
             return Err(format!(
@@ -194,11 +217,20 @@ impl PartitionCopy<'_> {
             }
             self.checkpoint.on_appended(base, &copied);
             self.save_checkpoint().await?;
-            *count += copied.len() as u64;
+            done.records += copied.len() as u64;
         }
         // Also keeps the checkpoint of a quiet partition from expiring.
         self.save_checkpoint().await?;
-        let mut problems = self.write(Bytes::new(), translated).await?.problems;
+        let WriteMirrorSourceResponse {
+            mut problems,
+            groups_ahead,
+            ..
+        } = self.write(Bytes::new(), translated).await?;
+        done.notes.extend(
+            groups_ahead
+                .iter()
+                .map(|it| format!("group '{it}' keeps the later offset that it has at the source")),
+        );
         if let surplus @ 1.. = self.checkpoint.surplus - first.surplus {
             problems.push(format!(
                 "the source has {surplus} offsets after {} from another producer or a repeated \

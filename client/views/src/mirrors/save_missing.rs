@@ -14,7 +14,7 @@ use ottla_model::limits::BATCH_BYTES_MAX;
 use tokio::sync::OnceCell;
 
 use super::readers::MirroredPartition;
-use super::transfer::{Failure, Transfer, select_topics};
+use super::transfer::{Failure, PartitionTransfer, Transfer, select_topics};
 
 /// The record's offset in the source. A repeated call skips the saved offsets.
 const OFFSET_HEADER: &str = "ottla.source.offset";
@@ -29,8 +29,20 @@ pub async fn save_missing(
     mirror: &str,
     names: &[String],
 ) -> Result<Transfer, ClientError> {
-    let mut transfer = Transfer::default();
-    for topic in select_topics(client, mirror, names, &["failed-over", "promoted"]).await? {
+    let selected = select_topics(client, mirror, names, &["failed-over", "promoted"]).await?;
+    let mut transfer = Transfer::begin(&selected);
+    if names.is_empty() {
+        let absent = client
+            .mirrors()
+            .check(selected.configs)
+            .await?
+            .topics
+            .into_iter();
+        transfer
+            .problems
+            .extend(absent.map(|it| format!("only the source has the topic {}", it.name)));
+    }
+    for topic in selected.topics {
         let described = client
             .admin()
             .describe_topic(&topic.name)
@@ -50,8 +62,8 @@ pub async fn save_missing(
             index: PartitionIndex(index),
         };
         transfer
-            .add(&topic, async |it, count| {
-                target.save(partition(it.partition), it, count).await
+            .add(&topic, async |it, done| {
+                target.save(partition(it.partition), it, done).await
             })
             .await;
         let added = topic.partitions.len() as i32;
@@ -90,8 +102,20 @@ impl Target<'_> {
             ..NewTopic::new(&self.name)
         };
         match client.admin().create_topic(topic).await {
-            Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => Err(error.into()),
-            _ => Ok(()),
+            Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {}
+            created => return Ok(created.map(drop)?),
+        }
+        let existing = client.admin().describe_topic(&self.name).await?.configs;
+        let differs = |(name, value): &&(&str, &str)| {
+            existing
+                .iter()
+                .any(|it| it.name == *name && it.value != *value)
+        };
+        match configs.iter().find(differs) {
+            Some((name, value)) => {
+                Err(format!("the topic {} exists, and needs {name}={value}", self.name).into())
+            }
+            None => Ok(()),
         }
     }
 
@@ -121,7 +145,7 @@ impl Target<'_> {
                 header(OFFSET_HEADER).filter(|_| header(TOPIC_HEADER) == Some(&self.topic_id));
             let offset = offset.ok_or_else(|| {
                 format!(
-                    "the topic {} has other records; delete that topic first",
+                    "the topic {} has other records; process them, and delete that topic",
                     self.name
                 )
             })?;
@@ -134,7 +158,7 @@ impl Target<'_> {
         &self,
         partition: MirroredPartition<'_>,
         known: &MirrorPartition,
-        count: &mut u64,
+        done: &mut PartitionTransfer,
     ) -> Result<(), Failure> {
         let bounds = partition.call_source(None).await?;
         // The offset is unknown once it has left the disks. Then all records are compared.
@@ -174,14 +198,18 @@ impl Target<'_> {
                 key: record.key,
                 value: record.value,
                 headers: record.headers,
-                timestamp: Some(record.timestamp),
+                timestamp: Some(record.timestamp).filter(|it| it.0 >= 0),
             };
             in_flight.push(producer.send(saved).await?);
             if in_flight.len() == IN_FLIGHT_MAX {
-                *count += try_join_all(in_flight.drain(..)).await?.len() as u64;
+                done.records += try_join_all(in_flight.drain(..)).await?.len() as u64;
             }
         }
-        *count += try_join_all(in_flight).await?.len() as u64;
+        done.records += try_join_all(in_flight).await?.len() as u64;
+        if from.0 < bounds.log_start_offset {
+            let last = bounds.log_start_offset - 1;
+            return Err(format!("the source has deleted the offsets {from} to {last}").into());
+        }
         match partition.call_source(None).await?.high_watermark == bounds.last_stable_offset {
             true => Ok(()),
             false => Err(
