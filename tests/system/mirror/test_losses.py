@@ -109,3 +109,16 @@ def test_the_ways_back_name_what_stays_behind(clusters):
     said = mirror.refused("save-missing", "--all")
     assert all(it in said for it in ("deleted the offsets 1 to 1", "left-b was deleted", "only the source has the topic left-c")), said
     assert mirror.here.values("left-a.missing") == ["undated"]
+
+
+def test_a_mirror_with_small_fetches_does_not_wait_while_it_is_behind(clusters):
+    """If each fetch waited for `fetch.min.bytes`, the local records alone would take five minutes."""
+    source = Side(clusters[0].bootstrap)
+    tiers.create(clusters[0], "small")
+    producer = source.producer(**{"batch.num.messages": 1})
+    source.write("small", range(150), producer)
+    tiers.await_remote(clusters[0], "small")
+    clusters[0].run("topic", "alter", "small", "--config=local.retention.ms=-2")
+    source.write("small", range(150), producer)
+    settings = tiers.options({"fetch.max.bytes": 1, "fetch.min.bytes": 100_000, "fetch.wait.max.ms": 2_000})
+    Mirror(clusters[1], "small").create("--source", source.bootstrap, "--topics", "small", *settings).catch_up(source, "small")

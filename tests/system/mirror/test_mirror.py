@@ -564,7 +564,8 @@ def test_a_secured_source_needs_only_read_rights(kafka, target, home, start, nam
     mirror.wait("the offset", lambda: mirror.here.committed(name, name).offset == 0)
     assert_same(kafka, mirror.here, name)
     assert f"{name}-forbidden: not copied: the mirror's user lacks Read" in "".join(mirror.status()["problems"])
-    assert "lacks Describe on __consumer_offsets" in "".join(mirror.run("promote", "--all")["warnings"])
+    warnings = "".join(mirror.run("promote", "--all")["warnings"])
+    assert "lacks Describe on __consumer_offsets" in warnings and "may not describe at the source" in warnings
     files = (it for it in target.data_dir.rglob("*") if "broker" not in it.parts and it.is_file())
     assert not [it for it in files if PASSWORD.encode() in it.read_bytes()]
 

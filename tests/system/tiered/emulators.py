@@ -3,14 +3,17 @@
 import base64
 import contextlib
 import hmac
+import http.client
+import http.server
 import json
 import os
 import re
+import threading
 import urllib.request
 from email.utils import formatdate
 
 from harness import TARGET, fail, free_ports, run, wait_for
-from harness.s3 import BUCKET, KEY, SECRET, request
+from harness.s3 import BUCKET, KEY, SECRET, Proxy, request
 
 PROGRAMS = TARGET / "emulators"
 AZURITE, FAKE_GCS = "azurite@3.37.0", "github.com/fsouza/fake-gcs-server@v1.56.1"
@@ -75,14 +78,38 @@ class Azurite(Emulator):
         return re.findall("<Name>(.*?)</Name>", self.signed("GET", comp="list", restype="container"))
 
 
+class XmlUploads(http.server.BaseHTTPRequestHandler):
+    """fake-gcs-server takes a PUT of the XML API only as a signed URL, and answers without an ETag."""
+
+    def forward(self):
+        body, is_put = self.rfile.read(int(self.headers.get("content-length", 0))), self.command == "PUT"
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.server.emulator_port, timeout=60)) as emulator:
+            emulator.request(self.command, self.path + "?X-Goog-Algorithm=none" * is_put, body, dict(self.headers))
+            response = emulator.getresponse()
+            content = response.read()
+        self.send_response_only(response.status)
+        headers = {name.lower(): value for name, value in response.getheaders() if name.lower() != "transfer-encoding"}
+        for header in ({"etag": '"0"'} | headers | {"content-length": len(content), "connection": "close"}).items():
+            self.send_header(*header)
+        self.end_headers()
+        self.wfile.write(content)
+
+    do_GET = do_PUT = do_POST = do_DELETE = forward
+
+
 class FakeGcs(Emulator):
     url = f"gs://{BUCKET}/prefix"
 
     def start(self):
         self.serve(PROGRAMS / "fake-gcs-server", "-scheme", "http", "-host", "127.0.0.1", "-port", self.ports[0], "-backend", "memory",
                    "-public-host", "127.0.0.1")
+        proxy = self.cluster.enter_context(Proxy(("127.0.0.1", self.ports[1]), XmlUploads))
+        proxy.emulator_port = self.ports[0]
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        self.cluster.callback(proxy.shutdown)
         key = self.directory / "key.json"
-        key.write_text(json.dumps({"gcs_base_url": self.endpoint, "disable_oauth": True, "client_email": "", "private_key": "", "private_key_id": ""}))
+        key.write_text(json.dumps({"gcs_base_url": f"http://127.0.0.1:{self.ports[1]}",
+                                   "disable_oauth": True, "client_email": "", "private_key": "", "private_key_id": ""}))
         return f"GOOGLE_SERVICE_ACCOUNT={key}\nALLOW_HTTP=true\n"
 
     def create_bucket(self):
@@ -98,7 +125,7 @@ class SeaweedFs(Emulator):
     def start(self):
         names = [f"-{part}.port{kind}" for kind in ("", ".grpc") for part in ("s3", "master", "volume", "filer")]
         self.serve(PROGRAMS / "seaweedfs/bin/weed", "server", "-s3", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", f"-dir={self.directory}",
-                   "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=32",
+                   "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=32", "-s3.port.iceberg=0",
                    *(f"{name}={port}" for name, port in zip(names, self.ports)), AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY=SECRET)
         return f"AWS_ENDPOINT={self.endpoint}\nAWS_ACCESS_KEY_ID={KEY}\nAWS_SECRET_ACCESS_KEY={SECRET}\n"
 

@@ -225,6 +225,22 @@ def test_a_restored_topic_has_its_origin_repaired_and_vanished_points_are_a_warn
     warns(cluster, "the newest restore point")
 
 
+@pytest.mark.shape("--controllers", "1", "--brokers", "1")
+def test_a_backup_begins_anew_after_an_unclean_election_and_keeps_the_earlier_point(cluster):
+    cluster.run("topic", "create", "t", "--config=remote.backup.enable=true", "--config=unclean.leader.election.enable=true")
+    cluster.produce("t", ["a", "b"])
+    earlier = report(cluster, "cluster", "backup", "--now")
+    node = cluster.kill(cluster.leading_broker("t"))
+    shutil.rmtree(node["data_dir"])
+    cluster.restart(node)
+    cluster.healthy()
+    cluster.produce("t", ["c"])
+    cluster.run("cluster", "backup", "--now")
+    cluster.run("topic", "restore", "t", "--as", "after")
+    cluster.run("topic", "restore", "t", "--as", "before", "--from", earlier["id"])
+    assert [consume(cluster, it) for it in ("before", "after")] == [["a", "b"], ["c"]]
+
+
 def test_rotated_credentials_need_no_restart(cluster, directory, monkeypatch):
     s3, options = cluster.enter_context(S3(directory)).start(), directory / "s3.properties"
     # The file's endpoint wins over the environment's, which leads to the proxy.

@@ -260,3 +260,36 @@ fn a_new_leader_ends_the_cuts() {
     );
     assert_eq!(cuts.pending(Instant::ZERO, partition(0)), None);
 }
+
+#[test]
+fn a_first_point_whose_upload_seemed_to_fail_keeps_the_objects_of_a_deleted_topic() {
+    let mut world = World::on_schedule();
+    world.fails = |effect| matches!(effect, PointEffect::WritePoint { .. });
+    world.run_for(seconds(1));
+    // The upload may still arrive. A topic is deleted, and further attempts begin.
+    let deleted_at = world.backup.last_begun.unwrap().offset.next();
+    world.run_for(seconds(20));
+    assert!(world.backup.last_begun.unwrap().offset > deleted_at);
+    assert!(world.backup.needs_dropped(deleted_at));
+    world.fails = |_| false;
+    world.run_for(seconds(20));
+    assert!(!world.backup.needs_dropped(deleted_at));
+}
+
+#[test]
+fn a_point_waits_for_an_upload_for_a_quarter_of_its_age_limit() {
+    let mut cuts = LogCuts::default();
+    cuts.begin(
+        Instant::ZERO,
+        1,
+        [(partition(0), cut(LeaderEpoch(0)))].into(),
+    );
+    let ended = (0..100).find_map(|second| {
+        cuts.abandon_slow(at_ms(second * 1_000), seconds(120));
+        let polled = cuts
+            .poll_uploads(at_ms(second * 1_000), 1, &|_| Some(LeaderEpoch(0)))
+            .unwrap();
+        (!polled.is_pending).then_some((second, polled.partitions))
+    });
+    assert_eq!(ended, Some((31, Vec::new())));
+}
