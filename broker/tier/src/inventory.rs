@@ -1,6 +1,6 @@
 //! Finds out which objects of one state of a partition the store really has. It trusts no cache.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -248,6 +248,37 @@ impl<'a> Inspection<'a> {
         Ok(())
     }
 
+    /// Drops corrupt segments until a repair would copy only intact ones. Suspects come first, so
+    /// that a partition without a repair is not downloaded in every audit. Returns the dropped.
+    async fn drop_corrupt_unlisted(
+        &mut self,
+        request: &AuditRequest,
+        suspects: &BTreeSet<ObjectId>,
+    ) -> Result<BTreeSet<ObjectId>, ApiError> {
+        let (mut verified, mut corrupt) = (BTreeSet::new(), BTreeSet::new());
+        let mut next = Vec::from_iter(
+            self.found
+                .unlisted
+                .iter()
+                .map(|(it, _)| *it)
+                .filter(|it| suspects.contains(&it.id)),
+        );
+        loop {
+            verified.extend(next.iter().map(|it| it.id));
+            let mut downloads = Inspection::new(self.tiering, self.partition);
+            downloads.verify_checksums(next).await?;
+            corrupt.extend(downloads.found.faults.iter().map(|it| it.id));
+            self.found
+                .unlisted
+                .retain(|(it, _)| !corrupt.contains(&it.id));
+            next = self.found.segments_to_copy(request);
+            next.retain(|it| !verified.contains(&it.id));
+            if next.is_empty() {
+                return Ok(corrupt);
+            }
+        }
+    }
+
     /// A leader's audit of the committed state.
     pub async fn audit(mut self, request: AuditRequest) -> Result<Inventory, ApiError> {
         let (tier, all_suspects) = (request.tier, &self.tiering.bucket.suspects);
@@ -274,6 +305,7 @@ impl<'a> Inspection<'a> {
         };
         if self.found.faults.iter().any(hides_segments) {
             self.find_unlisted(&request).await?;
+            suspects = &suspects - &self.drop_corrupt_unlisted(&request, &suspects).await?;
         }
         for fault in &self.found.faults {
             suspects.remove(&fault.id);

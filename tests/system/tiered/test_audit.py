@@ -97,7 +97,7 @@ def test_a_lost_manifest_is_rebuilt_without_the_tail_of_a_point(cluster):
     cluster.transactions_end()
     tiers.await_remote(cluster, "t")
     for path in [it for it in folder(cluster, "t").iterdir() if it.suffix != ".segment"]:
-        path.unlink()
+        path.unlink(missing_ok=True)
     restart(cluster)
     assert consume(cluster, "t", "--read-committed") == [*values, "committed-later"]
     cluster.run("cluster", "backup", "--now")
@@ -239,6 +239,22 @@ def test_a_backup_begins_anew_after_an_unclean_election_and_keeps_the_earlier_po
     cluster.run("topic", "restore", "t", "--as", "after")
     cluster.run("topic", "restore", "t", "--as", "before", "--from", earlier["id"])
     assert [consume(cluster, it) for it in ("before", "after")] == [["a", "b"], ["c"]]
+
+
+def test_a_corrupt_object_under_a_lost_manifest_is_named_and_the_rest_is_saved(cluster):
+    tiers.create(cluster, "t")
+    for value in "ab":
+        cluster.produce("t", [value])
+        tiers.await_remote(cluster, "t")
+    objects = folder(cluster, "t")
+    node = cluster.kill(cluster.nodes[0]["id"])
+    flip(min(objects.glob("*.segment")))
+    for manifest in objects.glob("*.manifest"):
+        manifest.unlink()
+    cluster.restart_broker(node)
+    warns(cluster, "--before-offset 1`")
+    cluster.run("topic", "trim", "t", "--partition", "0", "--before-offset", "1")
+    assert consume(cluster, "t") == ["b"]
 
 
 def test_rotated_credentials_need_no_restart(cluster, directory, monkeypatch):

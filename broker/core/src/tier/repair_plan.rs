@@ -55,6 +55,14 @@ impl RepairPlan {
     }
 }
 
+impl Inventory {
+    /// The unlisted segments that a repair would copy.
+    pub fn segments_to_copy(&self, audit: &AuditRequest) -> Vec<Entry> {
+        let patches = RepairPlan::of(audit, self, false).patches.into_iter();
+        patches.flat_map(|patch| patch.copies).collect()
+    }
+}
+
 /// Segments without a gap from the start of `offsets` up to the disk's records. Otherwise the
 /// offset from which there are such segments.
 fn copies_for(
