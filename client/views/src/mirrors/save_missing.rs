@@ -168,7 +168,9 @@ impl Target<'_> {
                 .unwrap_or(bounds.log_start_offset),
         );
         let (mut source, mut here) = (
-            partition.read_source(from..Offset(bounds.last_stable_offset)),
+            partition.read_source(
+                from.max(Offset(bounds.log_start_offset))..Offset(bounds.last_stable_offset),
+            ),
             partition.read_here(from).await?,
         );
         let producer = partition.client.producer(ProducerConfig::default());
