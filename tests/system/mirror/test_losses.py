@@ -1,6 +1,7 @@
 """Mirrors between two Ottla clusters, whose copies lack something of their source."""
 
 import json
+import subprocess
 import time
 
 import pytest
@@ -87,6 +88,30 @@ def test_the_ways_back_find_a_promotion_that_has_left_the_disks(clusters):
     assert "from another producer" in mirror.refused("copy-back", "--all")
     assert mirror.run("copy-back", "--all")["topics"] == [{"name": "back", "records": 0}]
     assert source.values("back") == ["common", "left behind", *values]
+
+
+@pytest.mark.parametrize("command", ["copy-back", "save-missing"])
+def test_a_way_back_that_was_killed_loses_nothing(clusters, command):
+    source, topic = Side(clusters[0].bootstrap), f"killed-{command}"
+    source.create(topic)
+    mirror = Mirror(clusters[1], topic).create("--source", source.bootstrap, "--topics", topic)
+    mirror.run("promote", "--all")
+    origin, target, copy = (mirror.here, source, topic) if command == "copy-back" else (source, mirror.here, f"{topic}.missing")
+    values = [f"{it:01000}" for it in range(30_000)]
+    origin.write(topic, values)
+    # The quota keeps the command running until it is killed.
+    quota = ["--default-client-id"]
+    clusters[1].run("quota", "set", *quota, "--producer-byte-rate=100000", "--consumer-byte-rate=1000000")
+    with subprocess.Popen(clusters[1].command("mirror", command, topic, "--all")) as process:
+        try:
+            wait_for("the first records", lambda: target.partitions(copy) and target.range(copy)[1] > 0)
+        finally:
+            process.kill()
+    assert process.returncode == -9
+    clusters[1].run("quota", "remove", *quota)
+    # Exit code 3 reports a repeated batch.
+    assert clusters[1].attempt("mirror", command, topic, "--all").returncode in (0, 3)
+    assert list(dict.fromkeys(target.values(copy, True))) == values
 
 
 def test_the_ways_back_name_what_stays_behind(clusters):

@@ -570,7 +570,8 @@ def test_a_secured_source_needs_only_read_rights(kafka, target, home, start, nam
     assert not [it for it in files if PASSWORD.encode() in it.read_bytes()]
 
 
-def test_a_revoked_topic_is_a_problem_also_for_who_may_not_see_it(start_cluster, directory, monkeypatch, name):
+@pytest.fixture
+def secured_pair(start_cluster, directory, monkeypatch, name):
     """Both clusters are secured, each with its own CA."""
     monkeypatch.setenv("OTTLA_MIRROR_CONFIG_DIR", str(directory))
     source, target = (start_cluster("--nodes", "1", "--secure", "--base-port", str(free_ports(2)[0])) for _ in range(2))
@@ -583,7 +584,33 @@ def test_a_revoked_topic_is_a_problem_also_for_who_may_not_see_it(start_cluster,
         f"ssl.truststore.location={source.data_dir}/certs/admin/ca.crt"]))
     mirror = Mirror(target, name).create("--source-config", "source.properties")
     mirror.wait("the topic", lambda: "caught up" in target.attempt("mirror", "status").stdout)
+    return source, target, mirror
 
+
+def test_the_ways_back_and_a_restore_between_secured_clusters(secured_pair):
+    source, target, mirror = secured_pair
+
+    def read(cluster, topic):
+        return cluster.run("consume", topic, "--from-beginning", "--max-messages", "1").split()
+
+    mirror.run("promote", "--all")
+    target.produce("payroll", ["new"])
+    denial = ["--deny", "User:reader", "--operation", "write", "--topic", "payroll"]
+    source.run("acl", "add", *denial)
+    assert "authoriz" in mirror.refused("copy-back", "--all").lower()
+    source.run("acl", "remove", *denial)
+    mirror.run("copy-back", "--all")
+    assert read(source, "payroll") == ["new"]
+    source.produce("payroll", ["late"])
+    mirror.run("save-missing", "--all")
+    target.run("cluster", "alter", "--config=remote.backup.enable=true")
+    target.run("cluster", "backup", "--now")
+    target.run("topic", "restore", "payroll.missing", "--as", "restored")
+    assert read(target, "restored") == ["late"]
+
+
+def test_a_revoked_topic_is_a_problem_also_for_who_may_not_see_it(secured_pair):
+    source, target, mirror = secured_pair
     target.run("acl", "add", "--allow", "User:monitor", "--operation", "describe", "--cluster")
     target.local("certs", "user", target.data_dir / "certs", "monitor")
     monitor = copy.copy(target)
