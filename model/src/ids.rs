@@ -240,6 +240,18 @@ impl fmt::Debug for TopicIdPartition {
     }
 }
 
+impl TopicId {
+    /// The id of a topic that a request creates. The first half stands for the request. The second
+    /// is random, so that no two topics share an id even if a request is repeated after a deletion.
+    pub fn for_request(request_id: u64, random: u64) -> TopicId {
+        TopicId::from_random((u128::from(request_id) << 64) | u128::from(random))
+    }
+
+    pub fn is_for_request(self, request_id: u64) -> bool {
+        self.0[..8] == TopicId::for_request(request_id, 0).0[..8]
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

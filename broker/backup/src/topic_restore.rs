@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use futures::future::BoxFuture;
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::Caller;
-use ottla_broker_core::backup::{choose_point, point_age, refusal};
+use ottla_broker_core::backup::{choose_point, may_restore_topic_from, refusal, retention_note};
 use ottla_broker_service::audit::audit;
 use ottla_broker_service::level::require_level;
 use ottla_metadata::restore::RestorePlan;
@@ -15,7 +15,6 @@ use ottla_model::admin::AdminRequest;
 use ottla_model::backup::{BackupRequest, PointId, RestoredTopic};
 use ottla_model::config::TopicConfig;
 use ottla_model::error::ApiError;
-use ottla_model::units::show_duration;
 use ottla_model::{ErrorCode, TopicId, TopicName};
 use ottla_shell::env;
 
@@ -133,13 +132,12 @@ fn with_source_hint(image: &MetadataImage, error: &ApiError) -> ApiError {
 
 /// For a repeated request, the id of the topic that it has created.
 fn new_id(image: &MetadataImage, name: &TopicName, request_id: u64) -> Result<TopicId, ApiError> {
-    let first_half = Some(request_id)
+    let request_id = Some(request_id)
         .filter(|it| *it != 0)
         .unwrap_or_else(env::random);
-    let id = TopicId::from_random(u128::from(first_half) << 64 | u128::from(env::random::<u64>()));
     match image.topic_by_name(name.as_str()) {
-        None => Ok(id),
-        Some(topic) if topic.id.as_bytes()[..8] == id.as_bytes()[..8] => Ok(topic.id),
+        None => Ok(TopicId::for_request(request_id, env::random())),
+        Some(topic) if topic.id.is_for_request(request_id) => Ok(topic.id),
         Some(_) => Err(ApiError::new(
             ErrorCode::TopicAlreadyExists,
             format!(
@@ -156,18 +154,10 @@ async fn find_point(
     new_id: TopicId,
 ) -> Result<RestorePlan, ApiError> {
     let (tiering, backup) = (tiering(backups)?, backups.image.current().backup);
-    let (own, source) = (
-        tiering.bucket.cluster(),
-        backup.restore.map(|it| it.source.cluster),
-    );
+    let own = tiering.bucket.cluster();
+    let source = backup.restore.map(|it| it.source.cluster);
     let mut stored = tiering.list_points(None).await?;
-    // The ACLs and schemas of this cluster say nothing of an unrelated cluster's topics.
-    stored.retain(|it| {
-        Some(it.cluster) == source
-            || backup
-                .kept
-                .is_some_and(|kept| it.cluster == own && kept.oldest <= *it)
-    });
+    stored.retain(|it| may_restore_topic_from(*it, backup.kept, source));
     let from = Some(request.point.from.clone())
         .filter(|it| !it.is_empty())
         .unwrap_or_else(|| own.to_string());
@@ -218,7 +208,7 @@ async fn find_predecessor(
     None
 }
 
-/// Refuses a retention that would delete all records at once, unless the caller has chosen it.
+/// A retention that the caller has chosen needs no note.
 fn check_retention(
     backups: &Backups,
     plan: &RestorePlan,
@@ -238,12 +228,7 @@ fn check_retention(
         return Ok(None);
     };
     let retention = std::time::Duration::from_millis(ms.unsigned_abs());
-    let note = format!(
-        "retention deletes the records that are older than {}; --config retention.ms=-1 keeps them",
-        show_duration(retention)
-    );
-    match retention < point_age(plan.point, backups.clock.wall()) {
-        true => Err(refusal(format!("the topic would be empty: {note}"))),
-        false => Ok(Some(note)),
-    }
+    retention_note(plan.point, backups.clock.wall(), retention)
+        .map(Some)
+        .map_err(refusal)
 }

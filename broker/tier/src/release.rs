@@ -67,19 +67,13 @@ impl Tiering {
         let mut inspection = Inspection::new(self, replica.id);
         inspection.read_manifest(manifest, offsets).await?;
         let segments = Vec::from_iter(inspection.found.segments.iter().take(SEGMENTS_MAX).copied());
-        let read_to = segments.last().map_or(start, |last| last.end.min(end));
-        inspection.verify_checksums(segments).await?;
+        inspection.verify_checksums(segments.clone()).await?;
         let Some(tier) = current() else {
             return Ok(false);
         };
-        let fault = inspection
-            .found
-            .faults
-            .iter()
-            .min_by_key(|it| it.offsets.start);
-        let from = fault.map_or(read_to, |it| it.offsets.start.min(read_to));
+        let from = inspection.found.releasable_end(start..end, &segments);
         replica.step(Input::Retain { from });
-        match fault {
+        match inspection.found.first_fault() {
             // A sweep may have deleted the objects of a replaced manifest.
             Some(_) if tier.manifest != Some(manifest) => Ok(false),
             Some(fault) => {

@@ -45,7 +45,7 @@ pub(crate) fn create_topic(
     let assignments = assignments_of(draft.image(), random, &request)?;
     check_record_count(1 + request.configs.len() + assignments.len())?;
     let topic = match request.request_id {
-        Some(request_id) => id_for_request(request_id, random as u64),
+        Some(request_id) => TopicId::for_request(request_id, random as u64),
         None => TopicId::from_random(random),
     };
     let reply = AdminReply::TopicCreated(admin::TopicCreated {
@@ -78,18 +78,11 @@ pub(crate) fn write_topic<'a>(
     push_partitions(draft, topic, 0, assignments)
 }
 
-/// The id of a topic that a request creates: the first half stands for the request, the second is
-/// random, so that no two topics share an id even if a request is repeated after a deletion.
-fn id_for_request(request_id: u64, random: u64) -> TopicId {
-    TopicId::from_random((u128::from(request_id) << 64) | u128::from(random))
-}
-
 /// The answer to a repeated request whose first attempt created the topic.
 fn created_before(image: &MetadataImage, request: &CreateTopic) -> Option<AdminReply> {
-    let own = id_for_request(request.request_id?, 0);
     let topic = image.topic_by_name(request.name.as_str())?;
     let replicas = topic.partitions.front().map_or(0, |it| it.replicas.len());
-    (topic.id.as_bytes()[..8] == own.as_bytes()[..8]).then(|| {
+    topic.id.is_for_request(request.request_id?).then(|| {
         AdminReply::TopicCreated(admin::TopicCreated {
             topic: topic.id,
             partitions: i32::try_from(topic.partition_count()).unwrap_or(i32::MAX),

@@ -23,7 +23,7 @@ pub use cuts::LogCuts;
 pub use effect::PointEffect;
 pub use input::{BackupStatus, PointAge, PointInput, PointMetadata, PointPartition};
 pub use maker::RestorePointMaker;
-pub use points::{choose_point, point_age};
+pub use points::{choose_point, may_restore_topic_from, point_age, retention_note};
 
 /// An error that clients do not retry.
 pub fn refusal(message: impl Into<String>) -> ApiError {

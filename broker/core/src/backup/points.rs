@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_model::backup::{KeptPoints, PointId};
+use ottla_model::units::show_duration;
 use ottla_model::{ClusterId, TimestampMs};
 
 /// The most restore points that a cluster keeps.
@@ -64,6 +65,33 @@ pub fn choose_point(
     Err(format!("the object store has no restore point {missing}"))
 }
 
+/// A single topic comes from a kept point, or from the cluster that this one was restored from.
+/// The ACLs and schemas of this cluster say nothing of an unrelated cluster's topics.
+pub fn may_restore_topic_from(
+    point: PointId,
+    kept: Option<KeptPoints>,
+    source: Option<ClusterId>,
+) -> bool {
+    Some(point.cluster) == source
+        || kept.is_some_and(|kept| point.cluster == kept.oldest.cluster && kept.oldest <= point)
+}
+
+/// What retention does to a restored topic. An error if it would delete all records at once.
+pub fn retention_note(
+    point: PointId,
+    now: TimestampMs,
+    retention: Duration,
+) -> Result<String, String> {
+    let note = format!(
+        "retention deletes the records that are older than {}; --config retention.ms=-1 keeps them",
+        show_duration(retention)
+    );
+    match retention < point_age(point, now) {
+        true => Err(format!("the topic would be empty: {note}")),
+        false => Ok(note),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use ottla_model::MetadataOffset;
@@ -116,6 +144,20 @@ mod tests {
         assert_eq!(
             choose(3, &point(1, 10).to_string(), None),
             Some(point(1, 10))
+        );
+    }
+
+    #[test]
+    fn a_topic_is_restored_from_no_expired_point_and_no_unrelated_cluster() {
+        let kept = Some(KeptPoints {
+            oldest: point(1, 20),
+            newest: point(1, 40),
+        });
+        let source = Some(point(2, 0).cluster);
+        let points = [point(1, 10), point(1, 20), point(2, 5), point(3, 30)];
+        assert_eq!(
+            points.map(|it| may_restore_topic_from(it, kept, source)),
+            [false, true, true, false]
         );
     }
 }

@@ -38,6 +38,22 @@ pub struct Inventory {
     pub unlisted: Vec<(Entry, LeaderEpoch)>,
 }
 
+impl Inventory {
+    pub fn first_fault(&self) -> Option<&ObjectFault> {
+        self.faults.iter().min_by_key(|it| it.offsets.start)
+    }
+
+    /// Where the records end that may leave the disk: those of `expired` that are in the `verified`
+    /// segments, before the first fault.
+    pub fn releasable_end(&self, expired: Range<Offset>, verified: &[Entry]) -> Offset {
+        let end = verified
+            .last()
+            .map_or(expired.start, |last| last.end.min(expired.end));
+        self.first_fault()
+            .map_or(end, |it| it.offsets.start.min(end))
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AuditRequest {
     pub tier: Tier,
