@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 /// What an error says about the effect of the failed request. Retries rely on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
@@ -18,10 +20,10 @@ macro_rules! error_codes {
         $variant:ident = $number:literal, $name:literal, $outcome:ident, $retriable:literal;
     )*) => {
         /// Why a request, or its part for one partition, failed.
-        #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+        #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
         #[repr(i16)]
         pub enum ErrorCode {
-            $($(#[$doc])* $variant = $number,)*
+            $($(#[$doc])* #[serde(rename = $name)] $variant = $number,)*
         }
 
         impl ErrorCode {
@@ -208,7 +210,7 @@ impl fmt::Debug for ErrorCode {
 
 /// An error of a request: the code for programs, and a message for people that says what was wrong,
 /// where, and what to do.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct ApiError {
     pub code: ErrorCode,

@@ -391,12 +391,8 @@ impl Node {
         };
         let (routes, kafka) = (broker.client_routes(), broker.kafka());
         for (port, listener) in ports.into_iter().zip(&config.listeners) {
-            let site = Arc::new(site::of_clients(
-                Arc::clone(state),
-                config,
-                listener,
-                &self.hooks,
-            ));
+            let site = site::of_clients(Arc::clone(state), config, listener, &self.hooks);
+            let site = Arc::new(site.with_connect(routes.clone()));
             let mut port = self.with_http(port, Arc::clone(&site));
             port.purpose.kafka = Some(kafka.clone());
             let routes = ottla_http::with_http2(routes.clone(), site, self.threads.for_http());

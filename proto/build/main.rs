@@ -57,6 +57,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "CheckMirrorRequest",
         "CreateMirrorRequest",
         "AlterMirrorRequest",
+        "ReadRequest",
+        "ReadResponse",
+        "SubscribeRequest",
+        "SubscribeResponse",
     ];
     let builder = tonic_prost_build::configure().bytes(".");
     let builder = (ordered.iter()).fold(builder, |it, name| {

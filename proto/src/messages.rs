@@ -26,6 +26,8 @@ use crate::rope::Rope;
 
 /// The call whose messages carry the batches of producers.
 pub const PRODUCE_PATH: &str = "/ottla.v1.LogService/Produce";
+/// The call whose messages carry plain records of producers.
+pub const PUBLISH_STREAM_PATH: &str = "/ottla.v1.LogService/PublishStream";
 /// The call whose messages carry batches to consumers.
 pub const FETCH_PATH: &str = "/ottla.v1.LogService/Fetch";
 /// The call whose messages carry batches to followers.

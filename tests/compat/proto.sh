@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Programs built from the released protocol files keep working with these: `buf breaking` compares
-# proto/ with the named releases, or with all. Needs npm, which installs buf once, and the full git history.
+# proto/ with the named releases, or with all, after `buf lint`. Needs npm, which installs buf once, and the full git history.
 #
 #     tests/compat/proto.sh [RELEASED_COMMIT…]
 set -euo pipefail
@@ -23,12 +23,18 @@ if [ ! -x "$tools/node_modules/.bin/buf" ]; then
     mkdir -p "$tools"
     npm install --silent --no-audit --no-fund --prefix "$tools" "@bufbuild/buf@$version"
 fi
+(cd proto && "$tools/node_modules/.bin/buf" lint)
 old=$(mktemp -d)
 trap 'rm -rf "$old"' EXIT
 failed=0
 for released in "${releases[@]}"; do
     against=$(mktemp -d -p "$old")
     git archive "$released" proto/ottla | tar -x -C "$against"
+    # Files without package options had these names in C# and Java, and no import path in Go.
+    for file in "$against"/proto/ottla/v1/*.proto; do
+        grep -q '^option go_package' "$file" || printf 'option %s;\n' 'csharp_namespace = "Ottla.V1"' \
+            'java_package = "ottla.v1"' 'go_package = "ottla/v1;ottlav1"' >>"$file"
+    done
     code=0
     (cd proto && "$tools/node_modules/.bin/buf" breaking --config "$rules" --against "$against/proto") || code=$?
     case $code in

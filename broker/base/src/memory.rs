@@ -447,6 +447,24 @@ impl Unread {
         }
     }
 
+    /// Takes up to this many bytes, for one of several responses that share the reservation.
+    #[must_use]
+    pub fn split(&mut self, bytes: usize) -> Unread {
+        let bytes = bytes.min(self.bytes);
+        self.bytes -= bytes;
+        Unread {
+            permits: self
+                .permits
+                .iter_mut()
+                .filter_map(|it| it.split(bytes))
+                .collect(),
+            bytes,
+            call: self.call.clone(),
+            is_answer: self.is_answer,
+            trace: None,
+        }
+    }
+
     /// The client has read this many bytes, and is ready for more.
     pub fn took(&self, bytes: usize) {
         if let Some(call) = &self.call {

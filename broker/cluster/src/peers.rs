@@ -1,6 +1,7 @@
 //! Calls to other brokers, on behalf of clients whose partitions they lead.
 
 mod backup;
+mod gateway;
 mod mirrors;
 mod schemas;
 pub mod share;
@@ -18,8 +19,8 @@ use ottla_broker_base::{Caller, Isolation, OffsetAt, TRACE_PARENT, TraceContext}
 use ottla_broker_core::partition::Acks;
 use ottla_metadata::{BrokerRegistration, Endpoint};
 use ottla_model::error::ApiError;
-use ottla_model::limits::{CLIENT_MESSAGE_BYTES_MAX, FETCH_MESSAGE_BYTES_MAX};
-use ottla_model::{ErrorCode, NodeId, Offset, TimestampMs, TopicIdPartition};
+use ottla_model::limits::{FETCH_MESSAGE_BYTES_MAX, PRODUCE_MESSAGE_BYTES_MAX};
+use ottla_model::{ErrorCode, NodeId, Offset, PartitionIndex, TimestampMs, TopicIdPartition};
 use ottla_proto::status::from_status;
 use ottla_proto::v1;
 use ottla_proto::v1::list_offsets_partition::Position;
@@ -70,7 +71,7 @@ impl Peers {
         }
         let client = LogServiceClient::new(known.1.clone())
             .max_decoding_message_size(FETCH_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
+            .max_encoding_message_size(PRODUCE_MESSAGE_BYTES_MAX);
         let address = caller.address.map(|address| address.to_string());
         // ACLs depend on the address, so no client id may make the header unreadable.
         let client_id = caller.client_id.chars().take(FORWARDED_CLIENT_ID_MAX);
@@ -106,6 +107,19 @@ impl At<'_> {
         }
     }
 }
+
+/// How batches are appended.
+#[derive(Debug, Clone, Copy)]
+pub struct AppendOptions<'a> {
+    pub acks: Acks,
+    /// How long the leader waits for the replicas.
+    pub timeout: Duration,
+    pub transactional_id: Option<&'a str>,
+    pub trace: Option<TraceContext>,
+}
+
+/// The batches that were read, or the error, for each partition that has either.
+pub type FetchedBatches = Vec<(PartitionIndex, Result<Bytes, ApiError>)>;
 
 /// Another broker, called on behalf of a client.
 pub struct Peer {
@@ -153,16 +167,21 @@ impl Peer {
         ApiError::new(ErrorCode::UnknownServerError, message)
     }
 
-    /// Appends a batch at the partition's leader. Returns the offset of its first record.
+    /// Appends batches in their order. Returns the base offset of each.
     pub fn append<'a>(
         &'a mut self,
-        at: At<'a>,
-        batch: Bytes,
-        acks: Acks,
-        patience: Duration,
-    ) -> BoxFuture<'a, Result<Offset, ApiError>> {
+        batches: Vec<(TopicIdPartition, Bytes)>,
+        options: AppendOptions<'a>,
+    ) -> BoxFuture<'a, Result<Vec<Result<Offset, ApiError>>, ApiError>> {
         Box::pin(async move {
-            let acks = match acks {
+            self.trace = options.trace;
+            let count = batches.len();
+            let partitions = batches.into_iter().map(|(id, batch)| v1::ProducePartition {
+                partition: Some(At { id, topic: "" }.wire()),
+                leader_epoch: None,
+                batch,
+            });
+            let acks = match options.acks {
                 Acks::None => v1::Acks::None,
                 Acks::Leader => v1::Acks::Leader,
                 Acks::All => v1::Acks::All,
@@ -170,50 +189,51 @@ impl Peer {
             let message = v1::ProduceRequest {
                 request_id: 0,
                 acks: acks.into(),
-                timeout_ms: u32::try_from(patience.as_millis()).unwrap_or(u32::MAX),
-                partitions: vec![v1::ProducePartition {
-                    partition: Some(at.wire()),
-                    leader_epoch: None,
-                    batch,
-                }],
-                transactional_id: String::new(),
+                timeout_ms: u32::try_from(options.timeout.as_millis()).unwrap_or(u32::MAX),
+                partitions: partitions.collect(),
+                transactional_id: options.transactional_id.unwrap_or_default().to_owned(),
             };
             let request = self.request(tokio_stream::once(message));
             let client = &mut self.client;
             let called = async move { client.produce(request).await?.into_inner().message().await };
-            let response = timeout(patience + MARGIN, called).await;
+            let response = timeout(options.timeout + MARGIN, called).await;
             let response = response.map_err(|_| self.late())?;
             let response = response.map_err(|status| self.failed(&status))?;
-            let result = response.and_then(|response| response.results.into_iter().next());
-            let result = result.ok_or_else(|| self.empty())?;
-            match result.error {
-                Some(error) => Err(ApiError::from(&error)),
-                None => Ok(Offset(result.base_offset)),
-            }
+            let response = response
+                .filter(|it| it.results.len() == count)
+                .ok_or_else(|| self.empty())?;
+            let results = response
+                .results
+                .into_iter()
+                .map(|result| match result.error {
+                    Some(error) => Err(ApiError::from(&error)),
+                    None => Ok(Offset(result.base_offset)),
+                });
+            Ok(results.collect())
         })
     }
 
-    /// Reads committed batches, and waits for new ones.
+    /// Reads committed batches of one topic, and waits for new ones.
     pub fn fetch<'a>(
         &'a mut self,
-        at: At<'a>,
-        from: Offset,
+        from: &'a [(At<'a>, Offset)],
         max_bytes: usize,
         max_wait: Duration,
         isolation: Isolation,
-    ) -> BoxFuture<'a, Result<Bytes, ApiError>> {
+    ) -> BoxFuture<'a, Result<FetchedBatches, ApiError>> {
         Box::pin(async move {
+            let partitions = from.iter().map(|(at, offset)| v1::FetchPartition {
+                partition: Some(at.wire()),
+                offset: offset.0,
+                max_bytes: 0,
+                leader_epoch: None,
+            });
             let fetch = v1::FetchRequest {
                 request_id: 0,
                 max_wait_ms: u32::try_from(max_wait.as_millis()).unwrap_or(u32::MAX),
                 min_bytes: 1,
                 max_bytes: u32::try_from(max_bytes).unwrap_or(u32::MAX),
-                partitions: vec![v1::FetchPartition {
-                    partition: Some(at.wire()),
-                    offset: from.0,
-                    max_bytes: 0,
-                    leader_epoch: None,
-                }],
+                partitions: partitions.collect(),
                 read_committed: isolation == Isolation::Committed,
             };
             let request = self.request(v1::FetchOnceRequest { fetch: Some(fetch) });
@@ -222,14 +242,16 @@ impl Peer {
             let response = response.map_err(|_| self.late())?;
             let response = response.map_err(|status| self.failed(&status))?;
             let fetched = response.into_inner().fetch.unwrap_or_default();
-            // A partition without new records is left out.
-            let Some(result) = fetched.results.into_iter().next() else {
-                return Ok(Bytes::new());
-            };
-            match result.error {
-                Some(error) => Err(ApiError::from(&error)),
-                None => Ok(result.batches),
-            }
+            let results = fetched.results.into_iter().map(|result| {
+                let partition = PartitionIndex(result.partition.unwrap_or_default().partition);
+                (
+                    partition,
+                    result
+                        .error
+                        .map_or(Ok(result.batches), |it| Err(ApiError::from(&it))),
+                )
+            });
+            Ok(results.collect())
         })
     }
 

@@ -50,6 +50,12 @@ impl Machine for Groups {
     fn on_metadata(&mut self, moment: &Moment<'_>) -> Option<Effects> {
         let mut effects = Effects::at(moment.wall);
         self.reconfigure(moment.now, moment.image.cluster_config());
+        self.end_subscribers(moment.now, |member| {
+            moment
+                .image
+                .broker(member.broker)
+                .is_some_and(|it| member.is_ended_by(it.epoch, it.fenced))
+        });
         self.delete_offsets_of_deleted_topics(&ImageTopics::all(moment.image), &mut effects);
         Some(effects)
     }

@@ -5,6 +5,7 @@
 
 mod group_records;
 mod groups;
+mod ledger_records;
 mod machine;
 mod schemas;
 mod shard;

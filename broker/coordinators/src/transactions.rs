@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_broker_core::gateway::LedgerRecord;
 use ottla_broker_core::transactions::{
     Context, Effects, Name, Producer, Record, Reply, State, TransactionNumber, Transactions, Value,
     Version,
@@ -19,6 +20,7 @@ use ottla_model::{
     TopicIdPartition,
 };
 
+use super::ledger_records;
 use super::machine::{Checked, Decided, Machine, Moment, ReadFault, Write};
 
 /// The pause after something was due and there was no new producer id for it.
@@ -73,14 +75,21 @@ fn context(moment: &Moment<'_>, producer: ProducerId) -> Context {
     }
 }
 
+/// A record of the coordinator's log.
+#[derive(Debug, PartialEq, Eq)]
+pub enum StateRecord {
+    Transaction(Record),
+    Ledger(LedgerRecord),
+}
+
 impl Machine for Coordinator {
-    type Record = Record;
+    type Record = StateRecord;
     type Reply = Reply;
     type Effects = Effects;
 
     const TOPIC: &'static str = "__transaction_state";
 
-    fn read(batch: &Bytes) -> Result<Vec<Record>, ReadFault> {
+    fn read(batch: &Bytes) -> Result<Vec<StateRecord>, ReadFault> {
         let mut records = Vec::new();
         if BatchHeader::decode(batch).is_some_and(|it| it.attributes.is_control()) {
             return Ok(records);
@@ -90,17 +99,23 @@ impl Machine for Coordinator {
                 continue;
             };
             if let Some((id, value)) = decode(key, record.value.as_ref())? {
-                records.push(Record {
+                records.push(StateRecord::Transaction(Record {
                     id: Name::from(&*id),
                     value: value.map(from_wire),
-                });
+                }));
             }
+            records.extend(
+                ledger_records::decode(key, record.value.as_deref())?.map(StateRecord::Ledger),
+            );
         }
         Ok(records)
     }
 
-    fn replay(&mut self, record: &Record) {
-        self.transactions.replay(record);
+    fn replay(&mut self, record: &StateRecord) {
+        match record {
+            StateRecord::Transaction(record) => self.transactions.replay(record),
+            StateRecord::Ledger(record) => self.transactions.replay_ledger(record),
+        }
     }
 
     fn take_over(&mut self, moment: &Moment<'_>, epoch: LeaderEpoch) {
@@ -142,9 +157,13 @@ impl Machine for Coordinator {
     ) -> Result<Decided<Reply>, BuildError> {
         let mut writes = Vec::new();
         let mut builder = BatchBuilder::new(Compression::None);
-        for record in &effects.records {
+        let records = effects.records.iter().map(|record| {
             let value = record.value.as_ref().map(|it| to_wire(it, moment.image));
-            let (key, value) = encode(&Text::from(&*record.id), value.as_ref());
+            encode(&Text::from(&*record.id), value.as_ref())
+        });
+        // The two rounds of a publisher's report fit into one batch, so they are written together.
+        for (key, value) in records.chain(effects.ledger_records.iter().map(ledger_records::encode))
+        {
             if builder.uncompressed_bytes() + key.len() > ORDINARY_BATCH_BYTES_MAX / 4 {
                 let full = std::mem::replace(&mut builder, BatchBuilder::new(Compression::None));
                 writes.push(Write::plain(full.build()?));
@@ -285,7 +304,13 @@ mod tests {
             assert_eq!(decided.writes.len(), writes);
             for write in decided.writes {
                 let records = Coordinator::read(&write.batch).unwrap();
-                assert!(matches!(&records[..], [Record { id, value: None }] if id.is_empty()));
+                assert_eq!(
+                    records,
+                    [StateRecord::Transaction(Record {
+                        id: "".into(),
+                        value: None
+                    })]
+                );
             }
         }
     }

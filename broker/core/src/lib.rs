@@ -8,6 +8,7 @@ pub mod backup;
 pub mod costly_producers;
 pub mod drill;
 pub mod freshness;
+pub mod gateway;
 pub mod groups;
 pub mod leader_epochs;
 pub mod mirror;

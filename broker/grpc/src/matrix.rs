@@ -83,6 +83,7 @@ async fn call(routes: &Routes, name: &str, message: &[u8], who: Option<&str>) ->
 fn request(name: &str, message: &[u8], who: Option<&str>) -> http::Request<Body> {
     let length = u32::try_from(message.len()).expect("a short message");
     let frame = [&[0][..], &length.to_be_bytes(), message].concat();
+    let name = name.split(' ').next().unwrap_or(name);
     let mut request = http::Request::post(format!("/ottla.v1.{name}"))
         .header("content-type", "application/grpc")
         .body(Body::new(Full::new(Bytes::from(frame))))
@@ -152,6 +153,29 @@ async fn every_call_asks_the_rules() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    lone.stop().await;
+}
+
+#[tokio::test]
+async fn publishers_and_subscribers_need_each_of_their_acls() {
+    let lone = LoneBroker::start(Broker::start);
+    let routes = routes_of(&lone);
+    for (name, row) in rows::gateway::rows() {
+        for lacking in row.rights.iter().map(Some).chain([None]) {
+            let rights = row.rights.iter().filter(|it| Some(*it) != lacking).copied();
+            lone.set_access(
+                rights
+                    .chain([(Operation::Read, ResourceKind::Topic, "unrelated")])
+                    .map(allow),
+            );
+            let seen = call(&routes, name, &row.request, Some("entitled")).await;
+            assert_eq!(
+                is_refused(&seen),
+                lacking.is_some(),
+                "{name} without {lacking:?}"
+            );
+        }
+    }
     lone.stop().await;
 }
 

@@ -37,6 +37,8 @@ pub struct DataPlane {
     pub unread: Arc<UnreadRoom>,
     /// The buffer for requests of producers that have not arrived completely.
     pub incoming: Arc<UnreadRoom>,
+    /// The buffer for the calls of publishers, which the broker keeps until they have finished.
+    pub publishing: Arc<UnreadRoom>,
     /// The buffer for responses that producers have not read yet.
     pub answers: Arc<UnreadRoom>,
     /// Bytes that producers may still have in flight.
@@ -133,6 +135,7 @@ impl DataPlane {
             measures: Arc::clone(&recovered.replicas.measures),
             unread: Arc::default(),
             incoming: Arc::new(UnreadRoom::of_requests()),
+            publishing: Arc::new(UnreadRoom::of_requests()),
             answers: Arc::new(UnreadRoom::of_answers()),
             produce_bytes: Arc::new(Semaphore::new(BYTES_IN_FLIGHT)),
             validators: Validators::default(),

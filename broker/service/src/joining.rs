@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use ottla_access::Operation;
 use ottla_broker_base::Caller;
-use ottla_broker_cluster::router::Place;
+use ottla_broker_cluster::router::{Place, leader_of};
+use ottla_broker_coordinators::{Coordinator, Machine as _};
 use ottla_broker_core::partition::{Confirmed, Writer};
 use ottla_broker_core::transactions::{Add, Added, Partitions, Producer, Version};
 use ottla_broker_replicas::replica::Replica;
@@ -15,6 +15,7 @@ use ottla_model::ErrorCode;
 use ottla_model::batch::BatchHeader;
 use ottla_model::error::ApiError;
 
+use super::coordinator::state_of;
 use super::lookup::PartitionError;
 use super::produce::ProducePart;
 use super::transactions;
@@ -167,7 +168,11 @@ pub fn confirm<'a>(
             verify_only: transaction.version == Version::One,
             version: transaction.version,
         };
-        match transactions::place(coordinator, caller, Operation::Write, transaction.id).await? {
+        transactions::permit_write(coordinator, caller, transaction.id)?;
+        // Also for a write that another broker has forwarded. The coordinator forwards nothing.
+        let state = state_of(coordinator, caller, Coordinator::TOPIC, transaction.id).await?;
+        let leader = leader_of(&coordinator.image.current(), state);
+        match coordinator.router.to_broker(leader, caller)? {
             Place::Here => transactions::add(coordinator, caller, &add).await,
             Place::At(mut peer) => peer.join_transaction(&add).await,
         }

@@ -3,6 +3,7 @@
 
 pub mod access;
 pub mod admin;
+pub mod append;
 pub mod audit;
 pub mod committed;
 mod context;
@@ -22,12 +23,10 @@ pub mod offsets;
 mod permit;
 pub mod produce;
 pub mod producers;
-pub mod publish;
 pub mod quotas;
 pub mod records;
 mod revocation;
 pub mod schemas;
-pub mod subscribe;
 pub mod tiered;
 pub mod traced;
 pub mod transactions;

@@ -27,6 +27,15 @@ pub struct PartitionRef<'a> {
     pub partition: PartitionIndex,
 }
 
+impl From<TopicIdPartition> for PartitionRef<'_> {
+    fn from(id: TopicIdPartition) -> Self {
+        PartitionRef {
+            topic: TopicRef::Id(id.topic),
+            partition: id.partition,
+        }
+    }
+}
+
 /// The leader of a partition, for clients that asked another broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leader {

@@ -91,10 +91,6 @@ fn refused(code: ErrorCode) -> ApiError {
     ApiError::new(code, message)
 }
 
-fn told(refusal: Refusal) -> ApiError {
-    ApiError::new(refusal.code(), refusal.to_string())
-}
-
 /// The coordinator of a transactional id, if it is this broker.
 fn shard(
     coordinator: &TransactionCoordinator,
@@ -132,7 +128,7 @@ impl Completion {
 }
 
 /// Asks the coordinator on this broker.
-async fn ask(
+pub async fn ask(
     coordinator: &TransactionCoordinator,
     id: &str,
     request: impl Fn(&mut Transactions, &Context, ReplyId, &mut Effects),
@@ -173,7 +169,7 @@ async fn ask(
     }
 }
 
-fn unexpected() -> ApiError {
+pub fn unexpected() -> ApiError {
     ApiError::new(
         ErrorCode::UnknownServerError,
         "the coordinator gave another answer",
@@ -195,7 +191,7 @@ pub fn init<'a>(
         loop {
             match ask(coordinator, &init.id, request).await? {
                 Reply::Initialized(Err(Refusal::Unfinished)) if completion.pause().await => {}
-                Reply::Initialized(result) => return result.map_err(told),
+                Reply::Initialized(result) => return result.map_err(ApiError::from),
                 _ => return Err(unexpected()),
             }
         }
@@ -224,7 +220,7 @@ pub fn add<'a>(
         loop {
             match ask(coordinator, &add.id, request).await? {
                 Reply::Added(Err(Refusal::Unfinished)) if completion.pause().await => {}
-                Reply::Added(result) => return result.map_err(told),
+                Reply::Added(result) => return result.map_err(ApiError::from),
                 _ => return Err(unexpected()),
             }
         }
@@ -246,7 +242,7 @@ pub fn end<'a>(
         loop {
             match ask(coordinator, &end.id, request).await? {
                 Reply::Ended(Err(Refusal::Unfinished)) if completion.pause().await => {}
-                Reply::Ended(result) => return result.map_err(told),
+                Reply::Ended(result) => return result.map_err(ApiError::from),
                 _ => return Err(unexpected()),
             }
         }
@@ -265,7 +261,7 @@ pub fn abort<'a>(
             core.abort(context, reply, abort, effects);
         };
         match ask(coordinator, &abort.id, request).await? {
-            Reply::Aborted(result) => result.map_err(told),
+            Reply::Aborted(result) => result.map_err(ApiError::from),
             _ => Err(unexpected()),
         }
     })
@@ -280,7 +276,7 @@ pub async fn take_mirrored(
         core.take_mirrored(context, reply, commit, effects);
     };
     match ask(coordinator, &commit.transactional_id, request).await? {
-        Reply::Mirrored(result) => result.map_err(told),
+        Reply::Mirrored(result) => result.map_err(ApiError::from),
         _ => Err(unexpected()),
     }
 }
@@ -315,7 +311,7 @@ pub fn describe(
     coordinator.permit(caller, Operation::Describe, resource(id))?;
     let described = shard(coordinator, id)?.look(|it| it.transactions.describe(id));
     let described = described.map_err(refused)?;
-    let mut described = described.ok_or_else(|| told(Refusal::UnknownId))?;
+    let mut described = described.ok_or(Refusal::UnknownId)?;
     let image = coordinator.image.current();
     let is_seen = |id: &TopicIdPartition| {
         let topic = image.topic(id.topic);

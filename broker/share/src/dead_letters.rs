@@ -16,10 +16,10 @@ use ottla_broker_core::share::{
     DeadLetterRound, LeaderInput, PreparedDeadLetter,
 };
 use ottla_broker_service::admin::change;
-use ottla_broker_service::fetch::{Fetch, FetchPart, fetch};
-use ottla_broker_service::publish::{
-    PlainRecord, Publish, append, batch, bytes_at_most, room_in_batch,
+use ottla_broker_service::append::{
+    AppendOptions, PlainRecord, append, batch, bytes_at_most, room_in_batch,
 };
+use ottla_broker_service::fetch::{Fetch, FetchPart, fetch};
 use ottla_metadata::TopicImage;
 use ottla_model::admin::{AdminRequest, CreateTopic};
 use ottla_model::batch::{BatchBuilder, BatchHeader, Record, read_stored_batch};
@@ -231,16 +231,14 @@ impl DeadLetterWriter<'_> {
             )));
         }
         let (to, caller) = (next.to, caller());
-        let request = Publish {
-            topic: topic.name.as_str(),
-            partition: Some(to.partition),
-            records: Vec::new(),
+        let options = AppendOptions {
+            transactional_id: None,
             acks: Acks::All,
             timeout: WRITE_TIMEOUT,
             trace: None,
         };
         leader.step(LeaderInput::DeadLettersSent(next));
-        append(&shares.data, &caller, &request, to, built).await?;
+        append(&shares.data, &caller, options, to, built).await?;
         leader.step(LeaderInput::DeadLettersCommitted(offsets));
         Ok(DeadLetterInput::Committed)
     }

@@ -22,12 +22,13 @@ use ottla_shell::{Connection, FairPermit, HeldStream, Place};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tonic::Status;
 use tonic::body::Body;
 use tonic::service::Routes;
+use tower::ServiceExt as _;
 
 use crate::admission::{Admission, SMALL_BODY_BYTES_MAX, is_small};
 use crate::answer::{Answer, Failure};
+use crate::connect::{self, Connect};
 use crate::console::Consoles;
 use crate::drills::Drills;
 use crate::hosts::Hosts;
@@ -108,6 +109,8 @@ pub struct Site {
     scrapes: Admission,
     /// `None` on a port without the schema registry.
     registry_requests: Option<Admission>,
+    /// `None` on a port without services for clients.
+    connect: Option<Connect>,
 }
 
 impl Site {
@@ -123,6 +126,7 @@ impl Site {
             requests: Admission::new(REQUESTS_MAX),
             scrapes: Admission::new(SCRAPES_MAX),
             registry_requests: None,
+            connect: None,
         }
     }
 
@@ -131,6 +135,15 @@ impl Site {
     pub fn with_schema_registry(self) -> Site {
         Site {
             registry_requests: Some(Admission::new(registry::REQUESTS_MAX)),
+            ..self
+        }
+    }
+
+    /// Serves the unary calls of these gRPC services by the Connect protocol.
+    #[must_use]
+    pub fn with_connect(self, services: Routes) -> Site {
+        Site {
+            connect: Some(Connect::new(services)),
             ..self
         }
     }
@@ -209,6 +222,16 @@ impl Site {
         connection: Connection,
         request: hyper::Request<Body>,
     ) -> axum::response::Response {
+        if let Some(connect) = self
+            .connect
+            .as_ref()
+            .filter(|_| connect::is_meant(&request))
+        {
+            return connect
+                .answer(self, connection, request)
+                .await
+                .into_response();
+        }
         let visitor = Visitor::new(connection, request.headers());
         if let Some(permits) = self
             .registry_requests
@@ -249,12 +272,16 @@ pub fn door(site: Arc<Site>, runtimes: HttpRuntimes) -> ServeHttp {
 /// Serves the site beside gRPC. Browsers and gRPC proxies offer the same protocols by ALPN, so only
 /// their requests tell them apart.
 pub fn with_http2(routes: Routes, site: Arc<Site>, runtimes: HttpRuntimes) -> Routes {
+    let routes = routes.prepare();
     let serve = move |mut request: hyper::Request<Body>| {
         let kind = request.headers().get(CONTENT_TYPE);
         let is_grpc = kind.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
-        let connection = request.extensions().get::<Connection>().cloned();
-        let Some(connection) = connection.filter(|it| it.is_encrypted() && !is_grpc) else {
-            return std::future::ready(Status::unimplemented("").into_http()).left_future();
+        let connection = request
+            .extensions()
+            .get::<Connection>()
+            .filter(|it| !is_grpc && (it.is_encrypted() || connect::is_meant(&request)));
+        let Some(connection) = connection.cloned() else {
+            return routes.clone().oneshot(request).left_future();
         };
         if let Some(Ok(host)) = request.uri().authority().map(|it| it.as_str().parse()) {
             request.headers_mut().insert(HOST, host);
@@ -263,12 +290,13 @@ pub fn with_http2(routes: Routes, site: Arc<Site>, runtimes: HttpRuntimes) -> Ro
             true => &runtimes.monitoring,
             false => &runtimes.pages,
         };
-        respond_on(runtime.clone(), Arc::clone(&site), connection, request).right_future()
+        respond_on(runtime.clone(), Arc::clone(&site), connection, request)
+            .map(Ok)
+            .right_future()
     };
-    let service = tower::service_fn(move |request: hyper::Request<_>| {
-        serve(request.map(Body::new)).map(Ok::<_, Infallible>)
-    });
-    routes.into_axum_router().fallback_service(service).into()
+    let service =
+        tower::service_fn(move |request: hyper::Request<_>| serve(request.map(Body::new)));
+    axum::Router::new().fallback_service(service).into()
 }
 
 /// The task on the other runtime ends when the client has gone.

@@ -5,6 +5,7 @@
 
 mod admission;
 mod answer;
+mod connect;
 mod console;
 mod door;
 mod drills;

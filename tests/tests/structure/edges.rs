@@ -157,7 +157,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &["replicas"],
     &["tier", "coordinators"],
     &["service"],
-    &["share", "mirror", "backup"],
+    &["share", "mirror", "backup", "gateway"],
     &["admin"],
     &["kafka-data", "grpc-data"],
     &["kafka", "grpc"],

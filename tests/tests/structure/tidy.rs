@@ -247,7 +247,7 @@ fn services_know_no_protocol() {
     let protocols = ["tonic::", "ottla_proto", "v1::"];
     for (path, text) in sources() {
         let file = name(&path);
-        let services = ["service", "admin", "share", "backup"];
+        let services = ["service", "admin", "share", "backup", "gateway"];
         let is_in = |service| file.starts_with(&format!("broker/{service}/"));
         let is_mirror_client = file.contains("/source/") || file.contains("/fetch/");
         if is_test(&path)

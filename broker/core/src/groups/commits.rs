@@ -52,13 +52,21 @@ impl Groups {
         commit: &Commit,
         effects: &mut Effects,
     ) -> Vec<Result<(), ErrorCode>> {
-        if let Err(code) = self.check_commit(context, commit, false) {
+        // A repeated acknowledgement succeeds, although the first may have released the partition.
+        let is_repeated = !commit.offsets.is_empty()
+            && commit
+                .offsets
+                .iter()
+                .all(|it| self.is_acknowledged(commit, it));
+        if !is_repeated && let Err(code) = self.check_commit(context, commit, false) {
             return commit.refused(context, code);
         }
         let name = &commit.at.group;
         let results = commit.offsets.iter().map(|new| {
             let value = new.checked(context)?;
-            self.write_offset(name, &new.topic, new.partition, Some(value), effects);
+            if !self.is_acknowledged(commit, new) {
+                self.write_offset(name, &new.topic, new.partition, Some(value), effects);
+            }
             Ok(())
         });
         let results: Vec<_> = results.collect();

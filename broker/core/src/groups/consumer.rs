@@ -16,6 +16,7 @@ use super::effects::Effects;
 use super::partitions::{contains, insert, iter, union, without};
 use super::record::{CurrentValue, MemberValue, Name, Partitions, Record};
 use super::request::{Beat, Beaten, Commit, GroupState, MemberDescription, Topics};
+use crate::gateway::SubscriberId;
 
 mod assignment;
 mod classic_members;
@@ -180,6 +181,16 @@ impl ConsumerGroup {
             member.await_revocation(now);
             member.inherited_at = Some(now);
         }
+    }
+
+    /// Returns whether any session has ended.
+    pub(super) fn end_sessions(&mut self, now: Instant, is_ended: impl Fn(&str) -> bool) -> bool {
+        let mut has_ended = false;
+        for (_, member) in self.members.iter_mut().filter(|(name, _)| is_ended(name)) {
+            member.session_end = now;
+            has_ended = true;
+        }
+        has_ended
     }
 
     pub(super) fn is_free(&self, topic: TopicId, partition: i32) -> bool {
@@ -433,8 +444,10 @@ impl ConsumerGroup {
     /// holds for the partitions that it has had since then (KIP-1251).
     pub fn check_commit(&self, topics: &dyn Topics, commit: &Commit) -> Result<(), ErrorCode> {
         let epoch = commit.at.generation;
+        // A subscriber commits only for such partitions, whatever its epoch.
+        let is_subscriber = SubscriberId::parse(&commit.at.member).is_some();
         if let Some(member) = self.members.get(&commit.at.member)
-            && epoch < member.current.epoch
+            && (is_subscriber || epoch < member.current.epoch)
         {
             let has_kept = |topic, partition| {
                 self.owners.get(&(topic, partition)) == Some(&commit.at.member)
@@ -447,6 +460,9 @@ impl ConsumerGroup {
                     .is_some_and(|(id, _)| has_kept(id, it.partition))
             }) {
                 return Ok(());
+            }
+            if is_subscriber {
+                return Err(ErrorCode::StaleMemberEpoch);
             }
         }
         self.check_member_epoch(&commit.at.member, epoch)
@@ -526,6 +542,10 @@ impl ConsumerGroup {
     /// Whether a member has partitions to give up, or can get more. A member that is gone learns
     /// that, too.
     pub fn has_news(&self, member: &str) -> bool {
+        // Only a heartbeat computes the next assignment, and subscribers take over without a delay.
+        if self.target_epoch < self.epoch && SubscriberId::parse(member).is_some() {
+            return true;
+        }
         let Some(member) = self.members.get(member) else {
             return true;
         };

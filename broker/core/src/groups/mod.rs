@@ -23,6 +23,7 @@ mod record;
 mod request;
 mod share;
 pub mod streams;
+mod subscribers;
 mod transactions;
 mod view;
 

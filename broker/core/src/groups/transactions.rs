@@ -137,6 +137,13 @@ impl Groups {
         if let Err(code) = self.check_commit(context, commit, true) {
             return commit.refused(context, code);
         }
+        if commit
+            .offsets
+            .iter()
+            .any(|it| self.is_acknowledged(commit, it))
+        {
+            return commit.refused(context, ErrorCode::InvalidRecordState);
+        }
         effects.in_transaction = Some(InTransaction::Offsets(part));
         let results = commit.offsets.iter().map(|new| {
             let value = new.checked(context)?;

@@ -13,7 +13,7 @@ impl Transactions {
         effects.reply(reply, Reply::Initialized(result));
     }
 
-    fn initialize(
+    pub(super) fn initialize(
         &mut self,
         context: &Context,
         init: &Init,
@@ -102,13 +102,22 @@ impl Transactions {
     /// Commits or aborts the transaction of a producer. The same request again has the same reply
     /// until the producer's next transaction begins.
     pub fn end(&mut self, context: &Context, reply: ReplyId, end: &End, effects: &mut Effects) {
-        let result = match (self.ids.get(&end.id), end.version) {
+        let result = self.decide_end(context, end, effects);
+        effects.reply(reply, Reply::Ended(result));
+    }
+
+    pub(super) fn decide_end(
+        &mut self,
+        context: &Context,
+        end: &End,
+        effects: &mut Effects,
+    ) -> Result<Producer, Refusal> {
+        match (self.ids.get(&end.id), end.version) {
             (Some(known), _) if known.confirms(end) => Ok(known.owner()),
             _ if end.commits && self.paused_for.is_some() => Err(Refusal::Unfinished),
             (_, Version::One) => self.end_one(context, end, effects),
             (_, Version::Two) => self.end_two(context, end, effects),
-        };
-        effects.reply(reply, Reply::Ended(result));
+        }
     }
 
     /// The producer keeps its epoch.

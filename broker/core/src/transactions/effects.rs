@@ -11,6 +11,8 @@ use super::request::{Reply, ReplyId};
 #[derive(Debug, Clone, Default)]
 pub struct Effects {
     pub records: Vec<Record>,
+    /// Written after `records`.
+    pub ledger_records: Vec<crate::gateway::LedgerRecord>,
     pub replies: Vec<(ReplyId, Reply)>,
     /// The number of the last record; 0 without records.
     pub written: u64,

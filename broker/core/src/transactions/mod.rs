@@ -16,6 +16,7 @@ mod invariants;
 mod markers;
 mod mirrored;
 mod pause;
+mod publishers;
 mod record;
 mod refusal;
 mod request;
@@ -29,6 +30,7 @@ use ottla_model::{Instant, ProducerId, TimestampMs};
 
 pub use effects::Effects;
 use markers::Markers;
+pub use publishers::unknown_publisher;
 pub use record::{Name, Partitions, Producer, Record, State, TransactionNumber, Value, Version};
 pub use refusal::Refusal;
 pub use request::{
@@ -71,6 +73,7 @@ pub struct Context {
 pub struct Transactions {
     ids: BTreeMap<Name, Value>,
     markers: Markers,
+    ledger: crate::gateway::Ledger,
     /// When each open transaction is over its timeout, ascending.
     deadlines: BTreeSet<(Instant, Name)>,
     of_ids: BTreeMap<Name, Instant>,
@@ -198,7 +201,7 @@ impl Transactions {
         for id in unused {
             self.record(Record { id, value: None }, effects);
         }
-        more
+        self.expire_publishers(kept_from, effects) || more
     }
 
     /// Aborts the open transaction of an id and fences its producer. `previous` is who may learn of

@@ -11,7 +11,9 @@ pub use crate::groups::Name;
 pub type Partitions = BTreeSet<TopicIdPartition>;
 
 /// A producer id with its epoch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
 pub struct Producer {
     pub id: ProducerId,
     pub epoch: ProducerEpoch,

@@ -1,6 +1,7 @@
 //! Why a coordinator refuses a request.
 
 use ottla_model::ErrorCode;
+use ottla_model::error::ApiError;
 
 use super::record::State;
 use super::{ID_BYTES_MAX, IDS_MAX, PARTITIONS_MAX};
@@ -52,6 +53,12 @@ pub enum Refusal {
     Aborted,
     #[error("the request does not fit the state of the transaction: {}", state.name())]
     WrongState { state: State },
+}
+
+impl From<Refusal> for ApiError {
+    fn from(refusal: Refusal) -> ApiError {
+        ApiError::new(refusal.code(), refusal.to_string())
+    }
 }
 
 impl Refusal {

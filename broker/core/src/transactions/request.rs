@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use ottla_model::error::ApiError;
 use ottla_model::{ProducerId, TimestampMs};
 
 use super::record::{Name, Partitions, Producer, State, TransactionNumber, Version};
 use super::refusal::Refusal;
 
+use crate::gateway::PublishReply;
 pub use crate::groups::ReplyId;
 
 /// Gives a transactional id to a producer. Its former producer is fenced.
@@ -64,6 +66,7 @@ pub enum Reply {
     Ended(Result<Producer, Refusal>),
     Aborted(Result<(), Refusal>),
     Mirrored(Result<(), Refusal>),
+    Published(Result<PublishReply, ApiError>),
 }
 
 impl Reply {
@@ -72,6 +75,10 @@ impl Reply {
         let refusal = match self {
             Reply::Added(Ok(added)) => return !added.missing.is_empty(),
             Reply::Initialized(Err(it)) | Reply::Added(Err(it)) | Reply::Ended(Err(it)) => it,
+            Reply::Published(Ok(reply)) => {
+                return reply.calls.iter().any(|it| it.error().is_some());
+            }
+            Reply::Published(Err(error)) => return !error.code.is_retriable(),
             _ => return false,
         };
         matches!(

@@ -12,6 +12,7 @@ use super::*;
 mod administrators;
 mod mirrored;
 mod one;
+mod publishers;
 mod reload;
 mod stories;
 mod two;

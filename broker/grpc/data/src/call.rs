@@ -161,6 +161,29 @@ pub fn deadline<T>(request: &Request<T>) -> Instant {
     Instant::now() + time_left(request, DEFAULT_PATIENCE).saturating_sub(MARGIN)
 }
 
+/// How long a call that can be repeated waits out transient errors. After that, its client may
+/// reach a broker with a better view.
+pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The time for the broker's own retries. The client gets their error before its deadline.
+pub(crate) fn retry_timeout<T>(request: &Request<T>) -> Duration {
+    (time_left(request, Duration::MAX) * 9 / 10).min(RETRY_TIMEOUT)
+}
+
+/// The status of a call that can be repeated. Retry policies see only gRPC's code, so every
+/// transient error is UNAVAILABLE.
+pub(crate) fn repeatable_status(error: &ApiError) -> Status {
+    let status = to_status(error);
+    match ottla_broker_core::gateway::is_transient(error) {
+        true => Status::with_details(
+            tonic::Code::Unavailable,
+            status.message(),
+            status.details().to_vec().into(),
+        ),
+        false => status,
+    }
+}
+
 /// The response to a call, or its error as a status.
 pub fn answer<T>(result: Result<T, ApiError>) -> Result<Response<T>, Status> {
     result.map(Response::new).map_err(|error| to_status(&error))

@@ -23,7 +23,7 @@ use super::call::{TOPIC, client_id};
 
 const PROTOCOL: &str = "grpc";
 /// Streams whose messages are counted one by one.
-const STREAMS: [&str; 2] = ["Produce", "Fetch"];
+const STREAMS: [&str; 3] = ["Produce", "Fetch", "PublishStream"];
 
 /// A service whose calls are counted.
 #[derive(Debug, Clone)]

@@ -7,6 +7,7 @@ use ottla_access::LimitKey;
 use ottla_broker_admin::BrokerCell;
 use ottla_broker_base::Listener;
 use ottla_broker_base::memory::CallBudget;
+use ottla_broker_gateway::ack::ack;
 use ottla_broker_service::producers;
 use ottla_proto::handlers::LogService;
 use ottla_proto::messages::Messages;
@@ -15,7 +16,7 @@ use ottla_proto::v1;
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::call::{about, caller, time_left, trace};
+use super::call::{about, caller, repeatable_status, retry_timeout, time_left, trace};
 use super::counted::StreamCounts;
 use super::held_body::Held;
 use super::{delete_records, fetch, list_offsets, produce, publish, subscribe};
@@ -36,6 +37,7 @@ type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 impl LogService for LogRpc {
     type ProduceStream = ResponseStream<v1::ProduceResponse>;
     type FetchStream = ResponseStream<v1::FetchResponse>;
+    type PublishStreamStream = ResponseStream<v1::PublishStreamResponse>;
     type SubscribeStream = ResponseStream<v1::SubscribeResponse>;
 
     async fn produce(
@@ -111,20 +113,102 @@ impl LogService for LogRpc {
             .map_err(|error| to_status(&error))
     }
 
+    async fn create_producer(
+        &self,
+        request: Request<v1::CreateProducerRequest>,
+    ) -> Result<Response<v1::CreateProducerResponse>, Status> {
+        let broker = self.cell.get().map_err(|error| to_status(&error))?;
+        let caller = caller(&request, self.listener);
+        let created = publish::create_producer(broker, &caller, request).await;
+        Ok(Response::new(
+            created.map_err(|error| repeatable_status(&error))?,
+        ))
+    }
+
     async fn publish(
         &self,
         request: Request<v1::PublishRequest>,
     ) -> Result<Response<v1::PublishResponse>, Status> {
         let broker = self.cell.get().map_err(|error| to_status(&error))?;
         let caller = caller(&request, self.listener);
-        let patience = time_left(&request, DEFAULT_PATIENCE);
-        let trace = trace(broker, &request);
-        let request = request.into_inner();
-        let topic = request.topic.clone();
-        let published = publish::publish(broker, &caller, trace, request, patience).await;
+        let v1::PublishRequest {
+            topic,
+            producer,
+            sequence,
+            ..
+        } = request.get_ref();
+        let topic = topic.clone();
+        let published = match producer.is_empty() && *sequence == 0 {
+            true => publish::publish(broker, &caller, request)
+                .await
+                .map_err(|error| to_status(&error)),
+            false => publish::numbered(broker, caller, request)
+                .await
+                .map_err(|error| repeatable_status(&error)),
+        };
         published
             .map(Response::new)
-            .map_err(|error| about(&topic, to_status(&error)))
+            .map_err(|status| about(&topic, status))
+    }
+
+    async fn publish_stream(
+        &self,
+        mut request: Request<Streaming<v1::PublishStreamRequest>>,
+    ) -> Result<Response<Self::PublishStreamStream>, Status> {
+        let broker = self.cell.get().map_err(|error| to_status(&error))?;
+        let caller = caller(&request, self.listener);
+        let (trace, room) = (
+            trace(broker, &request),
+            produce::Incoming::of(broker, &caller),
+        );
+        let requests = Messages::of(&mut request, publish::LIMITS, room)?;
+        Ok(Response::new(Box::pin(publish::stream(
+            broker.clone(),
+            caller,
+            trace,
+            requests,
+        ))))
+    }
+
+    async fn publish_atomic(
+        &self,
+        request: Request<v1::PublishAtomicRequest>,
+    ) -> Result<Response<v1::PublishAtomicResponse>, Status> {
+        let broker = self.cell.get().map_err(|error| to_status(&error))?;
+        let caller = caller(&request, self.listener);
+        let published = publish::atomic(broker, caller, request).await;
+        Ok(Response::new(
+            published.map_err(|error| repeatable_status(&error))?,
+        ))
+    }
+
+    async fn ack(
+        &self,
+        request: Request<v1::AckRequest>,
+    ) -> Result<Response<v1::AckResponse>, Status> {
+        let broker = self.cell.get().map_err(|error| to_status(&error))?;
+        let caller = caller(&request, self.listener);
+        let acknowledged = ack(
+            &broker.data,
+            &caller,
+            &request.get_ref().ack_tokens,
+            retry_timeout(&request),
+        )
+        .await;
+        acknowledged.map_err(|error| repeatable_status(&error))?;
+        Ok(Response::new(v1::AckResponse {}))
+    }
+
+    async fn read(
+        &self,
+        request: Request<v1::ReadRequest>,
+    ) -> Result<Response<v1::ReadResponse>, Status> {
+        let broker = self.cell.get().map_err(|error| to_status(&error))?;
+        let caller = caller(&request, self.listener);
+        let topic = request.get_ref().topic.clone();
+        subscribe::read(broker, &caller, request)
+            .await
+            .map_err(|error| about(&topic, repeatable_status(&error)))
     }
 
     async fn subscribe(
@@ -136,7 +220,9 @@ impl LogService for LogRpc {
         let held = Held::default();
         let topic = request.get_ref().topic.clone();
         let stream = subscribe::subscribe(broker, &caller, held.clone(), request.into_inner());
-        let stream = stream.map_err(|error| about(&topic, to_status(&error)))?;
+        let stream = stream
+            .await
+            .map_err(|error| about(&topic, to_status(&error)))?;
         let mut response: Response<Self::SubscribeStream> = Response::new(Box::pin(stream));
         held.until_sent(&mut response);
         Ok(response)

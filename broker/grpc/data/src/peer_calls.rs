@@ -1,4 +1,4 @@
-//! The calls of other brokers about restore points and schemas.
+//! The calls of other brokers about restore points, schemas, publishers and subscribers.
 
 use ottla_broker_admin::BrokerCell;
 use ottla_broker_backup::{capture, points};
@@ -49,4 +49,18 @@ pub(super) async fn schema_request(
     Ok(v1::ForwardSchemaRequestResponse {
         result: serde_json::to_vec(&result).unwrap_or_default().into(),
     })
+}
+
+pub(super) async fn call_coordinator(
+    cell: &BrokerCell,
+    request: Request<v1::CallCoordinatorRequest>,
+) -> Result<v1::CallCoordinatorResponse, ApiError> {
+    let caller = caller(&request, Listener::Internal);
+    let reply = ottla_broker_gateway::coordinator::forwarded(
+        &cell.get()?.data,
+        &caller,
+        &request.get_ref().call,
+    )
+    .await?;
+    Ok(v1::CallCoordinatorResponse { reply })
 }

@@ -1,62 +1,267 @@
-//! `Publish`: accepts plain records.
+//! The calls that accept plain records.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _};
 use ottla_broker_admin::Broker;
 use ottla_broker_base::{Caller, TraceContext};
-use ottla_broker_service::publish::{PlainRecord, Publish};
+use ottla_broker_core::partition::Acks;
+use ottla_broker_gateway::invalid;
+use ottla_broker_gateway::publish::{
+    self as gateway, AdmittedCall, NumberedCall, PublishRecord, Publisher, RecordPositions,
+    TopicWrite,
+};
+use ottla_broker_service::append::AppendOptions;
 use ottla_model::error::ApiError;
+use ottla_model::limits::{CLIENT_MESSAGE_BYTES_MAX, RECORDS_PER_BATCH_MAX};
 use ottla_model::{PartitionIndex, TimestampMs};
+use ottla_proto::messages::{MessageLimits, Messages};
 use ottla_proto::v1;
+use ottla_shell::tasks::Task;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tonic::{Request, Status};
 
-use super::produce::acks;
+use super::call::{RETRY_TIMEOUT, repeatable_status, retry_timeout, time_left, trace};
+use super::counted::StreamCounts;
+use super::log::DEFAULT_PATIENCE;
+use super::produce::{Incoming, acks};
 
-/// Appends the records of a call that may take as long as `patience`.
-pub async fn publish(
-    broker: &Arc<Broker>,
+/// The limits of a stream's request.
+pub const LIMITS: MessageLimits = MessageLimits {
+    bytes: CLIENT_MESSAGE_BYTES_MAX,
+    fields: RECORDS_PER_BATCH_MAX + 100,
+};
+/// How many requests of a stream are decoded while earlier ones are written.
+const CALLS_AHEAD: usize = 8;
+
+pub async fn create_producer(
+    broker: &Broker,
     caller: &Caller,
-    trace: Option<TraceContext>,
-    request: v1::PublishRequest,
-    patience: Duration,
+    request: Request<v1::CreateProducerRequest>,
+) -> Result<v1::CreateProducerResponse, ApiError> {
+    let (timeout, request) = (retry_timeout(&request), request.into_inner());
+    let transactional_id = Some(request.transactional_id).filter(|it| !it.is_empty());
+    let transaction_ms = Some(i32::try_from(request.transaction_timeout_ms).unwrap_or(i32::MAX))
+        .filter(|it| *it > 0);
+    let id = gateway::create_publisher(
+        &broker.data,
+        caller,
+        transactional_id,
+        transaction_ms,
+        timeout,
+    )
+    .await?;
+    Ok(v1::CreateProducerResponse {
+        producer: id.to_string(),
+    })
+}
+
+/// `Publish` without a producer.
+pub async fn publish(
+    broker: &Broker,
+    caller: &Caller,
+    request: Request<v1::PublishRequest>,
 ) -> Result<v1::PublishResponse, ApiError> {
-    let publish = Publish {
-        topic: &request.topic,
-        partition: request.partition.map(PartitionIndex),
-        records: request.records.iter().map(record).collect(),
-        acks: acks(request.acks)?,
-        timeout: match request.timeout_ms {
-            0 => patience,
-            ms => Duration::from_millis(u64::from(ms)),
-        },
-        trace,
+    let options = AppendOptions {
+        acks: acks(request.get_ref().acks)?,
+        timeout: own_timeout(&request).unwrap_or(time_left(&request, DEFAULT_PATIENCE)),
+        transactional_id: None,
+        trace: trace(broker, &request),
     };
-    let placed = ottla_broker_service::publish::publish(&broker.data, caller, &publish).await?;
-    let records = placed
+    let request = request.into_inner();
+    let write = write(request.topic, request.partition, request.records);
+    gateway::publish(&broker.data, caller, &write, options)
+        .await
+        .map(response)
+}
+
+fn own_timeout(request: &Request<v1::PublishRequest>) -> Option<Duration> {
+    Some(Duration::from_millis(request.get_ref().timeout_ms.into())).filter(|it| !it.is_zero())
+}
+
+/// `Publish` with a producer.
+pub async fn numbered(
+    broker: &Broker,
+    caller: Caller,
+    request: Request<v1::PublishRequest>,
+) -> Result<v1::PublishResponse, ApiError> {
+    let timeout = own_timeout(&request)
+        .unwrap_or(Duration::MAX)
+        .min(retry_timeout(&request));
+    let publisher = Publisher::new(
+        Arc::clone(&broker.data),
+        caller,
+        trace(broker, &request),
+        timeout,
+    );
+    let request = request.into_inner();
+    if acks(request.acks)? != Acks::All {
+        return Err(invalid("acks", "a call with a producer needs ACKS_ALL"));
+    }
+    let call = NumberedCall {
+        producer: request.producer,
+        sequence: request.sequence,
+        writes: vec![write(request.topic, request.partition, request.records)],
+        ..NumberedCall::default()
+    };
+    Ok(response(
+        publisher.publish(call).await?.writes.swap_remove(0),
+    ))
+}
+
+pub async fn atomic(
+    broker: &Broker,
+    caller: Caller,
+    request: Request<v1::PublishAtomicRequest>,
+) -> Result<v1::PublishAtomicResponse, ApiError> {
+    let publisher = Publisher::new(
+        Arc::clone(&broker.data),
+        caller,
+        trace(broker, &request),
+        retry_timeout(&request),
+    );
+    let v1::PublishAtomicRequest {
+        producer,
+        sequence,
+        writes,
+        ack_tokens,
+    } = request.into_inner();
+    let writes = writes
+        .into_iter()
+        .map(|it| write(it.topic, it.partition, it.records))
+        .collect();
+    let published = publisher
+        .publish(NumberedCall {
+            producer,
+            sequence,
+            writes,
+            ack_tokens,
+            is_atomic: true,
+        })
+        .await?;
+    Ok(v1::PublishAtomicResponse {
+        results: published.writes.into_iter().map(response).collect(),
+    })
+}
+
+/// A refused request ends the stream, after the responses to the requests before it.
+pub fn stream(
+    broker: Arc<Broker>,
+    caller: Caller,
+    trace: Option<TraceContext>,
+    requests: Messages<v1::PublishStreamRequest, Incoming>,
+) -> impl Stream<Item = Result<v1::PublishStreamResponse, Status>> + Send + 'static {
+    let (sender, calls) = mpsc::channel(CALLS_AHEAD);
+    let counts = StreamCounts::new(&broker, &caller, "PublishStream");
+    let mut results = Publisher::new(
+        Arc::clone(&broker.data),
+        caller.clone(),
+        trace,
+        RETRY_TIMEOUT,
+    )
+    .serve(calls);
+    let mut reading = JoinSet::new();
+    Task::request(read_requests(
+        Arc::clone(&broker),
+        caller.clone(),
+        Arc::clone(&counts),
+        requests,
+        sender,
+    ))
+    .start_in(&mut reading);
+    async_stream::try_stream! {
+        let work = broker.work_for(&caller);
+        while let Some(result) = work.on(results.next()).await {
+            broker.count_work(&caller, &work);
+            let mut call = result.map_err(|error| failed(&counts, &error))?;
+            let records = response(call.writes.swap_remove(0)).records;
+            yield v1::PublishStreamResponse { records, sequence: call.sequence };
+        }
+        let read = reading.join_next().await.and_then(Result::ok);
+        read.unwrap_or_else(|| Err(Status::unavailable("the stream was aborted")))?;
+    }
+}
+
+fn failed(counts: &StreamCounts, error: &ApiError) -> Status {
+    counts.failed(error.code, "");
+    repeatable_status(error)
+}
+
+async fn read_requests(
+    broker: Arc<Broker>,
+    caller: Caller,
+    counts: Arc<StreamCounts>,
+    mut requests: Messages<v1::PublishStreamRequest, Incoming>,
+    calls: mpsc::Sender<AdmittedCall>,
+) -> Result<(), Status> {
+    let mut first_producer = None;
+    while let Some(request) = requests.next().await? {
+        counts.request();
+        if *first_producer.get_or_insert_with(|| request.producer.clone()) != request.producer {
+            return Err(failed(
+                &counts,
+                &invalid(
+                    "producer",
+                    "all requests of a stream must name the same producer",
+                ),
+            ));
+        }
+        let call = NumberedCall {
+            producer: request.producer,
+            sequence: request.sequence,
+            writes: vec![write(request.topic, request.partition, request.records)],
+            ..NumberedCall::default()
+        };
+        let work = broker.work_for(&caller);
+        let admitted = work.on(call.admit(&broker.data, &caller)).await;
+        if calls
+            .send(admitted.map_err(|error| failed(&counts, &error))?)
+            .await
+            .is_err()
+        {
+            break;
+        }
+        let pause = broker.count_work(&caller, &work);
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
+        }
+    }
+    Ok(())
+}
+
+fn response(positions: RecordPositions) -> v1::PublishResponse {
+    let records = positions
         .into_iter()
         .map(|(partition, offset)| v1::PublishedRecord {
             partition: partition.0,
             offset: offset.0,
         });
-    Ok(v1::PublishResponse {
+    v1::PublishResponse {
         records: records.collect(),
-    })
+    }
 }
 
-fn record(wire: &v1::PlainRecord) -> PlainRecord<'_> {
-    let text = || Some(wire.key.as_bytes()).filter(|key| !key.is_empty());
-    let headers = wire.headers.iter().map(|header| {
-        let value = header.value_bytes.as_deref();
-        let value = value.unwrap_or(header.value.as_bytes());
-        (header.key.as_str(), Some(value))
-    });
-    PlainRecord {
-        key: wire.key_bytes.as_deref().or_else(text),
-        value: match &wire.value_bytes {
-            _ if wire.null_value => None,
-            Some(value) => Some(value),
-            None => Some(wire.value.as_bytes()),
-        },
+fn write(topic: String, partition: Option<i32>, records: Vec<v1::PlainRecord>) -> TopicWrite {
+    TopicWrite {
+        topic,
+        partition: partition.map(PartitionIndex),
+        records: records.into_iter().map(record).collect(),
+    }
+}
+
+fn record(wire: v1::PlainRecord) -> PublishRecord {
+    let headers = wire
+        .headers
+        .into_iter()
+        .map(|it| (it.key, it.value_bytes.unwrap_or(it.value.into())));
+    PublishRecord {
+        key: wire
+            .key_bytes
+            .or(Some(Bytes::from(wire.key)).filter(|it| !it.is_empty())),
+        value: (!wire.null_value).then(|| wire.value_bytes.unwrap_or(wire.value.into())),
         headers: headers.collect(),
         timestamp: wire.timestamp_ms.map(TimestampMs),
     }

@@ -236,6 +236,13 @@ impl ReplicaService for ReplicaRpc {
         answer(peer_calls::schema_request(&self.cell, request).await)
     }
 
+    async fn call_coordinator(
+        &self,
+        request: Request<v1::CallCoordinatorRequest>,
+    ) -> Result<Response<v1::CallCoordinatorResponse>, Status> {
+        answer(peer_calls::call_coordinator(&self.cell, request).await)
+    }
+
     async fn probe(
         &self,
         _request: Request<v1::ProbeRequest>,

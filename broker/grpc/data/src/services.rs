@@ -9,7 +9,7 @@ use ottla_broker_base::config::BrokerConfig;
 use ottla_model::limits::{
     CLIENT_MESSAGE_BYTES_MAX, FETCH_MESSAGE_BYTES_MAX, INTERNAL_MESSAGE_BYTES_MAX,
 };
-use ottla_proto::messages::{PRODUCE_PATH, ReadByItself};
+use ottla_proto::messages::{PRODUCE_PATH, PUBLISH_STREAM_PATH, ReadByItself};
 use ottla_proto::v1::log_service_server::LogServiceServer;
 use ottla_proto::v1::replica_service_server::ReplicaServiceServer;
 use ottla_proto::v1::share_peer_service_server::SharePeerServiceServer;
@@ -69,10 +69,11 @@ pub fn add_for_nodes(routes: &mut RoutesBuilder, cell: &BrokerCell, identity: Pr
 fn log_service(
     cell: &BrokerCell,
     listener: Listener,
-) -> HoldUntilSent<ReadByItself<LogServiceServer<LogRpc>>> {
+) -> HoldUntilSent<ReadByItself<ReadByItself<LogServiceServer<LogRpc>>>> {
     let cell = cell.clone();
     let service = LogServiceServer::new(LogRpc { cell, listener })
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(FETCH_MESSAGE_BYTES_MAX);
+    let service = ReadByItself::new(service, PUBLISH_STREAM_PATH);
     HoldUntilSent::new(ReadByItself::new(service, PRODUCE_PATH))
 }

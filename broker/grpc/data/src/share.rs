@@ -54,7 +54,7 @@ pub(super) fn names(texts: &[String]) -> Vec<Name> {
 pub(super) fn delivery_wire(it: Delivery) -> v1::Delivery {
     v1::Delivery {
         topic: it.topic.to_string(),
-        record: Some(plain(it.partition, it.record)),
+        record: Some(plain(it.partition, it.record, false)),
         delivery_count: it.delivery_count.into(),
     }
 }

@@ -1,34 +1,53 @@
-//! `Subscribe`: streams plain records of a topic's partitions.
+//! The calls that return plain records.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_broker_admin::Broker;
-use ottla_broker_base::memory::CallBudget;
 use ottla_broker_base::{Caller, Isolation};
-use ottla_broker_service::subscribe::{Start, Subscribe};
+use ottla_broker_core::gateway::Start;
+use ottla_broker_gateway::invalid;
+use ottla_broker_gateway::subscribe::{self as gateway, Subscribe};
 use ottla_model::batch::Record;
 use ottla_model::error::ApiError;
-use ottla_model::{Offset, PartitionIndex, TimestampMs};
+use ottla_model::{ErrorCode, Offset, PartitionIndex, TimestampMs};
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
-use ottla_proto::v1::subscribe_request::From;
 use tokio_stream::Stream;
-use tonic::Status;
+use tonic::{Request, Response, Status};
 
+use super::call::{repeatable_status, retry_timeout};
 use super::held_body::Held;
+
+fn positions(wire: BTreeMap<i32, i64>) -> BTreeMap<PartitionIndex, Offset> {
+    wire.into_iter()
+        .map(|(partition, offset)| (PartitionIndex(partition), Offset(offset)))
+        .collect()
+}
 
 /// Starts a subscription. The stream ends as the request says, or at the first error that does not
 /// pass by waiting.
-pub fn subscribe(
-    broker: &Arc<Broker>,
+pub async fn subscribe(
+    broker: &Broker,
     caller: &Caller,
     held: Held,
     request: v1::SubscribeRequest,
-) -> Result<impl Stream<Item = Result<v1::SubscribeResponse, Status>> + Send + 'static, ApiError> {
-    let budget = CallBudget::of_stream(&broker.unread, caller.connection.as_ref());
+) -> Result<impl Stream<Item = Result<v1::SubscribeResponse, Status>> + Send + use<>, ApiError> {
+    use v1::subscribe_request::From;
+    let (has_group, as_bytes) = (!request.group.is_empty(), request.as_bytes);
+    let mut left = match request.max_records {
+        0 => usize::MAX,
+        _ if has_group => {
+            return Err(invalid(
+                "max_records",
+                "`max_records` cannot be used with a group; cancel the stream instead",
+            ));
+        }
+        most => usize::try_from(most).unwrap_or(usize::MAX),
+    };
     let subscribe = Subscribe {
-        topic: &request.topic,
+        topic: request.topic,
         partitions: request.partitions.into_iter().map(PartitionIndex).collect(),
         start: match request.from {
             Some(From::Earliest(_)) => Start::Earliest,
@@ -36,41 +55,92 @@ pub fn subscribe(
             Some(From::Offset(offset)) => Start::Offset(Offset(offset)),
             Some(From::TimestampMs(time)) => Start::Time(TimestampMs(time)),
         },
+        positions: positions(request.positions),
         until_end: request.until_end,
         isolation: Isolation::new(request.read_committed),
+        response_records: Some(request.max_response_records as usize).filter(|it| *it > 0),
+        group: has_group.then_some(request.group),
+        ack_timeout: Some(Duration::from_millis(request.ack_timeout_ms.into()))
+            .filter(|it| !it.is_zero()),
     };
-    let mut answers =
-        ottla_broker_service::subscribe::subscribe(&broker.data, caller, &budget, &subscribe)?;
-    let mut left = match request.max_records {
-        0 => u64::MAX,
-        most => most,
-    };
-    Ok(async_stream::stream! {
-        while left > 0 {
-            match answers.recv().await {
-                Some(Ok(mut read)) => {
-                    read.records.truncate(usize::try_from(left).unwrap_or(usize::MAX));
-                    left -= read.records.len() as u64;
-                    held.hold(read.unread);
-                    let plain = |record| plain(read.partition, record);
-                    let records = read.records.into_iter().map(plain).collect();
-                    yield Ok(v1::SubscribeResponse { records });
-                }
-                Some(Err(error)) => {
-                    yield Err(to_status(&error));
-                    return;
-                }
-                None => return,
-            }
+    let mut answers = gateway::subscribe(&broker.data, caller, subscribe).await?;
+    Ok(async_stream::try_stream! {
+        let mut positions = BTreeMap::new();
+        while left > 0 && let Some(answer) = answers.recv().await {
+            let mut read = answer.map_err(|error| final_status(&error))?;
+            read.truncate(left);
+            left -= read.records.len();
+            positions.extend((!has_group).then_some((read.partition.0, read.next.0)));
+            let Some(unread) = read.unread else { continue };
+            held.hold(unread);
+            let plain = |record| plain(read.partition, record, as_bytes);
+            yield v1::SubscribeResponse {
+                records: read.records.into_iter().map(plain).collect(),
+                ack_token: read.ack_token.map(|it| it.to_string()).unwrap_or_default(),
+                positions: std::mem::take(&mut positions),
+            };
         }
     })
 }
 
-pub(super) fn plain(partition: PartitionIndex, record: Record) -> v1::SubscribedRecord {
+fn final_status(error: &ApiError) -> Status {
+    match error.code {
+        ErrorCode::UnknownTopicId => to_status(error),
+        _ => repeatable_status(error),
+    }
+}
+
+pub async fn read(
+    broker: &Broker,
+    caller: &Caller,
+    request: Request<v1::ReadRequest>,
+) -> Result<Response<v1::ReadResponse>, ApiError> {
+    use v1::read_request::From;
+    let (timeout, request) = (retry_timeout(&request), request.into_inner());
+    let subscribe = Subscribe {
+        topic: request.topic,
+        partitions: request.partitions.into_iter().map(PartitionIndex).collect(),
+        start: match request.from {
+            Some(From::Earliest(true)) => Start::Earliest,
+            Some(From::Earliest(false) | From::Latest(_)) | None => Start::Latest,
+            Some(From::Offset(offset)) => Start::Offset(Offset(offset)),
+            Some(From::TimestampMs(time)) => Start::Time(TimestampMs(time)),
+        },
+        positions: positions(request.positions),
+        until_end: false,
+        isolation: Isolation::new(request.read_committed),
+        response_records: Some(request.max_records as usize).filter(|it| *it > 0),
+        group: None,
+        ack_timeout: None,
+    };
+    let max_wait = Duration::from_millis(request.max_wait_ms.into());
+    let (read, unread) = gateway::read(&broker.data, caller, subscribe, max_wait, timeout).await?;
+    let mut response = Response::new(v1::ReadResponse {
+        records: read
+            .records
+            .into_iter()
+            .map(|(partition, record)| plain(partition, record, request.as_bytes))
+            .collect(),
+        positions: read
+            .positions
+            .into_iter()
+            .map(|(partition, next)| (partition.0, next.0))
+            .collect(),
+    });
+    let held = Held::default();
+    held.hold(unread);
+    held.until_sent(&mut response);
+    Ok(response)
+}
+
+pub(super) fn plain(
+    partition: PartitionIndex,
+    record: Record,
+    as_bytes: bool,
+) -> v1::SubscribedRecord {
     let text = |bytes: &Option<Bytes>| {
-        bytes
-            .as_ref()
-            .and_then(|bytes| String::from_utf8(bytes.to_vec()).ok())
+        let bytes = bytes.as_ref().filter(|_| !as_bytes)?;
+        str::from_utf8(bytes).ok().map(str::to_owned)
     };
     let (key, value) = (text(&record.key), text(&record.value));
     v1::SubscribedRecord {

@@ -3,6 +3,7 @@
 #![allow(clippy::too_many_lines, reason = "its functions are tables")]
 
 mod copies;
+pub mod gateway;
 mod schemas;
 mod share;
 
@@ -64,6 +65,7 @@ pub fn rows() -> BTreeMap<&'static str, Row> {
     all.extend(copies::mirror_rows());
     all.extend(copies::restore_rows());
     all.extend(log_rows());
+    all.extend(gateway::rows());
     all.extend(admin_rows());
     all.extend(cluster_rows());
     all.extend(group_rows());

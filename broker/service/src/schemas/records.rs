@@ -48,6 +48,26 @@ impl<'a> BatchValidation<'a> {
         batch: &Bytes,
         ids: Ids,
     ) -> Result<(), PartitionError> {
+        self.judge(topic, batch, ids, true).await
+    }
+
+    /// The same before the batch goes to its leader, which counts the violations that only report.
+    pub async fn precheck(
+        &self,
+        topic: &TopicImage,
+        batch: &Bytes,
+        ids: Ids,
+    ) -> Result<(), PartitionError> {
+        self.judge(topic, batch, ids, false).await
+    }
+
+    async fn judge(
+        &self,
+        topic: &TopicImage,
+        batch: &Bytes,
+        ids: Ids,
+        is_leader: bool,
+    ) -> Result<(), PartitionError> {
         let (registry, modes) = (self.0.registry, Modes::of(&topic.config));
         let verdicts = self.verdicts(topic, &ids).await?;
         let Some(mut findings) = self.inspect(topic, batch, ids, verdicts).await? else {
@@ -60,9 +80,11 @@ impl<'a> BatchValidation<'a> {
                     .for_each(|index| findings.add(modes, (used.0, index), &violation));
             }
         }
-        registry
-            .violations
-            .note(self.0.caller, topic, &findings, registry.clock.wall());
+        if is_leader || !findings.refused().is_empty() {
+            registry
+                .violations
+                .note(self.0.caller, topic, &findings, registry.clock.wall());
+        }
         let refused = findings.refused().into_iter();
         let records =
             Vec::from_iter(refused.map(|(index, message)| RefusedRecord { index, message }));

@@ -102,6 +102,7 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
         ("recent_records", cached, cache_max),
         ("unsynced_records", in_flight as u64, BYTES_IN_FLIGHT),
         of("incoming_requests", &broker.incoming),
+        of("publish_calls", &broker.publishing),
         of("produce_responses", &broker.answers),
         of("fetch_responses", &broker.unread),
     ];

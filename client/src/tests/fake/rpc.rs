@@ -227,6 +227,7 @@ impl Node {
 impl LogService for Node {
     type ProduceStream = Replies<v1::ProduceResponse>;
     type FetchStream = Replies<v1::FetchResponse>;
+    type PublishStreamStream = Replies<v1::PublishStreamResponse>;
     type SubscribeStream = Replies<v1::SubscribeResponse>;
 
     async fn produce(
@@ -292,6 +293,38 @@ impl LogService for Node {
         &self,
         _: Request<v1::PublishRequest>,
     ) -> Result<Response<v1::PublishResponse>, Status> {
+        Err(Status::unimplemented("not part of the fake"))
+    }
+
+    async fn create_producer(
+        &self,
+        _: Request<v1::CreateProducerRequest>,
+    ) -> Result<Response<v1::CreateProducerResponse>, Status> {
+        Err(Status::unimplemented("not part of the fake"))
+    }
+
+    async fn publish_atomic(
+        &self,
+        _: Request<v1::PublishAtomicRequest>,
+    ) -> Result<Response<v1::PublishAtomicResponse>, Status> {
+        Err(Status::unimplemented("not part of the fake"))
+    }
+
+    async fn ack(&self, _: Request<v1::AckRequest>) -> Result<Response<v1::AckResponse>, Status> {
+        Err(Status::unimplemented("not part of the fake"))
+    }
+
+    async fn read(
+        &self,
+        _: Request<v1::ReadRequest>,
+    ) -> Result<Response<v1::ReadResponse>, Status> {
+        Err(Status::unimplemented("not part of the fake"))
+    }
+
+    async fn publish_stream(
+        &self,
+        _: Request<Streaming<v1::PublishStreamRequest>>,
+    ) -> Result<Response<Self::PublishStreamStream>, Status> {
         Err(Status::unimplemented("not part of the fake"))
     }
 

@@ -1,21 +1,35 @@
+use bytes::Bytes;
 use ottla_broker_replicas::fixture::{LoneBroker, caller};
-use ottla_model::LeaderEpoch;
 use ottla_model::batch::{BatchBuilder, NewRecord, stamp};
 use ottla_model::compression::Compression;
+use ottla_model::{ErrorCode, LeaderEpoch};
 
+use super::decode::decode;
+use super::reader::READ_BYTES;
 use super::*;
-use crate::DataPlane;
 
-fn subscribe_to(lone: &LoneBroker<Arc<DataPlane>>, start: Start, until_end: bool) -> Answers {
+async fn subscribe_to(lone: &LoneBroker<Arc<DataPlane>>, start: Start, until_end: bool) -> Answers {
     let request = Subscribe {
-        topic: "t",
+        topic: "t".into(),
+        positions: BTreeMap::new(),
+        response_records: None,
+        group: None,
+        ack_timeout: None,
         partitions: Vec::new(),
         start,
         until_end,
         isolation: Isolation::Uncommitted,
     };
-    let budget = CallBudget::of_stream(&lone.broker.unread, None);
-    subscribe(&lone.broker, &caller(), &budget, &request).expect("a subscription")
+    let mut answers = subscribe(&lone.broker, &caller(), request)
+        .await
+        .expect("a subscription");
+    let start = answers
+        .recv()
+        .await
+        .expect("the first position")
+        .expect("no error");
+    assert!(start.records.is_empty());
+    answers
 }
 
 #[tokio::test]
@@ -25,12 +39,12 @@ async fn an_offset_behind_the_end_is_refused_whether_or_not_the_end_is_waited_fo
         lone.write(1).await;
     }
     for until_end in [true, false] {
-        let mut answers = subscribe_to(&lone, Start::Offset(Offset(999)), until_end);
+        let mut answers = subscribe_to(&lone, Start::Offset(Offset(999)), until_end).await;
         let refused = answers.recv().await.expect("an answer").err();
         let code = refused.map(|error| error.code);
         assert_eq!(code, Some(ErrorCode::OffsetOutOfRange));
     }
-    let mut at_the_end = subscribe_to(&lone, Start::Offset(Offset(3)), true);
+    let mut at_the_end = subscribe_to(&lone, Start::Offset(Offset(3)), true).await;
     assert!(at_the_end.recv().await.is_none());
 }
 
@@ -40,9 +54,9 @@ async fn a_reader_that_a_trim_overtakes_goes_on_at_the_start_of_the_log() {
     let lone = LoneBroker::start(DataPlane::start);
     for _ in 0..RECORDS {
         // So large that each is read alone, and few are read ahead.
-        lone.write(READ_BYTES).await;
+        lone.write(READ_BYTES * 3 / 4).await;
     }
-    let mut answers = subscribe_to(&lone, Start::Earliest, true);
+    let mut answers = subscribe_to(&lone, Start::Earliest, true).await;
     let mut offsets = Vec::new();
     let patience = Duration::from_secs(20);
     while let Some(answer) = answers.recv().await {

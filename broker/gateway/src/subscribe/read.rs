@@ -1,0 +1,115 @@
+//! Reads once: what the partitions have now, or else the first records that arrive.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_access::{Operation, Resource};
+use ottla_broker_base::Caller;
+use ottla_broker_base::memory::{CallBudget, Unread};
+use ottla_broker_service::DataPlane;
+use ottla_model::batch::Record;
+use ottla_model::error::ApiError;
+use ottla_model::{ErrorCode, Offset, PartitionIndex};
+use tokio::time::{Instant, timeout_at};
+
+use super::decode::memory_of;
+use super::reader::{MAX_WAIT, READ_BYTES};
+use super::{POLL_RECORDS, Subscribe, subscribe};
+use crate::require_feature;
+
+const RECORDS_MAX: usize = 10_000;
+const WAIT_MAX: Duration = Duration::from_secs(20);
+
+#[derive(Default)]
+pub struct ReadResult {
+    pub records: Vec<(PartitionIndex, Record)>,
+    pub positions: BTreeMap<PartitionIndex, Offset>,
+    bytes: usize,
+}
+
+/// Also returns the reservation of the result's memory.
+pub async fn read(
+    broker: &Arc<DataPlane>,
+    caller: &Caller,
+    request: Subscribe,
+    max_wait: Duration,
+    timeout: Duration,
+) -> Result<(ReadResult, Unread), ApiError> {
+    broker.permit(caller, Operation::Read, Resource::topic(&request.topic))?;
+    require_feature(broker, "Read")?;
+    let began = Instant::now();
+    let mut result = ReadResult {
+        positions: request.positions.clone(),
+        ..ReadResult::default()
+    };
+    let stored = Subscribe {
+        until_end: true,
+        ..request.clone()
+    };
+    if !result
+        .collect(broker, caller, stored, began + timeout)
+        .await?
+    {
+        let message = "a partition has no leader, its leader is slow, or the quota is used up";
+        return Err(ApiError::new(ErrorCode::RequestTimedOut, message));
+    }
+    if result.records.is_empty() && !max_wait.is_zero() {
+        let next = Subscribe {
+            positions: result.positions.clone(),
+            ..request
+        };
+        result
+            .collect(
+                broker,
+                caller,
+                next,
+                began + max_wait.min(timeout).min(WAIT_MAX),
+            )
+            .await?;
+    }
+    let budget = CallBudget::of_call(&broker.unread, caller.connection.as_ref());
+    let mut unread = budget.reserve_oversized(result.bytes).await?;
+    unread.answer(result.bytes);
+    Ok((result, unread))
+}
+
+impl ReadResult {
+    /// Returns false if the deadline has passed without a record. An error behind records recurs
+    /// in the next call.
+    async fn collect(
+        &mut self,
+        broker: &Arc<DataPlane>,
+        caller: &Caller,
+        request: Subscribe,
+        mut deadline: Instant,
+    ) -> Result<bool, ApiError> {
+        let most = request
+            .response_records
+            .unwrap_or(POLL_RECORDS)
+            .min(RECORDS_MAX);
+        let linger = if request.until_end {
+            MAX_WAIT
+        } else {
+            Duration::ZERO
+        };
+        let mut answers = subscribe(broker, caller, request).await?;
+        while self.records.len() < most && self.bytes < READ_BYTES {
+            let mut read = match timeout_at(deadline, answers.recv()).await {
+                Ok(Some(Ok(read))) => read,
+                Ok(Some(Err(error))) if self.records.is_empty() => return Err(error),
+                Ok(_) => break,
+                Err(_) => return Ok(!self.records.is_empty()),
+            };
+            read.truncate(most - self.records.len());
+            if !read.records.is_empty() {
+                deadline = deadline.min(Instant::now() + linger);
+            }
+            self.positions.insert(read.partition, read.next);
+            self.bytes += read.records.iter().map(memory_of).sum::<usize>();
+            self.records
+                .extend(read.records.into_iter().map(|it| (read.partition, it)));
+        }
+        Ok(true)
+    }
+}
