@@ -5,7 +5,12 @@ use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 96] = [
+const RARE_PATHS: [&str; 101] = [
+    "publisher: repeated",
+    "publisher: other content refused",
+    "subscriber: acknowledged",
+    "subscriber: copied",
+    "gRPC: FENCED_MEMBER_EPOCH",
     "access: served",
     "access: changed",
     "access: refused after a revocation",

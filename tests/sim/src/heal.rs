@@ -15,7 +15,9 @@ use crate::clients::admin::{self, REPLICAS};
 use crate::clients::commits::Committer;
 use crate::clients::read::{self, Cursor};
 use crate::clients::tiering;
-use crate::clients::{Client, bucket, metadata, mirror, produce, schemas, share, topic_restore};
+use crate::clients::{
+    Client, bucket, metadata, mirror, produce, schemas, share, subscribers, topic_restore,
+};
 use crate::plan::{DATA_DIR, LOG_DIRS, Workload};
 use crate::run::Run;
 use crate::world::trace::{self, require};
@@ -37,9 +39,10 @@ const TASKS_BESIDE_COORDINATORS: usize = 60;
 const OPEN_FILES_MAX: usize = 64;
 const BUFFER_USED: &str = "ottla_buffer_used_bytes";
 /// The buffers that requests reserve memory of.
-const BUFFERS: [&str; 4] = [
+const BUFFERS: [&str; 5] = [
     "unsynced_records",
     "incoming_requests",
+    "publish_calls",
     "produce_responses",
     "fetch_responses",
 ];
@@ -59,6 +62,7 @@ pub async fn check(run: &Rc<Run>) {
     until("I10", async || have_transactions_ended(&mut client).await).await;
     share::finish(&mut client).await;
     schemas::finish(&client).await;
+    subscribers::finish(&client).await;
     if run.plan.has(Workload::Mirror) {
         mirror::finish(&mut client).await;
     }

@@ -62,10 +62,14 @@ pub enum Workload {
     Schemas,
     /// A secured cluster, whose users get and lose passwords, ACLs and quotas.
     Access,
+    /// Numbered calls of `Publish` and `PublishStream`, repeated at any broker.
+    Publisher,
+    /// Groups that `Subscribe` to a growing topic. One group copies it with `PublishAtomic`.
+    Subscribers,
 }
 
 /// With the share of the seeds that have it, in percent.
-pub const WORKLOADS: [(Workload, u32); 24] = [
+pub const WORKLOADS: [(Workload, u32); 26] = [
     (Workload::IdempotentProducer, 70),
     (Workload::TransactionalProducer, 70),
     (Workload::UncommittedReader, 50),
@@ -90,6 +94,8 @@ pub const WORKLOADS: [(Workload, u32); 24] = [
     (Workload::Access, 20),
     (Workload::Backup, 40),
     (Workload::BucketFaults, 50),
+    (Workload::Publisher, 25),
+    (Workload::Subscribers, 25),
 ];
 
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use tracing_subscriber::filter::Targets;
 use crate::check::{Commits, Copies, Leaders, Records, Shares, TopicKind, Topics};
 use crate::clients::{
     Burst, Client, access, admin, bucket, commits, drills, grpc, members, metadata, mirror,
-    produce, read, restore, schemas, share, tiering, transactions,
+    produce, publisher, read, restore, schemas, share, subscribers, tiering, transactions,
 };
 use crate::plan::{Plan, Workload};
 use crate::world::machine::Machine;
@@ -42,6 +42,7 @@ pub struct Run {
     pub shares: RefCell<Shares>,
     pub schemas: RefCell<schemas::Schemas>,
     pub users: RefCell<access::Users>,
+    pub subscribed: RefCell<subscribers::Subscribed>,
     pub burst: Burst,
     /// The disks of the cluster at some moment during the faults.
     pub snapshot: RefCell<Option<ClusterClone>>,
@@ -95,6 +96,7 @@ pub fn simulate(seed: u64, log: Option<Targets>) -> Outcome {
             shares: RefCell::default(),
             schemas: RefCell::default(),
             users: RefCell::default(),
+            subscribed: RefCell::default(),
             burst: Burst::default(),
             snapshot: RefCell::default(),
         })));
@@ -148,6 +150,7 @@ fn copies(workload: Workload) -> usize {
             dice::range(1..=3)
         }
         ShareGroup => dice::range(2..=4),
+        Subscribers => dice::range(3..=5),
         _ => 1,
     }
 }
@@ -177,6 +180,8 @@ fn start(workload: Workload, number: usize, client: Client) -> LocalBoxFuture<'s
         Workload::ShareGroup => share::run(client, number).boxed_local(),
         Workload::Schemas => schemas::run(client).boxed_local(),
         Workload::Access => access::run(client).boxed_local(),
+        Workload::Publisher => publisher::run(client).boxed_local(),
+        Workload::Subscribers => subscribers::run(client, number).boxed_local(),
         Workload::Upgrade => grpc::upgrade(client).boxed_local(),
     }
 }

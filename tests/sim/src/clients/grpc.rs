@@ -14,7 +14,7 @@ use tonic::transport::{Channel, Endpoint};
 use super::Client;
 use super::produce::ID_HEADER;
 use super::read::Cursor;
-use crate::check::{Partition, TopicKind};
+use crate::check::{Partition, RecordId, TopicKind};
 use crate::durability;
 use crate::world::socket::address;
 use crate::world::trace::{self, require};
@@ -38,26 +38,10 @@ impl Client {
         Duration::from_millis(self.timeout_ms)
     }
 
-    /// These calls name topics by name.
-    fn lasting_partition(&self) -> Option<Partition> {
-        self.run
-            .topics
-            .borrow()
-            .pick(|kind| kind != TopicKind::Recreated)
-    }
-}
-
-/// Sends each record once: `Publish` is not idempotent.
-pub async fn publish(client: Client) {
-    let mut service = LogServiceClient::new(client.channel());
-    while client.think().await {
-        let Some(partition) = client.lasting_partition() else {
-            continue;
-        };
-        let id = client.run.records.borrow_mut().add(partition, None);
-        let record = client.run.records.borrow().get(id).clone();
+    pub(super) fn plain_record(&self, id: RecordId) -> v1::PlainRecord {
+        let record = self.run.records.borrow().get(id).clone();
         let value = record.value(id).map(Bytes::from);
-        let record = v1::PlainRecord {
+        v1::PlainRecord {
             key_bytes: Some(vec![record.key].into()),
             null_value: value.is_none(),
             value_bytes: value,
@@ -66,13 +50,32 @@ pub async fn publish(client: Client) {
                 value: id.0.to_string(),
                 value_bytes: None,
             }],
-            timestamp_ms: Some(client.run.clock.now().0),
+            timestamp_ms: Some(self.run.clock.now().0),
             ..Default::default()
+        }
+    }
+
+    /// These calls name topics by name.
+    pub(super) fn lasting_partition(&self) -> Option<Partition> {
+        self.run
+            .topics
+            .borrow()
+            .pick(|kind| kind != TopicKind::Recreated)
+    }
+}
+
+/// Sends each record once: without a producer, `Publish` is not idempotent.
+pub async fn publish(client: Client) {
+    let mut service = LogServiceClient::new(client.channel());
+    while client.think().await {
+        let Some(partition) = client.lasting_partition() else {
+            continue;
         };
+        let id = client.run.records.borrow_mut().add(partition, None);
         let request = v1::PublishRequest {
             topic: partition.name().to_string(),
             partition: Some(partition.index),
-            records: vec![record],
+            records: vec![client.plain_record(id)],
             ..Default::default()
         };
         tracing::trace!(

@@ -66,7 +66,7 @@ fn settings(client: &Client) -> BTreeMap<String, String> {
         ("replication.factor", "3"),
         (
             "topics.exclude",
-            &format!("__.*,dlq[.].*,{}", schemas::VALIDATED),
+            &format!("__.*,dlq[.].*,subscribed-.*,{}", schemas::VALIDATED),
         ),
         ("sync.schemas.interval.ms", dice::pick(&["1000", "10000"])),
         (
