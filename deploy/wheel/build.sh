@@ -33,12 +33,16 @@ platform_tag() {
 mkdir -p "$target"
 tools=$(cd "$target" && pwd)/wheel-tools
 [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
-"$tools/bin/pip" install --quiet --disable-pip-version-check hatchling==1.27.0 wheel==0.46.3
+"$tools/bin/pip" install --quiet --disable-pip-version-check hatchling==1.27.0 wheel==0.46.3 grpcio-tools==1.86.1
 
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 mkdir -p "$stage/bin" "$out"
 cp -R "$here"/{ottla,pyproject.toml,README.md} "$root/LICENSE" "$stage"
+"$tools/bin/python" -m grpc_tools.protoc -I "$root/proto" --{python,pyi,grpc_python}_out="$stage" \
+    "$root"/proto/ottla/v1/*.proto
+touch "$stage/ottla/v1/__init__.py"
+cp "$root/proto/service-config.json" "$stage/ottla/v1"
 install -m 755 "$binary" "$stage/bin/ottla"
 version=$("$stage/bin/ottla" --version | cut -d' ' -f2)
 tag=$(platform_tag)

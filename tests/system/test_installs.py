@@ -144,9 +144,12 @@ def test_wheel(directory, ottla):
     run(ROOT / "deploy/wheel/build.sh", ottla, directory)
     venv.create(directory / "venv", with_pip=True)
     programs = directory / "venv/bin"
-    run(programs / "pip", "install", "--constraint", REQUIREMENTS, only(directory, "*.whl"),
+    run(programs / "pip", "install", "--constraint", REQUIREMENTS, f"{only(directory, '*.whl')}[grpc]",
         "pytest==8.4.2", "confluent-kafka")
     serves(directory, ["ottla", "dev", "--output", "json"], path=programs)
+
+    run(programs / "python", "-c", "import grpc, ottla; from ottla.v1 import log_pb2 as pb, log_pb2_grpc as rpc\n"
+        "with ottla.Server() as it: rpc.LogServiceStub(grpc.insecure_channel(it.bootstrap)).CreateProducer(pb.CreateProducerRequest())")
 
     (directory / "test_kafka.py").write_text(SUITE)
     shutil.copy(CLIENT, directory)
