@@ -6,9 +6,12 @@ import json
 import subprocess
 
 from harness import TOPIC, Writer, audit_topic, fail, is_running, releases, wait_for
+from stubs.calls import Log, refusal
 
 # The feature level that brought groups, transactions and quotas.
 LEVEL_0_2 = 2
+# The feature level that brought producers and groups for generated stubs.
+LEVEL_0_4 = 4
 
 
 class Coordinated:
@@ -125,6 +128,10 @@ def test_upgrade(start_cluster, ottla, release, pytestconfig):
         early = subprocess.run(command, capture_output=True, text=True)
         if early.returncode == 0 or "upgrade" not in early.stderr:
             fail(f"a quota does not wait for the upgrade: {early.stderr}")
+    if level < LEVEL_0_4:
+        log = Log(cluster.with_role("broker")[0]["client"])
+        for call, fields in (log.CreateProducer, {}), (log.Subscribe, {"topic": TOPIC, "group": "early"}):
+            assert "feature level 4" in refusal(call, **fields)
     planned, done = upgrade(cluster, "--dry-run"), upgrade(cluster, "--yes")
     if planned["upgraded"] or done["upgraded"] != (level < newest) \
             or (done["level_before"], done["level"]) != (level, newest):

@@ -1,0 +1,74 @@
+"""Unary calls with curl, and both protocols on a secured cluster."""
+
+import json
+import os
+import re
+import sys
+
+import pytest
+from harness import free_ports, run
+from stubs.build import BUILT, PAGE, python
+from stubs.calls import pb
+
+JSON = ("-H", "Content-Type: application/json")
+PASSWORD = "correct horse battery"
+
+
+def curl(url, call, body, *options):
+    text = body if isinstance(body, str) else json.dumps(body)
+    answer = run("curl", "-sS", "-w", "%{http_code}", "--data-binary", "@-", *options, f"{url}/ottla.v1.LogService/{call}", input=text)
+    return int(answer[-3:]), answer[:-3]
+
+
+def block(language, part):
+    return next(it for it in re.findall(rf"(?s)```{language}\n(.*?)```", PAGE) if part in it)
+
+
+def test_the_commands_of_the_page_print_what_it_shows(cluster):
+    cluster.run("topic", "create", "greetings", "--partitions", "1")
+    cluster.healthy()
+    printed = run("bash", "-ec", block("sh", "curl").replace("127.0.0.1:9092", cluster.nodes[0]["client"]))
+    assert re.sub(r"\d{13}", "", printed) == re.sub(r"\d{13}", "", block("json", "positions"))
+
+
+@pytest.mark.parametrize("version", ["--http1.1", "--http2-prior-knowledge"])
+def test_a_bad_request_stores_nothing(cluster, side, topic, version):
+    url, body = f"http://{cluster.nodes[0]['client']}", {"topic": topic, "partition": 0, "records": [{"value": "<ü>"}]}
+    for call, sent, options, status, said in [
+        ("Publish", body, (), 415, "Content-Type"), ("Publish", body, (*JSON, "-X", "PUT"), 405, "POST"),
+        ("Publish", body, (*JSON, "-H", "Origin: https://example.com"), 403, "another site"),
+        ("Publish", body, (*JSON, "-H", "Host: example.com"), 403, "console.hosts"),
+        ("Publish", body | {"prodcuer": "x"}, JSON, 400, "prodcuer"), ("Publish", json.dumps(body) * 2, JSON, 400, "trailing"),
+        ("Publish", " " * ((2 << 20) + 1), JSON, 400, "at most"), ("Publish", body | {"topic": "missing"}, JSON, 404, "UNKNOWN_TOPIC"),
+        ("Subscribe", {}, JSON, 501, "Read"), ("Missing", {}, JSON, 404, "unimplemented"),
+    ]:
+        answer = curl(url, call, sent, version, *options)
+        assert answer[0] == status and said in answer[1], answer
+    assert curl(url, "Publish", f"\ufeff{json.dumps(body)}", version, *JSON)[0] == 200
+    assert curl(url, "Publish", pb.PublishRequest(**body).SerializeToString().decode(), version, "-H", "Content-Type: application/proto")[0] == 200
+    assert side.values(topic) == ["<ü>"] * 2
+
+
+def test_users_acls_and_quotas_apply(start_cluster):
+    cluster = start_cluster("--nodes", "3", "--secure", "--base-port", str(free_ports(6)[0]))
+    cluster.run("topic", "create", "orders", "--partitions", "3")
+    for user in "shop", "other":
+        cluster.run("user", "add", user, input=PASSWORD)
+        cluster.run("acl", "add", "--allow", f"User:{user}", "--operation", "write", "--topic", "orders")
+    cluster.run("quota", "set", "--user", "shop", "--producer-byte-rate=1000")
+    address, ca = cluster.nodes[0]["client"], f"{cluster.data_dir}/certs/admin/ca.crt"
+
+    def call(user, name, body, *options):
+        return curl(f"https://{address}", name, body, "--cacert", ca, *JSON, *(["-u", f"{user}:{PASSWORD}"] if user else []), *options)
+
+    python()
+    program = "import base64, os, grpc\nfrom pathlib import Path\nfrom ottla.v1.log_pb2_grpc import *\nfrom ottla.v1.log_pb2 import *\noptions = []\n"
+    program += block("python", "secure_channel(\"").replace("ca.crt", ca).replace("127.0.0.1:9092", address)
+    producer = run(sys.executable, "-c", f"{program}print(log.CreateProducer(CreateProducerRequest()).producer)",
+                   cwd=BUILT, env=os.environ | {"PASSWORD": PASSWORD}).strip()
+    body = {"topic": "orders", "producer": producer, "sequence": 1, "records": [{"key": str(it), "value": "x" * 9_000} for it in range(20)]}
+    assert [call(it, "Read", {"topic": "orders"})[0] for it in (None, "unknown", "shop")] == [401, 401, 403]
+    assert "another user" in call("other", "Publish", body)[1]
+    assert call("shop", "Publish", body)[0] == 200
+    status, said = call("shop", "Publish", body | {"sequence": 2}, "-H", "Connect-Timeout-Ms: 2000")
+    assert status == 503 and "THROTTLING_QUOTA_EXCEEDED" in said
