@@ -1,9 +1,12 @@
 """What all other tests rely on can fail."""
 
 import contextlib
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
-from harness import Writer, audit, audit_order, wait_for
+from harness import Writer, audit, audit_order, is_running, wait_for
 
 
 @pytest.mark.parametrize(("read", "allowance"), [
@@ -36,3 +39,13 @@ def test_waiting_times_out():
 def test_a_cluster_that_does_not_start_stops_the_test(start_cluster):
     with pytest.raises(AssertionError, match="ottla dev ended with 2"):
         start_cluster("--nodes", "many")
+
+
+def test_a_process_runs_until_its_last_thread_has_ended():
+    program = "import ctypes, threading; threading.Thread(target=input).start(); ctypes.CDLL(None).pthread_exit(0)"
+    with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE) as process:
+        wait_for("the main thread's end", lambda: ") Z " in Path(f"/proc/{process.pid}/stat").read_text())
+        was_running = is_running(process.pid)
+        process.kill()
+        wait_for("the end", lambda: not is_running(process.pid))
+    assert was_running

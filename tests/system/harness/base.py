@@ -37,9 +37,11 @@ def run(*command, **options):
 
 
 def is_running(pid):
-    """Whether a process exists and is no zombie."""
+    """Whether a process has a thread left. After its main thread has ended, another may still hold its files."""
     try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
+        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+        state, threads = fields[0], int(fields[17])
+        return state != "Z" or threads > 1
     except (FileNotFoundError, ProcessLookupError):
         return False
 
