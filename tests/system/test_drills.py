@@ -1,6 +1,7 @@
 """`ottla drill` starts its own cluster, and fails if an acknowledged record is lost."""
 
 import os
+import shutil
 
 import pytest
 from harness import run
@@ -14,6 +15,13 @@ def test_drill(ottla, drill):
 @pytest.mark.parametrize("drill", ["isolate", "all-nodes"])
 def test_drill_with_the_code_for_macos(ottla, drill):
     print(run(ottla, "drill", drill, "--times", 1, env=os.environ | {"OTTLA_PORTABLE": "1"}))
+
+
+def test_a_slow_lsof_does_not_stall_the_links_of_a_drill(ottla, directory):
+    (directory / "lsof").write_text(f'#!/bin/sh\nsleep 1\nexec {shutil.which("lsof")} "$@"\n')
+    (directory / "lsof").chmod(0o755)
+    environment = os.environ | {"OTTLA_PORTABLE": "1", "PATH": f"{directory}:{os.environ['PATH']}"}
+    print(run(ottla, "drill", "isolate", "--times", 1, env=environment))
 
 
 @pytest.mark.alone

@@ -9,7 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use ottla_node::config::Endpoint;
@@ -17,8 +18,8 @@ use ottla_platform::platform;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::sync::{Mutex, watch};
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 
 /// How much a connection holds in each direction, in bytes.
@@ -105,6 +106,7 @@ impl Relays {
 
 async fn relay(listener: TcpListener, to: i32, port: u16, cut: watch::Sender<Option<Cut>>) {
     let mut links = JoinSet::new();
+    let lookups = Arc::new(Mutex::new(Instant::now()));
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -115,24 +117,41 @@ async fn relay(listener: TcpListener, to: i32, port: u16, cut: watch::Sender<Opt
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        // The node that is cut off may have opened this connection since.
-        cut.send_if_modified(|cut| {
-            if let Some(cut) = cut {
-                cut.ports
-                    .extend(platform().tcp_ports(cut.process).unwrap_or_default());
-            }
-            false
-        });
         let link = Link {
             from_port: from.port(),
             to,
         };
-        let cut = cut.subscribe();
+        let (cut, lookups) = (cut.clone(), Arc::clone(&lookups));
         links.spawn(async move {
+            update_ports(&cut, link, &lookups).await;
             // A connection that breaks ends on both sides.
-            let _ = forward(near, link, port, cut).await;
+            let _ = forward(near, link, port, cut.subscribe()).await;
         });
     }
+}
+
+/// The node that is cut off may have opened a new connection. Without `/proc`, finding its ports
+/// runs a program, which must not stall the other connections. `last_lookup` is when the last
+/// lookup began; one lookup serves all connections that were accepted before.
+async fn update_ports(cut: &watch::Sender<Option<Cut>>, link: Link, last_lookup: &Mutex<Instant>) {
+    let accepted = Instant::now();
+    let mut last_lookup = last_lookup.lock().await;
+    let process = cut
+        .borrow()
+        .as_ref()
+        .filter(|it| !it.stops(link))
+        .map(|it| it.process);
+    let Some(process) = process.filter(|_| *last_lookup <= accepted) else {
+        return;
+    };
+    *last_lookup = Instant::now();
+    let ports = spawn_blocking(move || platform().tcp_ports(process).unwrap_or_default()).await;
+    cut.send_if_modified(|cut| {
+        if let Some(cut) = cut.as_mut().filter(|it| it.process == process) {
+            cut.ports.extend(ports.unwrap_or_default());
+        }
+        false
+    });
 }
 
 async fn forward(
