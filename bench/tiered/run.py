@@ -87,6 +87,8 @@ def replace_broker(cluster: Cluster) -> float:
 
 def create(cluster: Cluster, s3: S3) -> None:
     s3.attach(cluster, s3.direct_port)
+    # The cluster changes buckets, and uploads only to a bucket with its owner token.
+    cluster.run("cluster", "claim-store", "--yes")
     tiers.create(cluster, "tiered", PARTITIONS, local_retention_ms=-2, local_retention_bytes=LOCAL_BYTES,
                  segment_bytes=SEGMENT_BYTES)
 
