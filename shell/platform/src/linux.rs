@@ -101,7 +101,9 @@ impl Platform for Linux {
 
     fn has_exited(&self, pid: u32) -> bool {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        matches!(fields(&stat).first(), None | Some(&("Z" | "X")))
+        // The main thread is a zombie while other threads still hold the process's files and ports.
+        let threads = fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count);
+        threads <= 1 && matches!(fields(&stat).first(), None | Some(&("Z" | "X")))
     }
 
     fn tcp_ports(&self, pid: u32) -> io::Result<BTreeSet<u16>> {
