@@ -15,9 +15,8 @@ use ottla_broker_core::gateway::{
 };
 use ottla_broker_core::groups::{Beat, Groups, LEAVES, Name};
 use ottla_broker_core::transactions::{Producer, Reply};
-use ottla_broker_service::coordinator::state_of;
+use ottla_broker_service::coordinator::{refuse_while_restoring, state_of};
 use ottla_broker_service::{DataPlane, groups, transactions};
-use ottla_model::backup::RESTORING;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, PartitionIndex, TopicId};
 use serde::de::DeserializeOwned;
@@ -97,9 +96,7 @@ impl CoordinatorCall {
         caller: &'a Caller,
     ) -> BoxFuture<'a, Result<Bytes, ApiError>> {
         Box::pin(async move {
-            if broker.image.current().backup.is_restoring() {
-                return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, RESTORING));
-            }
+            refuse_while_restoring(broker)?;
             let (topic, name) = self.key();
             let partition = state_of(broker, caller, topic, name).await?;
             let leader = leader_of(&broker.image.current(), partition);

@@ -37,6 +37,14 @@ pub fn partition_in(image: &MetadataImage, topic: &str, name: &str) -> Option<To
     Some(TopicIdPartition::new(topic.id, partition))
 }
 
+/// During a restore, a consumer would find no offsets, and reset its position.
+pub fn refuse_while_restoring(broker: &BrokerContext) -> Result<(), ApiError> {
+    match broker.image.current().backup.is_restoring() {
+        true => Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, RESTORING)),
+        false => Ok(()),
+    }
+}
+
 /// A coordinator, and its address for the client that asked.
 #[derive(Debug)]
 pub struct Located {
@@ -52,10 +60,7 @@ pub fn coordinator_of<'a>(
     name: &'a str,
 ) -> BoxFuture<'a, Result<Located, ApiError>> {
     Box::pin(async move {
-        // A consumer would find no offsets, and reset its position.
-        if broker.image.current().backup.is_restoring() {
-            return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, RESTORING));
-        }
+        refuse_while_restoring(broker)?;
         let id = state_of(broker, caller, topic, name).await?;
         let image = broker.image.current();
         let unavailable =
