@@ -3,12 +3,13 @@
 
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
 use crate::authority::AuthorityFilter;
+use crate::coalesce::FrameCoalescer;
 use crate::connection::Connection;
 use crate::places::{ListenerName, Place};
 use crate::transport::Transport;
@@ -22,6 +23,8 @@ pub struct HeldStream<H> {
     connection: Connection,
     /// Only for HTTP/2.
     authorities: Option<AuthorityFilter>,
+    /// Only for HTTP/2.
+    frames: Option<FrameCoalescer>,
     _held: H,
 }
 
@@ -37,6 +40,7 @@ impl HeldStream<Place> {
         HeldStream {
             said,
             authorities: Some(AuthorityFilter::new()),
+            frames: Some(FrameCoalescer::default()),
             ..HeldStream::accepted(stream, place)
         }
     }
@@ -56,6 +60,7 @@ impl<H> HeldStream<H> {
             said: Vec::new(),
             connection: Connection::from_peer(peer, identity, listener),
             authorities: None,
+            frames: None,
             _held: held,
         }
     }
@@ -129,6 +134,9 @@ impl<H: Unpin> AsyncWrite for HeldStream<H> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        if self.frames.is_some() {
+            return self.poll_write_vectored(context, &[io::IoSlice::new(bytes)]);
+        }
         self.check(context)?;
         let HeldStream {
             stream, connection, ..
@@ -145,9 +153,15 @@ impl<H: Unpin> AsyncWrite for HeldStream<H> {
     ) -> Poll<io::Result<usize>> {
         self.check(context)?;
         let HeldStream {
-            stream, connection, ..
+            stream,
+            connection,
+            frames,
+            ..
         } = &mut *self;
-        let write = || Pin::new(stream).poll_write_vectored(context, parts);
+        let write = || match frames {
+            Some(frames) => frames.poll_write(stream, context, parts),
+            None => Pin::new(stream).poll_write_vectored(context, parts),
+        };
         let written = connection.usage().timed(write);
         self.sent(written)
     }
@@ -158,11 +172,32 @@ impl<H: Unpin> AsyncWrite for HeldStream<H> {
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.check(context)?;
+        if let HeldStream {
+            stream,
+            connection,
+            frames: Some(frames),
+            ..
+        } = &mut *self
+        {
+            ready!(
+                connection
+                    .usage()
+                    .timed(|| frames.poll_flush(stream, context))
+            )?;
+        }
         Pin::new(&mut self.stream).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.check(context)?;
+        if let HeldStream {
+            stream,
+            frames: Some(frames),
+            ..
+        } = &mut *self
+        {
+            ready!(frames.poll_drain(stream, context))?;
+        }
         Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }

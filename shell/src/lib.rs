@@ -5,6 +5,7 @@
 
 mod authority;
 mod clock;
+mod coalesce;
 mod connection;
 mod dial;
 mod door;

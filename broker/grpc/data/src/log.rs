@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::call::{about, caller, repeatable_status, retry_timeout, time_left, trace};
 use super::counted::StreamCounts;
-use super::held_body::Held;
+use super::held_body::{Encoded, Held};
 use super::{delete_records, fetch, list_offsets, produce, publish, subscribe};
 
 /// How long a call may take if it does not say.
@@ -223,7 +223,10 @@ impl LogService for LogRpc {
         let stream = stream
             .await
             .map_err(|error| about(&topic, to_status(&error)))?;
-        let mut response: Response<Self::SubscribeStream> = Response::new(Box::pin(stream));
+        let mut response: Response<Self::SubscribeStream> =
+            Response::new(Box::pin(tokio_stream::empty()));
+        // tonic would copy a large response each time that its buffer grows.
+        Encoded::instead_of(&mut response, stream);
         held.until_sent(&mut response);
         Ok(response)
     }

@@ -12,6 +12,7 @@ use ottla_broker_gateway::subscribe::{self as gateway, Subscribe};
 use ottla_model::batch::Record;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, Offset, PartitionIndex, TimestampMs};
+use ottla_proto::messages::encoded;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
 use tokio_stream::Stream;
@@ -33,7 +34,7 @@ pub async fn subscribe(
     caller: &Caller,
     held: Held,
     request: v1::SubscribeRequest,
-) -> Result<impl Stream<Item = Result<v1::SubscribeResponse, Status>> + Send + use<>, ApiError> {
+) -> Result<impl Stream<Item = Result<Bytes, Status>> + Send + use<>, ApiError> {
     use v1::subscribe_request::From;
     let (has_group, as_bytes) = (!request.group.is_empty(), request.as_bytes);
     let mut left = match request.max_records {
@@ -74,11 +75,11 @@ pub async fn subscribe(
             let Some(unread) = read.unread else { continue };
             held.hold(unread);
             let plain = |record| plain(read.partition, record, as_bytes);
-            yield v1::SubscribeResponse {
+            yield encoded(&v1::SubscribeResponse {
                 records: read.records.into_iter().map(plain).collect(),
                 ack_token: read.ack_token.map(|it| it.to_string()).unwrap_or_default(),
                 positions: std::mem::take(&mut positions),
-            };
+            });
         }
     })
 }
