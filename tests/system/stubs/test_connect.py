@@ -1,14 +1,17 @@
 """Unary calls with curl, and both protocols on a secured cluster."""
 
+import base64
 import json
 import os
 import re
 import sys
+from pathlib import Path
 
+import grpc
 import pytest
 from harness import free_ports, run
 from stubs.build import BUILT, PAGE, python
-from stubs.calls import pb
+from stubs.calls import Log, Subscriber, pb, refusal
 
 JSON = ("-H", "Content-Type: application/json")
 PASSWORD = "correct horse battery"
@@ -72,3 +75,22 @@ def test_users_acls_and_quotas_apply(start_cluster):
     assert call("shop", "Publish", body)[0] == 200
     status, said = call("shop", "Publish", body | {"sequence": 2}, "-H", "Connect-Timeout-Ms: 2000")
     assert status == 503 and "THROTTLING_QUOTA_EXCEEDED" in said
+
+
+def test_a_subscriber_gets_no_record_after_an_acl_is_revoked(start_cluster):
+    cluster = start_cluster("--nodes", "1", "--secure", "--base-port", str(free_ports(2)[0]))
+    cluster.run("user", "add", "shop", input=PASSWORD)
+    login = [("authorization", "Basic " + base64.b64encode(f"shop:{PASSWORD}".encode()).decode())]
+    tls = grpc.ssl_channel_credentials(Path(cluster.data_dir, "certs/admin/ca.crt").read_bytes())
+    log = Log(cluster.bootstrap, grpc.composite_channel_credentials(tls, grpc.metadata_call_credentials(lambda _, done: done(login, None))))
+    for revoked in "group", "topic":
+        cluster.run("topic", "create", revoked, "--partitions", "1")
+        for resource in "--group", "--topic":
+            cluster.run("acl", "add", "--allow", "User:shop", "--operation", "read", resource, revoked)
+        cluster.produce(revoked, ["allowed"])
+        subscriber = Subscriber(log, topic=revoked, group=revoked, earliest=True)
+        token = subscriber.next().ack_token
+        cluster.run("acl", "add", "--deny", "User:shop", "--operation", "read", f"--{revoked}", revoked)
+        assert "PERMISSION_DENIED" in refusal(log.Ack, ack_tokens=[token])
+        cluster.produce(revoked, ["secret"])
+        assert subscriber.next().code() == grpc.StatusCode.PERMISSION_DENIED
