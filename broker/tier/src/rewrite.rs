@@ -15,7 +15,6 @@ use ottla_model::batch::each_batch;
 use ottla_model::error::ApiError;
 use parking_lot::Mutex;
 
-use super::inventory::Inspection;
 use super::runner::TierRunner;
 
 /// Each rewrite has a table of keys and an object in memory.
@@ -74,15 +73,7 @@ impl TierRunner {
         let mut uploaded = None;
         if is_changed {
             let (segment, parts) = rewriter.finish().finish();
-            self.tiering
-                .put_segment(self.replica.id, segment.entry, parts)
-                .await?;
-            // The objects that it replaces may be the only other copy.
-            let mut inspection = Inspection::new(&self.tiering, self.replica.id);
-            inspection.verify_checksums(vec![segment.entry]).await?;
-            if let Some(fault) = inspection.found.faults.pop() {
-                return Err(super::storage_error(fault.description));
-            }
+            self.put_replacement(segment.entry, parts).await?;
             uploaded = Some(segment.entry);
         }
         let cleaner = self

@@ -16,6 +16,7 @@ use ottla_shell::tasks::Task;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use super::inventory::Inspection;
 use super::pace::Pace;
 use super::runner::{LogSnapshot, TierRunner};
 use super::{Tiering, storage_error};
@@ -140,13 +141,29 @@ impl TierRunner {
                 "the disk has other batches than the store at offset {limit}"
             )));
         }
-        self.tiering
-            .put_segment(self.replica.id, entry, parts)
-            .await?;
+        self.put_replacement(entry, parts).await?;
         Ok(TierEvent::SegmentsMerged {
             uploaded: Some(entry),
             cleaner: None,
         })
+    }
+
+    /// Uploads a segment that replaces committed objects, and reads it back. Local retention may
+    /// have verified those objects, and may delete the disk's records at any time.
+    pub(super) async fn put_replacement(
+        &self,
+        entry: Entry,
+        parts: Vec<Bytes>,
+    ) -> Result<(), ApiError> {
+        self.tiering
+            .put_segment(self.replica.id, entry, parts)
+            .await?;
+        let mut inspection = Inspection::new(&self.tiering, self.replica.id);
+        inspection.verify_checksums(vec![entry]).await?;
+        match inspection.found.faults.pop() {
+            Some(fault) => Err(storage_error(fault.description)),
+            None => Ok(()),
+        }
     }
 
     pub(super) fn start_upload(&mut self) {

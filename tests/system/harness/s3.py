@@ -72,6 +72,7 @@ class Forward(http.server.BaseHTTPRequestHandler):
                 server.request(self.command, self.path, body, dict(self.headers))
                 response = server.getresponse()
                 status, headers, content = response.status, response.getheaders(), response.read()
+        s3.before_response(self.command, self.path)
         if fault == "lost response" or fault == "cut body" and not content:
             raise ConnectionError
         self.send_response_only(status)
@@ -105,6 +106,7 @@ class S3(contextlib.ExitStack):
         self.port, self.direct_port = free_ports(2)
         self.answers.set()
         self.ca = None
+        self.before_response = lambda method, path: None
 
     def with_tls(self):
         """On `direct_port`. Nodes need `ca` in SSL_CERT_FILE."""

@@ -3,12 +3,14 @@
 import json
 import os
 import shutil
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from confluent_kafka.admin import ConfigResource
 from harness import tiers, wait_for
-from harness.s3 import S3, SECRET
+from harness.s3 import S3, SECRET, request
 from mirror.source import Side
 from tiered.test_directory import consume, folder, write
 from tiered.test_restore import drill, report, start_empty, wipe
@@ -270,3 +272,53 @@ def test_rotated_credentials_need_no_restart(cluster, directory, monkeypatch):
     options.write_text(valid)
     tiers.await_remote(cluster, "t")
     assert not s3.counts
+
+
+@pytest.fixture
+def uploaded(cluster, directory):
+    """A store, and the two segments of a topic that is also on the disk."""
+    with S3(directory) as s3:
+        s3.start().attach(cluster)
+        s3.delay = 0
+        tiers.create(cluster, "t", local_retention_ms=-2)
+        write(Side(cluster.bootstrap), "t", range(50))
+        cluster.run("cluster", "backup", "--now")
+        segments = [it for it in s3.paths() if it.endswith(".segment")]
+        assert len(segments) == 2
+        yield s3, segments
+
+
+def test_a_repair_reads_its_upload_back(cluster, uploaded):
+    (s3, segments), lost = uploaded, []
+
+    def lose_the_first_upload(method, path):
+        if method == "PUT" and path.endswith(".segment") and not lost:
+            lost.append(request(s3.direct_port, "DELETE", path))
+
+    s3.before_response = lose_the_first_upload
+    request(s3.direct_port, "DELETE", segments[0])
+    cluster.run("cluster", "backup", "--now")
+    assert lost and tiers.metric(cluster, "repaired_objects_total") == [1]
+
+
+def test_a_repair_that_local_retention_overtakes_hides_no_loss(cluster, uploaded):
+    s3, segments = uploaded
+    gates, held = {"GET": threading.Event(), "PUT": threading.Event()}, set()
+
+    def hold(method, path):
+        if method in gates and path.endswith(".segment"):
+            held.add(path)
+            gates[method].wait(60)
+
+    s3.before_response = hold
+    cluster.run("topic", "alter", "t", "--config=local.retention.ms=0")
+    wait_for("local retention's downloads", lambda: held == set(segments))
+    for path in segments:
+        request(s3.direct_port, "DELETE", path)
+    with ThreadPoolExecutor() as pool:
+        pool.submit(cluster.attempt, "cluster", "backup", "--now")
+        wait_for("the repair's first upload", lambda: held > set(segments))
+        gates["GET"].set()
+        tiers.await_remote(cluster, "t")
+        gates["PUT"].set()
+    warns(cluster, "and the disks lack its records")
