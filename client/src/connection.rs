@@ -89,7 +89,7 @@ impl Connections {
     /// Reads the certificates that the configuration names.
     pub(crate) fn new(config: ClientConfig, proxy: Proxy) -> Result<Connections, ClientError> {
         let security = &config.security;
-        let load = |files| ClientTls::load_trusting(files, proxy.extra_ca);
+        let load = |files| ClientTls::load_trusting(files, proxy.extra_ca, proxy.host_names);
         let tls = security.files().map(load).transpose();
         let tls = tls.map_err(|error| ClientError::Config(error.to_string()))?;
         let authorization = security.credentials.as_ref().map(|it| it.header());

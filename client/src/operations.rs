@@ -144,7 +144,20 @@ impl Operations {
         &self,
         partitions: Vec<v1::Reassignment>,
     ) -> Result<Vec<v1::ReassignmentResult>, ClientError> {
-        let request = v1::AlterReassignmentsRequest { partitions };
+        self.alter_reassignments_with(partitions, false).await
+    }
+
+    /// Like [`Operations::alter_reassignments`]. With `unpin`, the balancer may move the partitions
+    /// later.
+    ///
+    /// # Errors
+    /// As that.
+    pub async fn alter_reassignments_with(
+        &self,
+        partitions: Vec<v1::Reassignment>,
+        unpin: bool,
+    ) -> Result<Vec<v1::ReassignmentResult>, ClientError> {
+        let request = v1::AlterReassignmentsRequest { partitions, unpin };
         let altered = call!(self, "moving partitions", alter_reassignments, request);
         Ok(altered?.results)
     }

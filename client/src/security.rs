@@ -33,6 +33,8 @@ pub struct Proxy {
     pub client_address: Option<IpAddr>,
     /// CAs that are trusted in addition.
     pub extra_ca: Option<PathBuf>,
+    /// Kafka's tools check host names as their properties say.
+    pub host_names: ottla_tls::HostNames,
 }
 
 /// What a client proves its identity with. Its `Debug` output has no secrets.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_controller_core::Request;
 use ottla_controller_core::balance::{self, Move, Pace, Spread};
 use ottla_metadata::LEVEL_0_2;
-use ottla_model::admin::{AdminRequest, Reassign};
+use ottla_model::admin::{AdminRequest, Chosen, Reassign};
 use ottla_shell::env::spawn_blocking;
 use tokio::time::sleep;
 
@@ -85,6 +85,7 @@ impl Balancer {
         let moves = moves.into_iter().map(|it| Reassign {
             id: it.id,
             replicas: Some(it.to),
+            chosen: Chosen::ByBalancer,
         });
         let request = Request::Admin(AdminRequest::Reassign(moves.collect()));
         // If this controller is not active any more, the next one plans.

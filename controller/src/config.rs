@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_controller_core::ControllerConfig;
+use ottla_controller_core::bootstrap::Bootstrap;
 use ottla_controller_core::raft::TimeoutConfig;
 use ottla_log::{Disk, RealDisk};
 use ottla_metadata::Endpoint;
@@ -29,6 +30,7 @@ pub struct Voter {
 pub struct QuorumConfig {
     /// Every controller of the cluster, this one included. The same on each of them.
     pub voters: Vec<Voter>,
+    pub bootstrap: Bootstrap,
     /// The other controllers hold an election when they hear no heartbeat for the lease plus an
     /// election timeout. A closed connection is detected at once and waits for neither.
     pub timeouts: TimeoutConfig,
@@ -46,7 +48,7 @@ pub struct QuorumConfig {
 impl QuorumConfig {
     /// Whether the other controllers are a majority, so that they can replace this one's directory.
     pub fn can_lose_one(&self) -> bool {
-        self.voters.len() > 2
+        self.voters.len().max(self.bootstrap.servers.len()) > 2
     }
 
     /// The usual timings, for these controllers.
@@ -54,6 +56,7 @@ impl QuorumConfig {
         QuorumConfig {
             voters,
             timeouts: TimeoutConfig::default(),
+            bootstrap: Bootstrap::default(),
             lost_after: Duration::from_secs(10),
             snapshot_entries: 10_000,
             snapshot_bytes: 64 * 1024 * 1024,

@@ -28,3 +28,4 @@ pub use node::{ControllerNode, ControllerStatus};
 
 #[cfg(test)]
 mod tests;
+pub use ottla_controller_core::bootstrap;

@@ -68,6 +68,7 @@ fn record_for(image: &MetadataImage, step: Step, number: usize) -> MetadataRecor
         })
         .into(),
         0 => ClusterCreated {
+            given_id: (b > 128).then(|| a.to_string()),
             cluster_id: ClusterId::from_bytes([a; 16]),
         }
         .into(),
@@ -107,6 +108,11 @@ fn record_for(image: &MetadataImage, step: Step, number: usize) -> MetadataRecor
                 0 if b > 128 => ConfigResource::Static,
                 0 => ConfigResource::Cluster,
                 1 if b > 128 => ConfigResource::Group(format!("g{}", b % 3)),
+                2 if b > 128 => image
+                    .brokers
+                    .keys()
+                    .next()
+                    .map_or(ConfigResource::Cluster, |it| ConfigResource::Broker(*it)),
                 _ => ConfigResource::Topic(some_topic(image, a)),
             },
             name: ["retention.ms", "min.insync.replicas"][usize::from(b % 2)].to_owned(),
@@ -224,6 +230,7 @@ fn created(image: &MetadataImage, a: u8, b: u8, c: u8) -> PartitionCreated {
     let count = image.topic(topic).map_or(0, TopicImage::partition_count);
     let replicas = three(b % 100);
     PartitionCreated {
+        is_pinned: c.is_multiple_of(2),
         topic,
         partition: PartitionIndex(count as i32 + i32::from(c.is_multiple_of(8))),
         isr: replicas[..usize::from(1 + c % 3)].to_vec(),

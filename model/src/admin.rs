@@ -19,6 +19,8 @@ pub enum AdminRequest {
     CreateInternalTopic(TopicName),
     AlterTopic(AlterTopic),
     AlterCluster(AlterCluster),
+    AlterBroker(AlterBroker),
+    AlterReplicationFactor(AlterReplicationFactor),
     AlterGroup(AlterGroup),
     CreatePartitions(CreatePartitions),
     DeleteTopic(DeleteTopic),
@@ -163,12 +165,50 @@ pub struct Election {
     pub result: Result<(), ApiError>,
 }
 
+/// Changes settings of a single broker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AlterBroker {
+    pub broker: NodeId,
+    pub set: Vec<(String, String)>,
+    /// Settings to return to the cluster's values.
+    pub unset: Vec<String>,
+    pub validate_only: bool,
+}
+
+/// Reassigns the partitions of a topic to have this many replicas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AlterReplicationFactor {
+    pub name: TopicName,
+    pub replication_factor: i32,
+}
+
 /// The brokers that are to have a partition (KIP-455).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reassign {
     pub id: TopicIdPartition,
     /// The first is to lead. `None` cancels the reassignment that is in progress.
     pub replicas: Option<Vec<NodeId>>,
+    pub chosen: Chosen,
+}
+
+/// Who has chosen the replicas of a reassignment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Chosen {
+    /// A client. That pins the partition: the balancer leaves it alone.
+    ByHand,
+    /// A client that leaves the partition to the balancer afterwards.
+    ByHandUnpinned,
+    ByBalancer,
+}
+
+impl Chosen {
+    pub fn by_hand(unpins: bool) -> Chosen {
+        if unpins {
+            Chosen::ByHandUnpinned
+        } else {
+            Chosen::ByHand
+        }
+    }
 }
 
 /// Moves all replicas of a broker away, or lets it have some again.

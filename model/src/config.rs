@@ -2,6 +2,7 @@
 //! mirrors and of the cluster. Each is declared once; validation, descriptions and the manual
 //! follow from that.
 
+mod broker;
 mod cluster;
 mod group;
 mod key;
@@ -14,7 +15,8 @@ mod topic;
 mod typed;
 mod validation;
 
-pub use cluster::{ClusterConfig, REFILL_RATE, TRANSACTION_MIN_ISR};
+pub use broker::{CORDONED_LOG_DIRS, Cordoned, FULLY_CORDONED, THROTTLES, with_own_settings};
+pub use cluster::{ClusterConfig, FOLLOWER_RATE, LOG_DIRS_RATE, REFILL_RATE, TRANSACTION_MIN_ISR};
 pub use group::{DEAD_LETTER_TOPIC, DeadLetterAuthor, GroupConfig};
 pub use key::{ConfigKey, ConfigType};
 pub use mirror::{MirrorConfig, is_mirrored_setting};

@@ -13,6 +13,9 @@ pub const PARTITIONS_PER_TOPIC_MAX: usize = 100_000;
 pub const REPLICATION_FACTOR_MAX: usize = 32;
 /// The most metadata records that one admin request may create, as in Kafka.
 pub const METADATA_RECORDS_PER_REQUEST_MAX: usize = 10_000;
+/// The most partitions that one request reassigns. Each has a record for its begin and, if nothing
+/// has to be copied, one for its end.
+pub const REASSIGNMENTS_PER_REQUEST_MAX: usize = METADATA_RECORDS_PER_REQUEST_MAX / 2;
 /// The most metadata records in one Raft entry.
 pub const METADATA_RECORDS_PER_ENTRY_MAX: usize = 20_000;
 /// The most metadata requests that wait for the active controller's decision.

@@ -7,8 +7,11 @@ mod faults;
 mod files;
 mod inspector;
 mod latency;
+mod links;
 mod listeners;
 mod object_store;
+mod ports;
+mod quorum;
 mod refusal;
 mod security;
 mod site;
@@ -26,19 +29,18 @@ use ottla_broker::identity::BrokerIdentity;
 use ottla_broker::traces::Traces;
 use ottla_broker::{BrokerConfig, BrokerNode, ClientListener, Runtimes, ScrubPace};
 use ottla_controller::{ControllerNode, ControllerNodeConfig, FatalError, Voter};
-use ottla_http::Site;
+
 use ottla_metadata::Endpoint;
+use ottla_model::IncarnationId;
 use ottla_model::admin::CreateTopic;
 use ottla_model::error::ApiError;
-use ottla_model::{IncarnationId, limits};
 use ottla_shell::env::{self, Acceptor, Detached, Env};
-use ottla_shell::listener::{self, PortLimits, PortPurpose, Workers};
+use ottla_shell::listener::PortPurpose;
 use ottla_shell::metrics::Metrics;
 use ottla_shell::tasks::{Supervisor, Task};
 use ottla_shell::told;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tonic::service::RoutesBuilder;
 
 use crate::config::NodeConfig;
 use crate::hooks::Hooks;
@@ -47,6 +49,8 @@ use faults::Faults;
 use files::OpenFiles;
 pub use inspector::Inspector;
 pub use listeners::described as described_listeners;
+use ports::{bind, bind_clients, internal_purpose};
+use quorum::QuorumClient;
 use refusal::{Refusal, patiently};
 use security::Security;
 use threads::Threads;
@@ -81,6 +85,7 @@ pub struct Node {
     running: Running,
     controller: Option<ControllerNode>,
     broker: Option<Arc<BrokerNode>>,
+    quorum: Arc<QuorumClient>,
     stop: watch::Sender<bool>,
     threads: Threads,
     traces: Option<TraceSender>,
@@ -167,6 +172,7 @@ impl Node {
             running: Running(Arc::clone(&env.supervisor)),
             controller: None,
             broker: None,
+            quorum: Arc::new(QuorumClient::new(&config, &security.dialer)),
             stop,
             threads,
             traces: None,
@@ -185,6 +191,7 @@ impl Node {
         if config.roles.controller {
             let controller = node.start_controller(&config, &security).await?;
             node.check_clusters(&controller, &config)?;
+            node.quorum.controller.get_or_init(|| controller.status());
             node.controller = Some(controller);
         }
         if let (Some(cluster), Some(broker)) = (&config.console.drills, &node.broker)
@@ -198,7 +205,8 @@ impl Node {
         let state: Arc<dyn ottla_http::Node> = Arc::new(site::NodeState::new(&node, &security));
         let site = Arc::new(site::of_node(Arc::clone(&state), &config));
         let internal = node.with_http(internal, site);
-        node.serve_internal(internal, faults);
+        node.serve_internal(internal, faults, &security);
+        node.serve_exporter(&state, &config);
         node.serve_clients(clients, &state, &config);
         certificates::export(&node.metrics, security.expiries.clone());
         latency::start(&node, &config, &security);
@@ -227,6 +235,7 @@ impl Node {
             let (endpoint, login) = (endpoint(&it.advertise), own.login.clone());
             (it.name.clone(), ClientListener { endpoint, login })
         });
+        let given = config.kafka.as_ref().map(|it| it.described.clone());
         let broker = BrokerConfig {
             node_id: config.id,
             disk: Arc::clone(&self.env.disk),
@@ -248,11 +257,8 @@ impl Node {
                 .split(',')
                 .map(str::to_owned)
                 .collect(),
-            controllers: config
-                .controllers
-                .iter()
-                .map(|voter| (voter.id, endpoint(&voter.address)))
-                .collect(),
+            controllers: self.quorum.known.clone(),
+            configured_cluster_id: self.quorum.bootstrap.cluster_id.clone(),
             replica_lag_time_max: config.broker.replica_lag_time_max,
             producer_expiration_ms: millis(config.broker.producer_expiration),
             retention_check_interval: config.broker.retention_check_interval,
@@ -276,7 +282,7 @@ impl Node {
             login: security.listeners[0].login.clone(),
             listeners: further.collect(),
             static_configs: config.cluster.clone(),
-            described_listeners: listeners::described(config),
+            described_listeners: [listeners::described(config), given.unwrap_or_default()].concat(),
             schema_worker: self.hooks.schema_worker.clone(),
             log_filter: self.hooks.log_filter.clone(),
             certificates: security.expiries.clone(),
@@ -305,7 +311,16 @@ impl Node {
         controller.disk = Arc::clone(&self.env.disk);
         controller.controller.initial_level = settings.initial_level;
         controller.quorum.log_file_bytes = settings.log_file_bytes;
-        controller.dialer = security.dialer.clone();
+        controller.dialer = security.dialer.for_controllers();
+        if let Some(kafka) = &config.kafka {
+            controller.quorum.bootstrap = kafka.bootstrap.clone();
+            controller.controller.given_cluster_id =
+                Some(kafka.bootstrap.cluster_id.clone()).filter(|it| !it.is_empty());
+            controller
+                .controller
+                .initial_users
+                .clone_from(&kafka.initial_users);
+        }
         controller.beat_interval = config.broker.beat_interval;
         controller.controller.session_timeout = settings.session_timeout;
         let timeouts = &mut controller.quorum.timeouts;
@@ -342,67 +357,6 @@ impl Node {
         }
     }
 
-    /// Adds HTTP to what a port serves.
-    fn with_http(&self, port: Port, site: Arc<Site>) -> Port {
-        let purpose = PortPurpose {
-            http: Some(ottla_http::door(site, self.threads.for_http())),
-            ..port.purpose
-        };
-        Port { purpose, ..port }
-    }
-
-    fn serve_internal(&self, mut port: Port, faults: Faults) {
-        let mut routes = RoutesBuilder::default();
-        faults.add_to(&mut routes);
-        if let Some(controller) = &self.controller {
-            controller.add_services(&mut routes);
-        }
-        if let Some(broker) = &self.broker {
-            broker.add_internal_services(&mut routes);
-        }
-        // For the other nodes of the cluster.
-        let limits = PortLimits {
-            connections: self.files.internal,
-            streams_per_connection: limits::STREAMS_PER_CONNECTION_MAX,
-        };
-        let (routes, stop) = (routes.routes(), self.stop.subscribe());
-        let workers = |runtimes: &[_]| Workers::start(runtimes, &routes, limits, &stop);
-        if let Some(broker) = &self.threads.broker {
-            port.purpose.replication = workers(&broker.replication);
-        }
-        let internal = &self.threads.internal;
-        let workers = workers(std::slice::from_ref(internal));
-        let accepting = listener::accept(port.listener, workers, port.purpose, limits, stop);
-        Task::lasting("internal-listener", accepting).start_on(internal);
-    }
-
-    fn serve_clients(
-        &self,
-        ports: Vec<Port>,
-        state: &Arc<dyn ottla_http::Node>,
-        config: &NodeConfig,
-    ) {
-        let limits = PortLimits {
-            connections: self.files.clients,
-            streams_per_connection: config.limits.streams_per_connection,
-        };
-        let Some(broker) = self.broker.clone() else {
-            return;
-        };
-        let (routes, kafka) = (broker.client_routes(), broker.kafka());
-        for (port, listener) in ports.into_iter().zip(&config.listeners) {
-            let site = site::of_clients(Arc::clone(state), config, listener, &self.hooks);
-            let site = Arc::new(site.with_connect(routes.clone()));
-            let mut port = self.with_http(port, Arc::clone(&site));
-            port.purpose.kafka = Some(kafka.clone());
-            let routes = ottla_http::with_http2(routes.clone(), site, self.threads.for_http());
-            let stop = self.stop.subscribe();
-            let workers = Workers::start(&self.threads.clients, &routes, limits, &stop);
-            let accepting = listener::accept(port.listener, workers, port.purpose, limits, stop);
-            Task::lasting("client-listener", accepting).start_on(&self.threads.monitoring);
-        }
-    }
-
     /// What `/metrics` shows.
     pub fn metrics(&self) -> &Metrics {
         &self.metrics
@@ -414,9 +368,13 @@ impl Node {
 
     /// Whether the node has joined its cluster, and serves.
     pub fn is_ready(&self) -> bool {
-        let mut controller = self.controller.iter();
-        controller.all(|it| it.status().borrow().active_id.is_some())
+        (self.quorum.has_current_metadata() || self.quorum.waits_to_be_added())
             && self.broker.as_ref().is_none_or(|it| it.ready().is_ok())
+    }
+
+    /// The id that clients see; `None` until the node has metadata.
+    pub fn cluster_id(&self) -> Option<String> {
+        Some(self.inspector().image()?.public_cluster_id()).filter(|it| !it.is_empty())
     }
 
     /// Creates a topic unless it exists. Only a broker does.
@@ -500,7 +458,7 @@ fn millis(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
 
-fn endpoint(endpoint: &crate::config::Endpoint) -> Endpoint {
+pub(crate) fn endpoint(endpoint: &crate::config::Endpoint) -> Endpoint {
     Endpoint {
         host: endpoint.host().to_owned(),
         port: endpoint.port(),
@@ -515,69 +473,6 @@ pub fn local_address(mut listen: SocketAddr) -> SocketAddr {
         _ => {}
     }
     listen
-}
-
-/// Binds the listeners of a broker. They share one limit of connections.
-async fn bind_clients(
-    env: &Env,
-    config: &NodeConfig,
-    security: &Security,
-) -> Result<Vec<Port>, NodeError> {
-    let (shared, mut ports) = (client_purpose(), Vec::new());
-    let all = config.listeners.iter().zip(&security.listeners);
-    for (listener, protection) in all.filter(|_| config.roles.broker) {
-        let purpose = PortPurpose {
-            listener: (!ports.is_empty()).then(|| listener.name.as_str().into()),
-            tls: protection.tls.clone(),
-            needs_tls: protection.needs_tls,
-            ..shared.clone()
-        };
-        let key = match ports.is_empty() && listener.security.is_none() {
-            true => "listen.client".to_owned(),
-            false => format!("the listener {}", listener.name),
-        };
-        let port = patiently(|| bind(env, listener.listen, &key, purpose.clone())).await;
-        ports.push(port.map_err(NodeError)?);
-    }
-    Ok(ports)
-}
-
-fn client_purpose() -> PortPurpose {
-    PortPurpose {
-        name: "client",
-        hint: "It speaks gRPC (package ottla.v1), Apache Kafka's protocol and HTTP/1.".to_owned(),
-        ..PortPurpose::default()
-    }
-}
-
-fn internal_purpose() -> PortPurpose {
-    PortPurpose {
-        name: "internal",
-        hint: "It is for the nodes of the cluster; clients use the client port (9092 by default)."
-            .to_owned(),
-        ..PortPurpose::default()
-    }
-}
-
-fn bind(env: &Env, address: SocketAddr, key: &str, purpose: PortPurpose) -> Result<Port, Refusal> {
-    let listener = env.network.bind(address).map_err(|error| {
-        let remedy = match error.kind() {
-            std::io::ErrorKind::AddrInUse => {
-                "another process uses it: stop that process, or choose another address"
-            }
-            std::io::ErrorKind::AddrNotAvailable => {
-                "this machine does not have that address: choose one that it has"
-            }
-            std::io::ErrorKind::PermissionDenied => "choose a port above 1023",
-            _ => "choose another address",
-        };
-        let reason = format!("cannot listen on {address} ({key}): {error}; {remedy}");
-        match error.kind() {
-            std::io::ErrorKind::AddrInUse => Refusal::passing(reason),
-            _ => Refusal::lasting(reason),
-        }
-    })?;
-    Ok(Port { listener, purpose })
 }
 
 #[cfg(test)]

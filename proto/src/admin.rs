@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 use ottla_model::admin::{
-    AdminReply, AdminRequest, AlterCluster, AlterGroup, AlterTopic, CreatePartitions, CreateTopic,
-    DeleteTopic, DrainBroker, ElectLeaders, Elected, Election, Reassign, TopicCreated,
-    UnregisterBroker, Upgraded,
+    AdminReply, AdminRequest, AlterBroker, AlterCluster, AlterGroup, AlterReplicationFactor,
+    AlterTopic, Chosen, CreatePartitions, CreateTopic, DeleteTopic, DrainBroker, ElectLeaders,
+    Elected, Election, Reassign, TopicCreated, UnregisterBroker, Upgraded,
 };
 use ottla_model::error::ApiError;
 use ottla_model::name::TopicName;
@@ -209,11 +209,28 @@ pub fn upgraded(upgraded: Upgraded) -> v1::UpgradeClusterResponse {
     }
 }
 
+fn alter_broker_wire(alter: &AlterBroker) -> Ask {
+    Ask::AlterBrokerConfigs(v1::AlterBrokerConfigsRequest {
+        broker_id: alter.broker.0,
+        set: config_entries(&alter.set),
+        unset: alter.unset.clone(),
+        validate_only: alter.validate_only,
+    })
+}
+
+fn replication_factor_wire(alter: &AlterReplicationFactor) -> Ask {
+    Ask::AlterReplicationFactor(v1::AlterReplicationFactorRequest {
+        name: alter.name.to_string(),
+        replication_factor: alter.replication_factor,
+    })
+}
+
 fn reassign(wire: v1::ReassignPartitionsRequest) -> Converted<Vec<Reassign>> {
     let partitions = wire.partitions.into_iter().map(|wire| {
         let topic = topic_id(&wire.topic_id, "partitions.topic_id")?;
         let replicas: Vec<NodeId> = wire.replicas.into_iter().map(NodeId).collect();
         Ok(Reassign {
+            chosen: Chosen::by_hand(wire.unpin),
             id: TopicIdPartition::new(topic, PartitionIndex(wire.partition)),
             replicas: Some(replicas).filter(|replicas| !replicas.is_empty()),
         })
@@ -225,6 +242,7 @@ fn reassign_wire(request: &Reassign) -> v1::PartitionReassignment {
     let replicas = request.replicas.iter().flatten();
     v1::PartitionReassignment {
         topic_id: id_bytes(request.id.topic),
+        unpin: request.chosen == Chosen::ByHandUnpinned,
         partition: request.id.partition.0,
         replicas: replicas.map(|node| node.0).collect(),
     }
@@ -331,6 +349,18 @@ pub fn decode_request(
         Ask::CreateTopic(wire) => AdminRequest::CreateTopic(create_topic(wire)?),
         Ask::CreateInternalTopic(wire) => AdminRequest::CreateInternalTopic(name(wire.name)?),
         Ask::AlterTopic(wire) => AdminRequest::AlterTopic(alter_topic(wire)?),
+        Ask::AlterBrokerConfigs(wire) => AdminRequest::AlterBroker(AlterBroker {
+            broker: NodeId(wire.broker_id),
+            set: configs(wire.set),
+            unset: wire.unset,
+            validate_only: wire.validate_only,
+        }),
+        Ask::AlterReplicationFactor(wire) => {
+            AdminRequest::AlterReplicationFactor(AlterReplicationFactor {
+                name: name(wire.name)?,
+                replication_factor: wire.replication_factor,
+            })
+        }
         Ask::AlterCluster(wire) => AdminRequest::AlterCluster(alter_cluster(wire)),
         Ask::AlterGroupConfigs(wire) => AdminRequest::AlterGroup(alter_group(wire)),
         Ask::CreatePartitions(wire) => AdminRequest::CreatePartitions(create_partitions(wire)?),
@@ -365,6 +395,8 @@ pub fn encode_request(request: &AdminRequest) -> Ask {
             unset: alter.unset.clone(),
             validate_only: alter.validate_only,
         }),
+        AdminRequest::AlterBroker(alter) => alter_broker_wire(alter),
+        AdminRequest::AlterReplicationFactor(alter) => replication_factor_wire(alter),
         AdminRequest::AlterCluster(alter) => Ask::AlterCluster(v1::AlterClusterRequest {
             set: config_entries(&alter.set),
             unset: alter.unset.clone(),
@@ -432,6 +464,8 @@ pub fn encode_reply(request: &AdminRequest, reply: &AdminReply) -> Option<Answer
         (Request::AlterTopic(_), Reply::Done) => Answer::AlterTopic(v1::AlterTopicResponse {}),
         (
             Request::AlterCluster(_)
+            | Request::AlterBroker(_)
+            | Request::AlterReplicationFactor(_)
             | Request::AlterGroup(_)
             | Request::Mirror(_)
             | Request::Tier(_)

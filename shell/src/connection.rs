@@ -14,6 +14,7 @@ use ottla_tls::Identity;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::link::Link;
 use crate::metrics::Introduced;
 use crate::places::ListenerName;
 use crate::usage::Usage;
@@ -32,6 +33,8 @@ struct Shared {
     task: AtomicWaker,
     /// The client's software, once it is known.
     introduced: OnceLock<Introduced>,
+    link: OnceLock<Link>,
+
     /// Who the peer's certificate stands for; `None` if the connection is not encrypted.
     identity: Option<Identity>,
     listener: ListenerName,
@@ -61,6 +64,7 @@ impl Connection {
             closed: AtomicBool::new(false),
             task: AtomicWaker::new(),
             introduced: OnceLock::new(),
+            link: OnceLock::new(),
             identity,
             listener,
         }))
@@ -84,6 +88,15 @@ impl Connection {
     /// The listener that accepted the connection; `None` for the client port and the internal one.
     pub fn listener(&self) -> Option<&str> {
         self.0.listener.as_deref()
+    }
+
+    /// The link whose calls alone the peer may make.
+    pub fn link(&self) -> Option<Link> {
+        self.0.link.get().copied()
+    }
+
+    pub fn restrict_to(&self, link: Link) {
+        self.0.link.get_or_init(|| link);
     }
 
     /// What the client does.

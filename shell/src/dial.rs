@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use ottla_model::NodeId;
 use ottla_tls::{Identity, NodeRef, NodeTls, RevocationList};
-use rustls::pki_types::ServerName;
+
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use crate::env::{self, Socket};
+use crate::link::{Link, LinkClient};
 use crate::transport::Transport;
 
 /// The name that a node asks for. Nodes are known by their ids instead.
@@ -18,7 +18,16 @@ const SERVER_NAME: &str = "ottla.internal";
 
 /// How a node connects to others.
 #[derive(Debug, Clone, Default)]
-pub struct Dialer(Option<Encrypted>);
+pub struct Dialer(Option<Secured>);
+
+/// In place of the id of a node that is known only by its address.
+pub const ANY_NODE: NodeId = NodeId(-1);
+
+#[derive(Debug, Clone)]
+enum Secured {
+    Certificates(Encrypted),
+    Links(Arc<dyn LinkClient>, Link),
+}
 
 #[derive(Debug, Clone)]
 struct Encrypted {
@@ -31,11 +40,26 @@ impl Dialer {
     /// Encrypts connections. Unless that is required, it connects without encryption to a node that
     /// cannot encrypt.
     pub fn encrypted(tls: Arc<NodeTls>, is_required: bool, revoked: Arc<RevocationList>) -> Dialer {
-        Dialer(Some(Encrypted {
+        Dialer(Some(Secured::Certificates(Encrypted {
             tls,
             is_required,
             revoked,
-        }))
+        })))
+    }
+
+    /// Connects as Kafka's listener between brokers says.
+    pub fn of_links(client: Arc<dyn LinkClient>) -> Dialer {
+        Dialer(Some(Secured::Links(client, Link::Broker)))
+    }
+
+    /// The dialer for calls of controllers, and calls to them.
+    #[must_use]
+    pub fn for_controllers(&self) -> Dialer {
+        let mut dialer = self.clone();
+        if let Some(Secured::Links(_, link)) = &mut dialer.0 {
+            *link = Link::Controller;
+        }
+        dialer
     }
 
     /// Connects to a node's internal port. Each attempt may take `patience`.
@@ -45,13 +69,16 @@ impl Dialer {
         address: (&str, u16),
         patience: Duration,
     ) -> io::Result<Transport> {
-        let Some(Encrypted {
+        let Encrypted {
             tls,
             is_required,
             revoked,
-        }) = &self.0
-        else {
-            return connect(address, patience).await.map(Transport::Plain);
+        } = match &self.0 {
+            None => return connect(address, patience).await.map(Transport::Plain),
+            Some(Secured::Links(client, link)) => {
+                return client.connect(*link, node, address, patience).await;
+            }
+            Some(Secured::Certificates(encrypted)) => encrypted,
         };
         let stream = connect(address, patience).await?;
         match timeout(patience, encrypt(stream, tls, node, revoked)).await? {
@@ -75,12 +102,10 @@ async fn encrypt(
     revoked: &Arc<RevocationList>,
 ) -> io::Result<Transport> {
     let config = tls.config(NodeRef(node.0)).map_err(io::Error::other)?;
-    let name = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
-    let connector = TlsConnector::from(Arc::new(config));
-    let stream = connector.connect(name, stream).await?;
+
     let identity = Identity {
         node: Some(NodeRef(node.0)),
         user: None,
     };
-    Transport::established(stream.into(), identity, revoked)
+    Transport::connect(stream, Arc::new(config), SERVER_NAME, identity, revoked).await
 }

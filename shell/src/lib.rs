@@ -12,6 +12,7 @@ mod door;
 pub mod env;
 mod fair;
 mod held_stream;
+pub mod link;
 pub mod listener;
 pub mod metrics;
 mod peer;
@@ -23,7 +24,7 @@ mod usage;
 
 pub use clock::Clock;
 pub use connection::{Connection, Progress, WeakConnection};
-pub use dial::Dialer;
+pub use dial::{ANY_NODE, Dialer};
 pub use fair::{FairPermit, FairSemaphore};
 pub use held_stream::HeldStream;
 pub use peer::Peer;

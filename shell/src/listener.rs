@@ -21,6 +21,7 @@ use crate::door::{Door, OPENING_BYTES_MAX, carries_records, door};
 use crate::env;
 use crate::env::{Acceptor, Detached, Socket};
 use crate::held_stream::HeldStream;
+use crate::link::{LinkServer, OnOpen};
 use crate::places::{Exceeded, ListenerName, Place, Places};
 use crate::tasks::Task;
 use crate::transport::{Transport, Unserved, canonical};
@@ -61,6 +62,8 @@ pub struct PortPurpose {
     pub needs_tls: bool,
     /// Whether gRPC is only for those whose certificate names a node.
     pub needs_node: bool,
+    /// Takes the place of `tls` and `kafka` on the internal port of a node with Kafka's settings.
+    pub links: Option<Arc<dyn LinkServer>>,
     /// Serve the gRPC connections that carry records between brokers, if there are any.
     pub replication: Workers,
 }
@@ -82,8 +85,24 @@ pub struct ServeKafka {
     pub serve: Arc<dyn Fn(Accepted) + Send + Sync>,
     /// How long a new connection from an address waits until it is served, whatever its protocol.
     pub pause: Arc<dyn Fn(IpAddr) -> Duration + Send + Sync>,
-    /// How many connections an address may have, whatever their protocols.
-    pub connections_max: Arc<dyn Fn(IpAddr) -> usize + Send + Sync>,
+    /// The limits for a new connection from an address, whatever its protocol.
+    pub limits: Arc<dyn Fn(IpAddr) -> ConnectionLimits + Send + Sync>,
+}
+
+/// The limits of client connections that can change while a broker runs.
+#[derive(Debug, Clone, Copy)]
+pub struct ConnectionLimits {
+    pub all: usize,
+    pub of_address: usize,
+    pub per_second: u32,
+}
+
+impl ConnectionLimits {
+    pub const NONE: ConnectionLimits = ConnectionLimits {
+        all: usize::MAX,
+        of_address: usize::MAX,
+        per_second: u32::MAX,
+    };
 }
 
 /// Serves a connection of HTTP/1, on any runtime.
@@ -185,14 +204,16 @@ pub async fn accept(
                 continue;
             }
         };
-        let Some(place) = admit(&purpose, peer, limits.connections) else {
+        let Some((place, wait)) = admit(&purpose, peer, limits.connections) else {
             continue;
         };
         let Some(worker) = workers.next() else {
             return;
         };
         let kafka = purpose.kafka.as_ref();
-        let pause = kafka.map_or(Duration::ZERO, |kafka| (kafka.pause)(peer.ip()));
+        let pause = kafka
+            .map_or(Duration::ZERO, |kafka| (kafka.pause)(peer.ip()))
+            .max(wait);
         let purpose = Arc::clone(&purpose);
         Task::request(async move {
             if !pause.is_zero() {
@@ -206,14 +227,22 @@ pub async fn accept(
     }
 }
 
-fn admit(purpose: &PortPurpose, peer: SocketAddr, most: usize) -> Option<Place> {
+/// The place of a connection, and how long it waits for `max.connection.creation.rate`.
+fn admit(purpose: &PortPurpose, peer: SocketAddr, most: usize) -> Option<(Place, Duration)> {
     let (address, kafka) = (peer.ip(), purpose.kafka.as_ref());
-    let of_address = kafka.map_or(usize::MAX, |kafka| (kafka.connections_max)(address));
+    let limits = kafka.map_or(ConnectionLimits::NONE, |kafka| (kafka.limits)(address));
+    let (most, of_address) = (most.min(limits.all), limits.of_address);
     let listener = purpose.listener.clone();
     match purpose.places.take(listener, address, most, of_address) {
-        Ok(place) => return Some(place),
+        Ok(place) => match purpose
+            .places
+            .pace(limits.per_second, tokio::time::Instant::now())
+        {
+            Some(wait) => return Some((place, wait)),
+            None => tracing::warn!(%peer, "refused a connection: max.connection.creation.rate"),
+        },
         Err(Exceeded::All) => {
-            tracing::warn!(%peer, open = most, "refused a connection: too many are open");
+            tracing::warn!(%peer, open = most, "refused a connection: too many are open (max.connections, limits.connections)");
         }
         Err(Exceeded::OfAddress) => {
             tracing::warn!(%peer, open = of_address, "refused a connection: its address has reached max.connections.per.ip");
@@ -266,6 +295,12 @@ async fn greet(
     server: mpsc::Sender<io::Result<Accepted>>,
     purpose: &PortPurpose,
 ) {
+    if let Some(links) = &purpose.links {
+        if let Some((stream, on_open)) = links.accept(stream, door).await {
+            Box::pin(to_grpc(stream, place, server, purpose, Some(on_open))).await;
+        }
+        return;
+    }
     if let (Door::Tls, Some(tls)) = (door, &purpose.tls) {
         // Boxed, so that a connection that has yet to say something takes little memory.
         if let Err(error) = Box::pin(greet_encrypted(stream, tls, place, server, purpose)).await {
@@ -276,7 +311,14 @@ async fn greet(
     let is_open = !purpose.needs_tls;
     match (door, &purpose.kafka) {
         (Door::Grpc, _) if is_open => {
-            Box::pin(to_grpc(Transport::Plain(stream), place, server, purpose)).await;
+            Box::pin(to_grpc(
+                Transport::Plain(stream),
+                place,
+                server,
+                purpose,
+                None,
+            ))
+            .await;
         }
         (Door::Kafka, Some(kafka)) if is_open => {
             (kafka.serve)(HeldStream::accepted(Transport::Plain(stream), place));
@@ -295,6 +337,7 @@ async fn to_grpc(
     place: Place,
     server: mpsc::Sender<io::Result<Accepted>>,
     purpose: &PortPurpose,
+    on_open: Option<OnOpen>,
 ) {
     let mut said = Vec::new();
     if !purpose.replication.all.is_empty() {
@@ -302,17 +345,21 @@ async fn to_grpc(
         let _ = tokio::time::timeout(OPENING_TIMEOUT, read_opening(&mut stream, &mut said)).await;
     }
     let worker = carries_records(&said).then(|| purpose.replication.next());
+    let open = |stream| {
+        let stream = HeldStream::http2(stream, place, said);
+        if let Some(on_open) = on_open {
+            on_open(stream.connection());
+        }
+        stream
+    };
     let Some(worker) = worker.flatten() else {
         // The server may be stopping.
-        let _ = server
-            .send(Ok(HeldStream::http2(stream, place, said)))
-            .await;
+        let _ = server.send(Ok(open(stream))).await;
         return;
     };
     Task::request(async move {
         if stream.reattach().is_ok() {
-            let stream = HeldStream::http2(stream, place, said);
-            let _ = worker.grpc.send(Ok(stream)).await;
+            let _ = worker.grpc.send(Ok(open(stream))).await;
         }
     })
     .start_on(&worker.runtime);
@@ -349,7 +396,7 @@ async fn greet_encrypted(
     }
     match (&purpose.kafka, stream.is_http2()) {
         (Some(kafka), false) => (kafka.serve)(HeldStream::accepted(stream, place)),
-        _ => to_grpc(stream, place, server, purpose).await,
+        _ => to_grpc(stream, place, server, purpose, None).await,
     }
     Ok(())
 }

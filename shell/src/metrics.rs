@@ -6,6 +6,7 @@ mod clients;
 mod counter;
 mod family;
 mod histogram;
+mod jmx;
 pub mod process;
 mod requests;
 mod sheet;
@@ -106,22 +107,24 @@ impl Metrics {
     /// All metrics, under Ottla's names. Takes some milliseconds with thousands of partitions, so
     /// it should run on a thread that may block.
     pub fn text(&self) -> String {
-        gather(&self.shared.sources)
+        gather(&self.shared.sources).into_text()
     }
 
     /// The metrics that dashboards and alerts for Apache Kafka query, under Kafka's names. Blocks
     /// as [`Metrics::text`] does.
     pub fn kafka_text(&self) -> String {
-        gather(&self.shared.kafka_sources)
+        let sheet = gather(&self.shared.kafka_sources);
+        let aliases = jmx::aliases(&sheet);
+        sheet.into_text() + &aliases
     }
 }
 
-fn gather(sources: &Mutex<Vec<Source>>) -> String {
+fn gather(sources: &Mutex<Vec<Source>>) -> Sheet {
     let mut sheet = Sheet::default();
     for source in sources.lock().iter() {
         source(&mut sheet);
     }
-    sheet.into_text()
+    sheet
 }
 
 impl Shared {

@@ -15,9 +15,14 @@ impl Peer {
         Peer(request.extensions().get::<Connection>().cloned())
     }
 
-    /// Refuses a node that claims to be another. Without certificates, claims are believed.
+    /// Refuses a node that claims to be another. Without certificates that name nodes, claims are
+    /// believed.
     pub fn check(&self, claimed: NodeId) -> Result<(), Status> {
-        let identity = self.0.as_ref().and_then(Connection::identity);
+        let identity = self
+            .0
+            .as_ref()
+            .filter(|it| it.link().is_none())
+            .and_then(Connection::identity);
         match identity {
             Some(identity) if identity.node != Some(NodeRef(claimed.0)) => {
                 let is = match identity.node {

@@ -3,8 +3,10 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 /// The name of a listener for clients. `None` stands for the client port, and for the internal one.
 pub type ListenerName = Option<Arc<str>>;
@@ -16,6 +18,8 @@ pub struct Places(Arc<Mutex<Open>>);
 #[derive(Default)]
 struct Open {
     all: usize,
+    /// Up to when the limit of new connections is used up.
+    paced_until: Option<Instant>,
     by_address: HashMap<IpAddr, usize>,
 }
 
@@ -34,6 +38,18 @@ pub struct Place {
 }
 
 impl Places {
+    /// How long a new connection waits, so that only so many are served a second. A second's worth
+    /// may come at once. `None` if the wait would be too long.
+    pub(crate) fn pace(&self, per_second: u32, now: Instant) -> Option<Duration> {
+        const BURST: Duration = Duration::from_secs(1);
+        const WAIT_MAX: Duration = Duration::from_secs(10);
+        let mut open = self.0.lock();
+        let until = open.paced_until.map_or(now, |it| it.max(now)) + BURST / per_second.max(1);
+        let wait = Some((until - now).saturating_sub(BURST)).filter(|it| *it <= WAIT_MAX)?;
+        open.paced_until = Some(until);
+        Some(wait)
+    }
+
     pub(crate) fn take(
         &self,
         listener: ListenerName,
@@ -84,5 +100,16 @@ mod tests {
         drop(first);
         drop((take(1).unwrap(), second, third));
         assert!(places.0.lock().by_address.is_empty());
+    }
+
+    #[test]
+    fn new_connections_wait_after_a_burst_and_not_for_ever() {
+        let (places, now) = (Places::default(), Instant::now());
+        let waits = std::iter::from_fn(|| places.pace(2, now)).map(|it| it.as_millis());
+        let waits = Vec::from_iter(waits);
+        assert_eq!(
+            (&waits[..4], waits.last()),
+            (&[0, 0, 500, 1_000][..], Some(&10_000))
+        );
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ottla_tls::{Identity, RevocationList, RevocationWatch, ServerTls};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::timeout;
-use tokio_rustls::{TlsAcceptor, TlsStream};
+use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use crate::env::{Detached, Socket};
 
@@ -52,8 +52,21 @@ impl Transport {
         Transport::established(stream.into(), identity, tls.revoked())
     }
 
+    /// Encrypts a connection as its client. `identity` is whom `config` accepts.
+    pub async fn connect(
+        stream: Box<dyn Socket>,
+        config: Arc<rustls::ClientConfig>,
+        host: &str,
+        identity: Identity,
+        revoked: &Arc<RevocationList>,
+    ) -> io::Result<Transport> {
+        let name = host.to_owned().try_into().map_err(io::Error::other)?;
+        let stream = TlsConnector::from(config).connect(name, stream).await?;
+        Transport::established(stream.into(), identity, revoked)
+    }
+
     /// A connection after its handshake. It fails from the moment that its peer is revoked.
-    pub(crate) fn established(
+    fn established(
         stream: TlsStream<Box<dyn Socket>>,
         identity: Identity,
         revoked: &Arc<RevocationList>,

@@ -33,7 +33,7 @@ pub fn describe(broker: &Broker) -> Vec<DirStatus> {
         error: None,
         free_bytes: dir.space.free_bytes(),
         total_bytes: dirs.total_bytes(dir),
-        is_cordoned: !dir.takes_replicas,
+        is_cordoned: !dir.takes_replicas || dirs.is_cordoned(dir),
     });
     let offline = dirs.offline().into_iter().map(|(path, reason)| DirStatus {
         path,
@@ -100,6 +100,13 @@ fn check(
     }
     if !dir.takes_replicas {
         return Err(MoveError::UnknownDir);
+    }
+    if dirs.is_cordoned(dir) {
+        let message = format!("the log directory {} is cordoned", path.display());
+        return Err(MoveError::Other(ApiError::new(
+            ErrorCode::InvalidReplicaAssignment,
+            message,
+        )));
     }
     let bytes = replica.log().size_bytes();
     if !dir.space.fits(bytes) && !dirs.is_moving(id, dir) {

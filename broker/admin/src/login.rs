@@ -110,7 +110,7 @@ impl Login {
         &self,
         broker: &Broker,
         caller: &Caller,
-        identity: Identity,
+        mut identity: Identity,
         message: Vec<u8>,
     ) -> Result<Answered, ApiError> {
         let mut state = self.0.lock();
@@ -125,10 +125,17 @@ impl Login {
             return Err(refused());
         }
         let now = broker.clock.wall().0;
-        let holds_ms = identity.until_ms.map(|until| (until - now).max(1));
+
         audit!(caller, as_user = %identity.principal, "authenticated");
         let version = broker.password_version(&state.access, caller, &identity);
         state.password_version = version.filter(|_| identity.until_ms.is_none());
+        let session_ms = broker.config.login_of(caller).reauthentication_ms;
+        identity.until_ms = identity
+            .until_ms
+            .into_iter()
+            .chain(session_ms.map(|it| now.saturating_add(it)))
+            .min();
+        let holds_ms = identity.until_ms.map(|until| (until - now).max(1));
         state.identity = Some(identity);
         drop(state);
         // The password may have changed during the exchange.

@@ -42,6 +42,17 @@ pub fn of_cluster(broker: &Broker, caller: &Caller) -> Result<Vec<Setting>, ApiE
     ))
 }
 
+/// The settings that a single broker can have.
+pub fn of_broker(
+    broker: &Broker,
+    caller: &Caller,
+    id: ottla_model::NodeId,
+) -> Result<Vec<Setting>, ApiError> {
+    permit_cluster(broker, caller)?;
+    let image = broker.image.current();
+    Ok(Scope::Broker.describe(&image.broker_overrides(id), &image.cluster_overrides()))
+}
+
 /// Refuses a caller who may not see the cluster's settings, or what has settings.
 pub fn permit_cluster(broker: &Broker, caller: &Caller) -> Result<(), ApiError> {
     broker.permit(caller, Operation::DescribeConfigs, Resource::cluster())

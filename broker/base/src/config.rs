@@ -47,7 +47,9 @@ pub struct BrokerConfig {
     /// The roles of the process, for display.
     pub roles: Vec<String>,
     /// The controllers' addresses.
-    pub controllers: Vec<(NodeId, Endpoint)>,
+    pub controllers: KnownControllers,
+    /// `CLUSTER_ID`; may be empty.
+    pub configured_cluster_id: String,
     pub replica_lag_time_max: Duration,
     pub producer_expiration_ms: i64,
     /// How often retention runs.
@@ -81,7 +83,7 @@ pub struct BrokerConfig {
     pub listeners: BTreeMap<String, ClientListener>,
     /// The settings of the cluster that the node's configuration has.
     pub static_configs: BTreeMap<String, String>,
-    /// Kafka's settings that describe the listeners, for DescribeConfigs.
+    /// Kafka's settings that describe the listeners, the quorum and ACLs, for DescribeConfigs.
     pub described_listeners: Vec<(&'static str, String)>,
     pub log_filter: Option<Arc<dyn LogFilter>>,
     /// The program of schema workers; `None` to run their jobs on threads.
@@ -91,6 +93,9 @@ pub struct BrokerConfig {
 
 /// When the certificates in use expire, in seconds since 1970, by their files.
 pub type CertificateExpiries = tokio::sync::watch::Sender<BTreeMap<PathBuf, i64>>;
+
+/// The controllers of the configuration, or those that its bootstrap servers have named.
+pub type KnownControllers = tokio::sync::watch::Sender<BTreeMap<NodeId, Endpoint>>;
 
 /// Where a broker's own tasks run.
 #[derive(Debug, Clone)]
@@ -127,6 +132,14 @@ impl BrokerConfig {
             .map(|it| &it.login)
             .chain([&self.login]);
         self.access.enforces_acls() || logins.any(|it| it.is_required && it.checks_credentials)
+    }
+
+    /// The log directories, under the names that clients see.
+    pub fn described_log_dirs(&self) -> Vec<PathBuf> {
+        match self.log_dirs.is_empty() {
+            true => vec![self.data_dir.join("log")],
+            false => self.log_dirs.clone(),
+        }
     }
 
     /// Whether one of `log_dirs` is the node's data directory.

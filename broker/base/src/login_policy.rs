@@ -24,6 +24,8 @@ pub struct LoginPolicy {
     pub mechanisms: Option<Vec<SaslMechanism>>,
     /// Users from the broker's configuration. They go before those in the metadata.
     pub users: Arc<BTreeMap<String, Vec<(Mechanism, Credential)>>>,
+    /// `connections.max.reauth.ms`: after this time, a Kafka client must authenticate again.
+    pub reauthentication_ms: Option<i64>,
     /// Which tokens are accepted; `None` for none.
     pub tokens: Option<Arc<ArcSwap<TokenRules>>>,
     /// Notified when a token is signed with an unknown key: the issuer may have new ones.

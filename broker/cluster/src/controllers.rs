@@ -5,6 +5,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker_base::config::KnownControllers;
 use ottla_broker_base::net::control_channel;
 use ottla_metadata::{Endpoint, MetadataImage};
 use ottla_model::error::ApiError;
@@ -36,7 +37,7 @@ pub type ControllerClient = ControllerServiceClient<Channel>;
 /// tells of.
 #[derive(Debug)]
 pub struct Controllers {
-    configured: BTreeMap<NodeId, Endpoint>,
+    configured: KnownControllers,
     /// The connections, and where they lead.
     channels: Mutex<BTreeMap<NodeId, (Endpoint, Channel)>>,
     image: Arc<ImageStore>,
@@ -47,16 +48,16 @@ pub struct Controllers {
 
 impl Controllers {
     pub fn new(
-        configured: Vec<(NodeId, Endpoint)>,
+        configured: KnownControllers,
         image: Arc<ImageStore>,
         dialer: Dialer,
         runtime: Handle,
     ) -> Controllers {
         Controllers {
-            configured: configured.into_iter().collect(),
+            configured,
             channels: Mutex::new(BTreeMap::new()),
             image,
-            dialer,
+            dialer: dialer.for_controllers(),
             runtime,
         }
     }
@@ -64,7 +65,7 @@ impl Controllers {
     /// All controllers, beginning with the one that is probably active.
     pub fn in_order(&self) -> Vec<NodeId> {
         let active = self.image.likely_controller();
-        let known = endpoints(&self.configured, &self.image.current());
+        let known = endpoints(&self.configured.borrow(), &self.image.current());
         let mut ids: Vec<_> = known.into_keys().collect();
         ids.sort_by_key(|id| Some(*id) != active);
         ids
@@ -72,12 +73,12 @@ impl Controllers {
 
     /// Where a controller is reached. `None` for an unknown id.
     pub fn endpoint(&self, id: NodeId) -> Option<Endpoint> {
-        endpoints(&self.configured, &self.image.current()).remove(&id)
+        endpoints(&self.configured.borrow(), &self.image.current()).remove(&id)
     }
 
     /// A client of this controller, connecting when first used. `None` for an unknown id.
     pub fn client(&self, id: NodeId) -> Option<ControllerClient> {
-        let known = endpoints(&self.configured, &self.image.current());
+        let known = endpoints(&self.configured.borrow(), &self.image.current());
         let endpoint = known.get(&id)?;
         let mut channels = self.channels.lock();
         channels.retain(|id, (at, _)| known.get(id) == Some(at));

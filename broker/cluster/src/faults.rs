@@ -55,7 +55,9 @@ pub async fn probe_all(
         .collect();
     let registered = image.controllers.keys();
     nodes.extend(registered.filter_map(|id| Some((*id, controllers.endpoint(*id)?))));
-    let probes = nodes.iter().map(|(id, at)| probe(*id, at, dialer));
+    let of_controllers = dialer.for_controllers();
+    let dialer = |id| image.broker(id).map_or(&of_controllers, |_| dialer);
+    let probes = nodes.iter().map(|(id, at)| probe(*id, at, dialer(*id)));
     join_all(probes).await.into_iter().collect()
 }
 

@@ -50,7 +50,11 @@ pub fn config(dir: &Path, identity: BrokerIdentity, controller: SocketAddr) -> B
         },
         version: "0".to_owned(),
         roles: Vec::new(),
-        controllers: vec![(NodeId(9), Endpoint::new("127.0.0.1", controller.port()))],
+        configured_cluster_id: String::new(),
+        controllers: tokio::sync::watch::Sender::new(FromIterator::from_iter([(
+            NodeId(9),
+            Endpoint::new("127.0.0.1", controller.port()),
+        )])),
         replica_lag_time_max: Duration::from_secs(10),
         producer_expiration_ms: 1_000,
         retention_check_interval: Duration::from_secs(300),
@@ -100,6 +104,7 @@ pub fn first_change() -> ImageChange {
     let here = Endpoint::new("127.0.0.1", 1);
     let records: [MetadataRecord; 4] = [
         ClusterCreated {
+            given_id: None,
             cluster_id: ClusterId::from_random(1),
         }
         .into(),
@@ -121,6 +126,7 @@ pub fn first_change() -> ImageChange {
         }
         .into(),
         PartitionCreated {
+            is_pinned: false,
             topic: TOPIC,
             partition: PartitionIndex(0),
             replicas: vec![NodeId(1)],

@@ -210,7 +210,7 @@ impl ImageStore {
 
     /// Refuses an image of another cluster than the directory's. The first image determines the
     /// cluster.
-    pub fn check_cluster(&self, image: &MetadataImage) -> Result<(), String> {
+    pub fn check_cluster(&self, image: &MetadataImage, configured: &str) -> Result<(), String> {
         let Some(id) = image.cluster_id else {
             return Ok(());
         };
@@ -222,6 +222,7 @@ impl ImageStore {
                 self.dir.display()
             )),
             None => {
+                image.check_configured_id(configured)?;
                 let known = BrokerIdentity {
                     cluster_id: Some(id),
                     ..identity.clone()

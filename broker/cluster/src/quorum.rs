@@ -14,6 +14,8 @@ use super::controllers::{ControllerClient, Controllers};
 /// The quorum as a controller describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quorum {
+    pub cluster_id: String,
+
     /// `None` while no controller is active.
     pub leader: Option<i32>,
     pub leader_epoch: i64,
@@ -116,15 +118,21 @@ impl Controllers {
 
     /// The state of the quorum.
     pub async fn quorum(&self, deadline: Instant) -> Result<Quorum, ApiError> {
-        let wire = self.inspect_quorum(deadline).await?;
+        self.inspect_quorum(deadline).await.map(Quorum::from)
+    }
+}
+
+impl From<v1::DescribeQuorumResponse> for Quorum {
+    fn from(wire: v1::DescribeQuorumResponse) -> Quorum {
         let replica = |it| QuorumReplica::new(it, wire.high_watermark);
         let replicas = |all: Vec<v1::QuorumReplica>| all.into_iter().map(replica).collect();
-        Ok(Quorum {
+        Quorum {
+            cluster_id: wire.cluster_id,
             leader: wire.leader_id,
             leader_epoch: wire.leader_epoch,
             high_watermark: wire.high_watermark,
             voters: replicas(wire.voters),
             observers: replicas(wire.observers),
-        })
+        }
     }
 }

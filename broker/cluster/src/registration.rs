@@ -331,6 +331,7 @@ impl Registration {
         };
         v1::BrokerRegistration {
             cluster_id: image.cluster_text(),
+            configured_cluster_id: self.config.configured_cluster_id.clone(),
             broker_id: config.node_id.0,
             incarnation_id: Bytes::copy_from_slice(config.incarnation.as_bytes()),
             directory_id: Bytes::copy_from_slice(config.identity.directory_id.as_bytes()),

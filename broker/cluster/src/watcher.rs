@@ -41,6 +41,7 @@ pub struct Watcher {
     /// Applies a change to the replicas. May block on the disk.
     pub apply: Apply,
     pub controllers: Arc<Controllers>,
+    pub configured_cluster_id: String,
     pub refused: Refused,
 }
 
@@ -232,7 +233,7 @@ impl Watcher {
     /// Applies a change to the replicas first, and then publishes it to the other listeners.
     async fn apply(&self, change: ImageChange) -> Result<(), Status> {
         self.image
-            .check_cluster(&change.image)
+            .check_cluster(&change.image, &self.configured_cluster_id)
             .map_err(Status::failed_precondition)?;
         let apply = Arc::clone(&self.apply);
         let image = Arc::clone(&self.image);

@@ -155,6 +155,35 @@ impl AdminService for AdminRpc {
         Ok(Response::new(v1::AlterGroupConfigsResponse {}))
     }
 
+    async fn alter_broker_configs(
+        &self,
+        request: Request<v1::AlterBrokerConfigsRequest>,
+    ) -> Result<Response<v1::AlterBrokerConfigsResponse>, Status> {
+        self.change(request, Wire::AlterBrokerConfigs).await?;
+        Ok(Response::new(v1::AlterBrokerConfigsResponse {}))
+    }
+
+    async fn describe_broker_configs(
+        &self,
+        request: Request<v1::DescribeBrokerConfigsRequest>,
+    ) -> Result<Response<v1::DescribeBrokerConfigsResponse>, Status> {
+        let (caller, id) = (
+            caller(&request, Listener::Client),
+            request.get_ref().broker_id,
+        );
+        let configs = settings::of_broker(self.broker()?, &caller, ottla_model::NodeId(id));
+        let configs = described_configs(configs.map_err(|error| to_status(&error))?, Scope::Broker);
+        Ok(Response::new(v1::DescribeBrokerConfigsResponse { configs }))
+    }
+
+    async fn alter_replication_factor(
+        &self,
+        request: Request<v1::AlterReplicationFactorRequest>,
+    ) -> Result<Response<v1::AlterReplicationFactorResponse>, Status> {
+        self.change(request, Wire::AlterReplicationFactor).await?;
+        Ok(Response::new(v1::AlterReplicationFactorResponse {}))
+    }
+
     async fn describe_group_configs(
         &self,
         request: Request<v1::DescribeGroupConfigsRequest>,

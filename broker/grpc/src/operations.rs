@@ -12,7 +12,7 @@ use ottla_broker_service::admin::change as decide_change;
 use ottla_broker_service::lookup::find;
 use ottla_metadata::MetadataImage;
 use ottla_model::NodeId;
-use ottla_model::admin::{AdminReply, AdminRequest, Reassign};
+use ottla_model::admin::{AdminReply, AdminRequest, Chosen, Reassign};
 use ottla_model::error::ApiError;
 use ottla_proto::handlers::OperationsService;
 use ottla_proto::status::to_status;
@@ -106,8 +106,12 @@ impl OperationsService for OperationsRpc {
         let caller = caller(&request, Listener::Client);
         let deadline = deadline(&request);
         let image = broker.image.current();
+        let chosen = Chosen::by_hand(request.get_ref().unpin);
         let wanted = request.into_inner().partitions;
-        let wanted: Vec<_> = wanted.iter().map(|wire| reassign(&image, wire)).collect();
+        let wanted: Vec<_> = wanted
+            .iter()
+            .map(|wire| reassign(&image, wire, chosen))
+            .collect();
         let valid = wanted.iter().filter_map(|it| it.as_ref().ok().cloned());
         let valid = AdminRequest::Reassign(valid.collect());
         let decided = decide_change(broker, &caller, deadline, valid).await;
@@ -167,11 +171,16 @@ impl OperationsService for OperationsRpc {
     }
 }
 
-fn reassign(image: &MetadataImage, wire: &v1::Reassignment) -> Result<Reassign, ApiError> {
+fn reassign(
+    image: &MetadataImage,
+    wire: &v1::Reassignment,
+    chosen: Chosen,
+) -> Result<Reassign, ApiError> {
     let partition = wire.partition.clone().unwrap_or_default();
     let id = find(image, named::partition_ref(&partition));
     let replicas: Vec<NodeId> = wire.replicas.iter().copied().map(NodeId).collect();
     Ok(Reassign {
+        chosen,
         id: id.map_err(|error| error.in_field("partitions"))?,
         replicas: Some(replicas).filter(|replicas| !replicas.is_empty()),
     })

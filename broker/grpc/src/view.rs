@@ -12,8 +12,11 @@ use ottla_shell::Clock;
 /// address for clients.
 pub fn cluster(broker: &Broker, image: &MetadataImage, listener: Option<&str>) -> v1::ClusterView {
     v1::ClusterView {
-        cluster_id: image
-            .cluster_id
+        cluster_id: image.public_cluster_id(),
+        instance_id: image
+            .given_cluster_id
+            .as_ref()
+            .and(image.cluster_id)
             .map(|id| id.to_string())
             .unwrap_or_default(),
         metadata_offset: image.offset.0,

@@ -17,6 +17,10 @@ use ottla_kafka::messages::configs::{
     ListConfigResourcesRequest,
 };
 use ottla_kafka::messages::consumer_groups::ConsumerGroupHeartbeatRequest;
+use ottla_kafka::messages::delegation_tokens::{
+    CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest,
+    RenewDelegationTokenRequest,
+};
 use ottla_kafka::messages::fetch::FetchRequest;
 use ottla_kafka::messages::group_admin::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest,
@@ -59,9 +63,9 @@ use ottla_kafka::{Message, response_header};
 use ottla_model::ErrorCode;
 
 use super::{
-    acls, cluster, config_changes, configs, elections, features, group_admin, group_offsets,
-    groups, log_dirs, markers, metadata, offsets, quotas, reassignments, scram, share_admin,
-    streams_groups, topics, transactions, voters,
+    acls, cluster, config_changes, configs, delegation_tokens, elections, features, group_admin,
+    group_offsets, groups, log_dirs, markers, metadata, offsets, quotas, reassignments, scram,
+    share_admin, streams_groups, topics, transactions, voters,
 };
 
 /// Kafka's number for a client that has reached another broker than it meant to (KIP-1242).
@@ -129,6 +133,14 @@ pub const APIS: &[Api] = apis! {
     DescribeLogDirsRequest "DescribeLogDirs" 1..=5 from 1: beside log_dirs::describe,
     SaslAuthenticateRequest "SaslAuthenticate" 0..=2 from 0: in_turn login::authenticate,
     CreatePartitionsRequest "CreatePartitions" 0..=3 from 0: in_turn topics::grow,
+    CreateDelegationTokenRequest "CreateDelegationToken" 1..=3 from 1:
+        beside delegation_tokens::create,
+    RenewDelegationTokenRequest "RenewDelegationToken" 1..=2 from 1:
+        beside delegation_tokens::renew,
+    ExpireDelegationTokenRequest "ExpireDelegationToken" 1..=2 from 1:
+        beside delegation_tokens::expire,
+    DescribeDelegationTokenRequest "DescribeDelegationToken" 1..=3 from 1:
+        beside delegation_tokens::describe,
     DeleteGroupsRequest "DeleteGroups" 0..=3 from 0: beside group_admin::delete,
     ElectLeadersRequest "ElectLeaders" 0..=2 from 0: in_turn elections::elect_leaders,
     IncrementalAlterConfigsRequest "IncrementalAlterConfigs" 0..=1 from 0:
@@ -208,7 +220,7 @@ async fn api_versions(call: Call, request: ApiVersionsRequest) -> Answer {
     })
 }
 
-fn versions(error_code: i16, version: i16) -> ApiVersionsResponse {
+pub fn versions(error_code: i16, version: i16) -> ApiVersionsResponse {
     let api_keys = APIS.iter().map(|api| ApiVersion {
         api_key: api.key,
         min_version: *api.advertised.start(),

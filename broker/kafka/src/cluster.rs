@@ -20,6 +20,7 @@ use ottla_kafka::messages::cluster::{
 use ottla_kafka::{Id, Text};
 use ottla_model::NodeId;
 use ottla_model::admin::{AdminRequest, UnregisterBroker};
+use ottla_model::error::ApiError;
 use tokio::time::Instant;
 
 use super::allowed::operations;
@@ -81,14 +82,50 @@ pub async fn quorum(call: Call, _request: DescribeQuorumRequest) -> Answer {
         Ok(overseen) => overseen.quorum(Instant::now() + PATIENCE).await,
         Err(denied) => Err(denied),
     };
-    call.answer(&match described {
-        Ok(quorum) => described_quorum(&quorum, call.broker.clock.wall().0),
+    call.answer(&describe_quorum(described, call.broker.clock.wall().0))
+}
+
+pub fn describe_quorum(quorum: Result<Quorum, ApiError>, now_ms: i64) -> DescribeQuorumResponse {
+    match quorum {
+        Ok(quorum) => described_quorum(&quorum, now_ms),
         Err(error) => DescribeQuorumResponse {
             error_code: number(error.code),
             error_message: message(&error),
             ..DescribeQuorumResponse::default()
         },
-    })
+    }
+}
+
+/// `DescribeCluster` at a controller listener.
+pub fn describe_controllers(
+    request: &DescribeClusterRequest,
+    quorum: Result<Quorum, ApiError>,
+) -> DescribeClusterResponse {
+    let mut response = DescribeClusterResponse {
+        endpoint_type: CONTROLLERS,
+        ..DescribeClusterResponse::default()
+    };
+    match quorum {
+        _ if request.endpoint_type != CONTROLLERS => {
+            response.error_code = MISMATCHED_ENDPOINT_TYPE;
+            response.error_message = Some(text("this is a controller; use --bootstrap-controller"));
+        }
+        Err(error) => {
+            (response.error_code, response.error_message) = (number(error.code), message(&error))
+        }
+        Ok(quorum) => {
+            let controllers = quorum.voters.iter().map(|it| DescribedBroker {
+                broker_id: it.node,
+                host: text(&it.host),
+                port: it.port.into(),
+                ..DescribedBroker::default()
+            });
+            response.brokers = controllers.collect();
+            response.cluster_id = text(&quorum.cluster_id);
+            response.controller_id = quorum.leader.unwrap_or(-1);
+        }
+    }
+    response
 }
 
 fn described_quorum(quorum: &Quorum, now_ms: i64) -> DescribeQuorumResponse {

@@ -10,11 +10,11 @@ use ottla_kafka::messages::configs::{
     AlterConfigsRequest, AlterConfigsResponse, AlteredResourceResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, IncrementalConfig,
 };
-use ottla_metadata::{MetadataImage, overrides};
-use ottla_model::admin::{AdminRequest, AlterCluster, AlterGroup, AlterTopic};
+use ottla_metadata::{LEVEL_0_4, MetadataImage, overrides};
+use ottla_model::admin::{AdminRequest, AlterBroker, AlterCluster, AlterGroup, AlterTopic};
 use ottla_model::config::{ConfigType, Overrides, Scope};
 use ottla_model::error::ApiError;
-use ottla_model::{ErrorCode, TopicName};
+use ottla_model::{ErrorCode, NodeId, TopicName};
 use tokio::time::{Duration, Instant};
 
 use super::configs::{resource, unsupported};
@@ -48,6 +48,9 @@ fn current<'i>(
             Ok((Scope::Topic, own.unwrap_or_default()))
         }
         resource::GROUP => Ok((Scope::Group, image.group_overrides(name))),
+        resource::BROKER if !name.is_empty() && image.level() >= LEVEL_0_4 => {
+            Ok((Scope::Broker, image.broker_overrides(broker_id(name)?)))
+        }
         resource::BROKER => {
             let mut own = overrides(&image.configs);
             // Those of a single broker are its limits.
@@ -58,19 +61,25 @@ fn current<'i>(
     }
 }
 
+fn broker_id(name: &str) -> Result<NodeId, ApiError> {
+    name.parse()
+        .map(NodeId)
+        .map_err(|_| invalid(format!("'{name}' is no broker id")))
+}
+
 fn request(
+    image: &MetadataImage,
     scope: Scope,
     name: &str,
     Change { mut set, mut unset }: Change,
     validate_only: bool,
 ) -> Result<AdminRequest, ApiError> {
-    if scope == Scope::Cluster {
+    if scope == Scope::Cluster && image.level() < LEVEL_0_4 {
         // Limits hold for all brokers, also if a tool sets them one by one.
         let mut names = set.iter().map(|(name, _)| name).chain(&unset);
         if !name.is_empty() && !names.all(|it| throttles::is_limit(it)) {
             return Err(invalid(
-                "settings of a single broker are in its file; only settings of all brokers, and \
-                 the limits of reassignments, can be changed",
+                "settings of a single broker need feature level 4; run `ottla cluster upgrade`",
             ));
         }
         throttles::of_cluster(&mut set, &mut unset);
@@ -96,6 +105,12 @@ fn request(
             unset,
             validate_only,
         }),
+        Scope::Broker => AdminRequest::AlterBroker(AlterBroker {
+            broker: broker_id(name)?,
+            set,
+            unset,
+            validate_only,
+        }),
         Scope::Mirror => return Err(invalid("Kafka's protocol has no settings of mirrors")),
     })
 }
@@ -113,7 +128,7 @@ async fn apply(
         let wanted = make(scope, &own, &image.cluster_overrides())?;
         let mut values = wanted.set.iter();
         let invalid_value = values.find_map(|(name, value)| scope.check(name, value).err());
-        let request = request(scope, named.1, wanted, validate_only)?;
+        let request = request(&image, scope, named.1, wanted, validate_only)?;
         let changed = change(
             &call.broker,
             &call.caller,
@@ -127,7 +142,7 @@ async fn apply(
                 (ErrorCode::UnknownTopicOrPartition, Some(it)) => {
                     ApiError::new(ErrorCode::InvalidConfig, it.to_string())
                 }
-                (ErrorCode::InvalidConfig, _) if scope == Scope::Cluster => {
+                (ErrorCode::InvalidConfig, _) if named.0 == resource::BROKER => {
                     invalid(refused.error.message)
                 }
                 _ => refused.error,

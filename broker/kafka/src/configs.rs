@@ -15,7 +15,7 @@ use ottla_kafka::messages::configs::{
 };
 use ottla_metadata::MetadataImage;
 use ottla_model::ErrorCode;
-use ottla_model::config::{ConfigType, Scope, Setting};
+use ottla_model::config::{ConfigType, Scope, Setting, with_own_settings};
 use ottla_model::error::ApiError;
 
 use super::loggers;
@@ -38,6 +38,7 @@ const DEFAULT: i8 = 5;
 pub fn source(image: &MetadataImage, name: &str, source: Option<Scope>) -> i8 {
     match source {
         Some(Scope::Topic) => 1,
+        Some(Scope::Broker) => 2,
         Some(Scope::Cluster) if image.configs.contains_key(name) => 3,
         Some(Scope::Cluster) => FROM_FILE,
         None | Some(Scope::Mirror) => DEFAULT,
@@ -116,7 +117,13 @@ fn describe_one(
                     settings.retain(|it| image.configs.contains_key(it.key.name));
                     settings.iter_mut().for_each(|it| it.synonyms.truncate(1));
                 }
-                _ if name == own => of_node = describe_node(request, &broker.config),
+                _ if name == own => {
+                    of_node = describe_node(request, &broker.config);
+                    with_own_settings(
+                        &mut settings,
+                        settings::of_broker(broker, caller, broker.config.node_id)?,
+                    );
+                }
                 _ => {
                     return invalid(format!(
                         "this is broker {own}, not '{name}'; ask that broker"
@@ -158,10 +165,12 @@ pub fn unsupported(resource_type: i8) -> ApiError {
 fn describe_node(request: &DescribeConfigsRequest, config: &BrokerConfig) -> Vec<DescribedConfig> {
     use ConfigType::{Int, List, Long};
     let shown = |value: &dyn ToString| Some(Text::from(value.to_string()));
-    let log_dirs = match &config.log_dirs[..] {
-        [] => vec![config.data_dir.join("log").display().to_string()],
-        dirs => dirs.iter().map(|it| it.display().to_string()).collect(),
-    };
+    let log_dirs = Vec::from_iter(
+        config
+            .described_log_dirs()
+            .iter()
+            .map(|it| it.display().to_string()),
+    );
     let settings = [
         ("broker.id", shown(&config.node_id), Int),
         (

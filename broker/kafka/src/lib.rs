@@ -8,6 +8,7 @@ mod apis;
 mod cluster;
 mod config_changes;
 mod configs;
+mod delegation_tokens;
 mod elections;
 mod features;
 mod group_admin;
@@ -28,6 +29,13 @@ mod throttles;
 mod topics;
 mod transactions;
 mod voters;
+
+/// The answers that a controller listener shares with brokers.
+pub mod for_controllers {
+    pub use crate::apis::versions;
+    pub use crate::cluster::{describe_controllers, describe_quorum};
+    pub use crate::voters::{add_voter, remove_voter};
+}
 
 use std::ops::RangeInclusive;
 

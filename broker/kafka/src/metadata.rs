@@ -59,8 +59,7 @@ fn brokers(call: &Call, image: &MetadataImage, has_topics: bool) -> Vec<Metadata
 }
 
 pub fn cluster_id(image: &MetadataImage) -> Text {
-    let id = image.cluster_id.map(|id| id.to_string());
-    Text::from(id.unwrap_or_default())
+    Text::from(image.public_cluster_id())
 }
 
 pub async fn answer(call: Call, request: MetadataRequest) -> Answer {

@@ -15,7 +15,7 @@ use ottla_kafka::messages::reassignments::{
     OngoingTopic, ReassignedPartition, ReassignedPartitionResponse, ReassignedTopicResponse,
 };
 use ottla_metadata::{MetadataImage, TopicImage};
-use ottla_model::admin::{AdminReply, AdminRequest, Reassign};
+use ottla_model::admin::{AdminReply, AdminRequest, Chosen, Reassign};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId};
 
@@ -87,7 +87,11 @@ fn wish(
         let message = "the list of replicas is empty";
         return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
     }
-    Ok(Reassign { id, replicas })
+    Ok(Reassign {
+        id,
+        replicas,
+        chosen: Chosen::ByHand,
+    })
 }
 
 fn response((partition, outcome): (&ReassignedPartition, Outcome)) -> ReassignedPartitionResponse {

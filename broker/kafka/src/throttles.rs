@@ -1,25 +1,17 @@
-//! The limits by which Kafka's tools throttle a reassignment, as the one limit of the cluster.
-//! Pure.
-//!
-//! Kafka has a rate for what a broker sends, one for what it receives, and one for moves between
-//! its directories. Each broker has its own. Here one rate holds for what every broker sends.
+//! Below feature level 4, a cluster has one replication throttle. Kafka's three rates, also those
+//! of a single broker, then stand for that one. Pure.
 
-use ottla_model::config::REFILL_RATE;
-
-/// Kafka's other limits. A broker receives what others send, and moves between its directories
-/// count as sent.
-const RECEIVED: &str = "follower.replication.throttled.rate";
-const BETWEEN_DIRECTORIES: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+use ottla_model::config::{FOLLOWER_RATE, REFILL_RATE, THROTTLES};
 
 /// Whether a setting of a single broker limits the copying of replicas.
 pub fn is_limit(name: &str) -> bool {
-    [REFILL_RATE, RECEIVED, BETWEEN_DIRECTORIES].contains(&name)
+    THROTTLES.contains(&name)
 }
 
 /// Replaces Kafka's limits by that of the cluster: by the lowest, if there are several. A value
 /// that is no number is kept, to be refused.
 pub fn of_cluster(set: &mut Vec<(String, String)>, unset: &mut Vec<String>) {
-    let is_rate = |name: &str| name == REFILL_RATE || name == RECEIVED;
+    let is_rate = |name: &str| name == REFILL_RATE || name == FOLLOWER_RATE;
     let rates = set.iter().filter(|(name, _)| is_rate(name));
     let lowest = rates.min_by_key(|(_, value)| value.parse::<i64>().unwrap_or(i64::MIN));
     let lowest = lowest.map(|(_, value)| (REFILL_RATE.to_owned(), value.clone()));
@@ -44,11 +36,14 @@ mod tests {
             let set = set.iter().map(|(name, value)| format!("{name}={value}"));
             set.chain(unset).collect::<Vec<_>>().join(" ")
         };
-        let (sent, other) = (REFILL_RATE, BETWEEN_DIRECTORIES);
+        let (sent, other) = (REFILL_RATE, ottla_model::config::LOG_DIRS_RATE);
         let limit = |value: &str| format!("{sent}={value}");
-        assert_eq!(changed(&[(sent, "9"), (RECEIVED, "7")], &[]), limit("7"));
-        assert_eq!(changed(&[(RECEIVED, "x")], &[sent]), limit("x"));
-        assert_eq!(changed(&[], &[sent, RECEIVED, other]), sent);
+        assert_eq!(
+            changed(&[(sent, "9"), (FOLLOWER_RATE, "7")], &[]),
+            limit("7")
+        );
+        assert_eq!(changed(&[(FOLLOWER_RATE, "x")], &[sent]), limit("x"));
+        assert_eq!(changed(&[], &[sent, FOLLOWER_RATE, other]), sent);
         assert_eq!(changed(&[(other, "7")], &[other]), "");
         let kept = changed(&[("num.partitions", "2")], &["balancer.enable"]);
         assert_eq!(kept, "num.partitions=2 balancer.enable");

@@ -1,7 +1,7 @@
 //! `AddRaftVoter` and `RemoveRaftVoter` (KIP-853): what `ottla quorum add` and `remove` do.
 
 use ottla_broker_admin::quorum;
-use ottla_broker_cluster::quorum::{QuorumReplica, VoterChange};
+use ottla_broker_cluster::quorum::{Quorum, QuorumReplica, VoterChange};
 use ottla_broker_kafka_data::call::{Answer, Call};
 use ottla_broker_kafka_data::errors::{self, number};
 use ottla_kafka::Text;
@@ -13,7 +13,6 @@ use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId};
 use tokio::time::Instant;
 
-use super::metadata::cluster_id;
 use super::topics::deadline;
 
 /// The timeout of a removal, whose request has none.
@@ -39,31 +38,29 @@ fn outcome(result: Result<(), Refusal>) -> (i16, Option<Text>) {
     )
 }
 
-/// The voter with this id, for a caller who may change the quorum and means this cluster.
-async fn voter(
-    call: &Call,
+/// The voter with this id, for a request that means this cluster.
+fn voter<'q>(
+    quorum: &'q Quorum,
     cluster: Option<&Text>,
     id: i32,
-    until: Instant,
-) -> Result<Option<QuorumReplica>, Refusal> {
-    let controllers = quorum::controllers(&call.broker, &call.caller).await?;
-    let own = cluster_id(&call.broker.image.current());
-    if let Some(other) = cluster.filter(|it| **it != own) {
-        let message = format!("this is cluster {own}, not {other}");
+) -> Result<Option<&'q QuorumReplica>, Refusal> {
+    if let Some(other) = cluster.filter(|it| **it != quorum.cluster_id) {
+        let message = format!("this is cluster {}, not {other}", quorum.cluster_id);
         return Err(Refusal(INCONSISTENT_CLUSTER_ID, message));
     }
-    let voters = controllers.quorum(until).await?.voters;
-    Ok(voters.into_iter().find(|it| it.node == id))
+    Ok(quorum.voters.iter().find(|it| it.node == id))
 }
 
-/// The new controller tells its directory id itself.
-pub async fn add(call: Call, request: AddRaftVoterRequest) -> Answer {
-    let (id, until) = (request.voter_id, deadline(request.timeout_ms));
+/// Answers by the `quorum` of a caller who may change it. The new controller tells its directory id
+/// itself.
+pub async fn add_voter<F: Future<Output = Result<(), ApiError>>>(
+    request: &AddRaftVoterRequest,
+    quorum: Result<Quorum, ApiError>,
+    change: impl FnOnce(VoterChange) -> F,
+) -> AddRaftVoterResponse {
+    let id = request.voter_id;
     let added = async {
-        if voter(&call, request.cluster_id.as_ref(), id, until)
-            .await?
-            .is_some()
-        {
+        if voter(&quorum?, request.cluster_id.as_ref(), id)?.is_some() {
             return Err(Refusal(
                 DUPLICATE_VOTER,
                 format!("controller {id} is a voter already"),
@@ -79,32 +76,57 @@ pub async fn add(call: Call, request: AddRaftVoterRequest) -> Answer {
             host: listener.host.to_string(),
             port: listener.port,
         };
-        let change = VoterChange::Add(NodeId(id), endpoint);
-        Ok(quorum::change(&call.broker, &call.caller, until, change).await?)
+        Ok(change(VoterChange::Add(NodeId(id), endpoint)).await?)
     };
     let (error_code, error_message) = outcome(added.await);
-    call.answer(&AddRaftVoterResponse {
+    AddRaftVoterResponse {
         error_code,
         error_message,
         ..AddRaftVoterResponse::default()
-    })
+    }
 }
 
-pub async fn remove(call: Call, request: RemoveRaftVoterRequest) -> Answer {
-    let (id, until) = (request.voter_id, deadline(REMOVAL_TIMEOUT_MS));
+/// Answers by the `quorum` of a caller who may change it.
+pub async fn remove_voter<F: Future<Output = Result<(), ApiError>>>(
+    request: &RemoveRaftVoterRequest,
+    quorum: Result<Quorum, ApiError>,
+    change: impl FnOnce(VoterChange) -> F,
+) -> RemoveRaftVoterResponse {
+    let id = request.voter_id;
     let removed = async {
-        let voter = voter(&call, request.cluster_id.as_ref(), id, until).await?;
+        let quorum = quorum?;
+        let voter = voter(&quorum, request.cluster_id.as_ref(), id)?;
         if voter.is_none_or(|it| *it.directory.as_bytes() != request.voter_directory_id.0) {
             let message = format!("there is no voter {id} with this directory id");
             return Err(Refusal(VOTER_NOT_FOUND, message));
         }
-        let change = VoterChange::Remove(NodeId(id));
-        Ok(quorum::change(&call.broker, &call.caller, until, change).await?)
+        Ok(change(VoterChange::Remove(NodeId(id))).await?)
     };
     let (error_code, error_message) = outcome(removed.await);
-    call.answer(&RemoveRaftVoterResponse {
+    RemoveRaftVoterResponse {
         error_code,
         error_message,
         ..RemoveRaftVoterResponse::default()
-    })
+    }
+}
+
+async fn changeable(call: &Call, until: Instant) -> Result<Quorum, ApiError> {
+    quorum::controllers(&call.broker, &call.caller)
+        .await?
+        .quorum(until)
+        .await
+}
+
+pub async fn add(call: Call, request: AddRaftVoterRequest) -> Answer {
+    let until = deadline(request.timeout_ms);
+    let change = |it| quorum::change(&call.broker, &call.caller, until, it);
+    let response = add_voter(&request, changeable(&call, until).await, change).await;
+    call.answer(&response)
+}
+
+pub async fn remove(call: Call, request: RemoveRaftVoterRequest) -> Answer {
+    let until = deadline(REMOVAL_TIMEOUT_MS);
+    let change = |it| quorum::change(&call.broker, &call.caller, until, it);
+    let response = remove_voter(&request, changeable(&call, until).await, change).await;
+    call.answer(&response)
 }

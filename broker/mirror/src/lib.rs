@@ -244,8 +244,10 @@ impl<'a> Mirror<'a> {
             (self.mirrors).permit(self.caller, Operation::AlterConfigs, Resource::cluster())?;
             let source = self.source(&checked(&borrowed(&configs))?, None);
             let source_cluster = self.timely(source.cluster_id()).await?;
-            if source_cluster == self.mirrors.image.cluster_text() {
-                return Err(refusal("the source is this cluster itself".to_owned()));
+            if source_cluster == self.mirrors.image.current().public_cluster_id() {
+                return Err(refusal(
+                    "the source is this cluster itself, or has the same CLUSTER_ID".to_owned(),
+                ));
             }
             let what = format!("created for the cluster {source_cluster}, {configs:?}");
             let configs = configs.into_iter().collect();

@@ -23,7 +23,7 @@ use parking_lot::{Mutex, RwLock};
 use self::disposal::Disposal;
 use crate::dirs::LogDirs;
 use crate::replica::{Replica, ReplicaContext, Stored, load_producers};
-use crate::replication::{ProducerLatency, RefillLimit};
+use crate::replication::ProducerLatency;
 
 /// The first version that opens a store with placed appends. A broker can go back to its version
 /// while others have not been upgraded.
@@ -39,8 +39,7 @@ pub struct ReplicaManager {
     dirs: Arc<LogDirs>,
     context: Arc<ReplicaContext>,
     replicas: RwLock<HashMap<TopicIdPartition, Arc<Replica>>>,
-    /// What this broker may send to replicas that are far behind.
-    pub refill_limit: RefillLimit,
+    pub throttles: crate::throttles::Throttles,
     pub producer_latency: ProducerLatency,
     /// Locked while an image is applied, so that they are applied in order.
     applied: Mutex<Applied>,
@@ -80,7 +79,7 @@ impl ReplicaManager {
             dirs,
             context,
             replicas: RwLock::new(HashMap::new()),
-            refill_limit: RefillLimit::default(),
+            throttles: Default::default(),
             producer_latency: ProducerLatency::default(),
             applied: Mutex::default(),
         }
@@ -129,7 +128,8 @@ impl ReplicaManager {
         let image = &change.image;
         applied.image = Arc::clone(image);
         applied.settled.get_or_insert_with(|| Arc::clone(image));
-        self.refill_limit.set(image.cluster_config().refill_rate);
+        self.throttles.follow(image, self.node_id);
+        self.dirs.cordon(image.cordoned_dirs(self.node_id));
         if image.level() >= PLACING_SINCE {
             let dirs = self.dirs.opened().iter();
             dirs.for_each(|it| it.store.place_from(PLACE_FROM_BYTES));

@@ -205,6 +205,7 @@ impl Recovered {
         let refused = what_to_do(Arc::clone(&self.replicas.fatal));
         let manager = Arc::clone(&self.manager);
         let watcher = Arc::new(Watcher {
+            configured_cluster_id: self.config.configured_cluster_id.clone(),
             node_id: self.config.node_id,
             incarnation: self.config.incarnation,
             image: Arc::clone(&self.image),

@@ -8,7 +8,9 @@ use ottla_broker_cluster::decisions::{Refused, decide};
 use ottla_metadata::LEVEL_0_4;
 use ottla_model::ErrorCode;
 use ottla_model::admin::{AdminReply, AdminRequest};
-use ottla_model::config::{DEAD_LETTER_TOPIC, DeadLetterAuthor};
+use ottla_model::config::{
+    CORDONED_LOG_DIRS, Cordoned, DEAD_LETTER_TOPIC, DeadLetterAuthor, FULLY_CORDONED,
+};
 use ottla_model::drill::{DrillRequest, DrillStep};
 use ottla_model::error::ApiError;
 use tokio::time::Instant;
@@ -40,6 +42,7 @@ pub fn change_permitted<'a>(
         let name = match &request {
             AdminRequest::DeleteTopic(delete) => Some(&delete.name),
             AdminRequest::CreatePartitions(create) => Some(&create.name),
+            AdminRequest::AlterReplicationFactor(alter) => Some(&alter.name),
             _ => None,
         };
         if let Some(name) = name.filter(|name| name.is_internal()) {
@@ -53,6 +56,7 @@ pub fn change_permitted<'a>(
             .confirm_access(caller, deadline, &needs(broker, caller, &request))
             .await?;
         name_dead_letter_author(broker, caller, &mut request);
+        check_cordoned_dirs(broker, &mut request)?;
         let admitted = broker.admit_change(caller, &request)?;
         let change = change_in_words(&request);
         let author = caller.principal.as_ref();
@@ -97,6 +101,26 @@ fn name_dead_letter_author(broker: &BrokerContext, caller: &Caller, request: &mu
     }
 }
 
+/// Tells the controllers whether a change cordons all log directories of its broker.
+fn check_cordoned_dirs(broker: &BrokerContext, request: &mut AdminRequest) -> Result<(), ApiError> {
+    let AdminRequest::AlterBroker(alter) = request else {
+        return Ok(());
+    };
+    alter.set.retain(|it| it.0 != FULLY_CORDONED);
+    let Some((_, value)) = alter.set.iter().find(|it| it.0 == CORDONED_LOG_DIRS) else {
+        return Ok(());
+    };
+    let dirs = broker.config.described_log_dirs();
+    let dirs = Vec::from_iter(dirs.iter().map(|it| it.as_path()));
+    let covers = Cordoned(value).covers((alter.broker == broker.config.node_id).then_some(&dirs));
+    if covers.map_err(|it| ApiError::new(ErrorCode::InvalidConfig, it))? {
+        alter
+            .set
+            .push((FULLY_CORDONED.to_owned(), true.to_string()));
+    }
+    Ok(())
+}
+
 /// Refuses a caller that may not make a change.
 pub fn permit_change(
     broker: &BrokerContext,
@@ -136,7 +160,9 @@ fn needs<'a>(
         AdminRequest::DeleteTopic(delete) => {
             (Operation::Delete, Resource::topic(delete.name.as_str()))
         }
-        AdminRequest::AlterCluster(_) => (Operation::AlterConfigs, cluster),
+        AdminRequest::AlterCluster(_) | AdminRequest::AlterBroker(_) => {
+            (Operation::AlterConfigs, cluster)
+        }
         AdminRequest::AlterGroup(alter) => {
             let group = Resource::group(&alter.group);
             // Brokers write the dead letters, on behalf of whoever names their topic.
@@ -156,6 +182,7 @@ fn needs<'a>(
         | AdminRequest::Tier(_)
         | AdminRequest::Backup(_)
         | AdminRequest::ElectLeaders(_)
+        | AdminRequest::AlterReplicationFactor(_)
         | AdminRequest::Reassign(_) => (Operation::Alter, cluster),
         AdminRequest::AlterAccess(changes) => return needs_of_changes(changes),
     };
@@ -181,6 +208,15 @@ fn change_in_words(request: &AdminRequest) -> Option<String> {
         AdminRequest::AlterCluster(it) if !it.validate_only => {
             Some(format!("cluster: {}", settings(&it.set, &it.unset)))
         }
+        AdminRequest::AlterBroker(it) if !it.validate_only => Some(format!(
+            "broker {}: {}",
+            it.broker,
+            settings(&it.set, &it.unset)
+        )),
+        AdminRequest::AlterReplicationFactor(it) => Some(format!(
+            "topic {}: replication factor {}",
+            it.name, it.replication_factor
+        )),
         AdminRequest::AlterGroup(it) if !it.validate_only => Some(format!(
             "group {}: {}",
             it.group,

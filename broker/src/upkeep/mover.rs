@@ -102,7 +102,7 @@ impl Mover {
 
     /// Returns the pause before the next step; `None` when the move has ended.
     fn advance(&self, it: &mut Move) -> Result<Option<Duration>, LogError> {
-        let (began, limit) = (Instant::now(), &self.manager.refill_limit);
+        let (began, limit) = (Instant::now(), self.manager.throttles.of_log_dirs());
         if it.to.dir.space.is_short() {
             tracing::warn!(partition = %it.replica.id, to = %it.to.dir.path.display(),
                 "the target of a move is full; the copy is deleted, and begins again when it fits");

@@ -313,7 +313,12 @@ impl Reader {
         } = &*self.tiering;
         // Never closed.
         let _slot = reads.downloads.acquire().await;
-        let rate = || image.current().cluster_config().download_rate;
+        let rate = || {
+            image
+                .current()
+                .broker_config(self.tiering.node)
+                .download_rate
+        };
         reads.pace.admit(chunk.size() as u64, rate).await;
         match bucket.chunk(self.replica.id, segment, &chunk).await {
             Ok(chunk) => {

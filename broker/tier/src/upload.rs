@@ -44,7 +44,7 @@ impl Tiering {
         entry: Entry,
         parts: Vec<Bytes>,
     ) -> Result<(), ApiError> {
-        let rate = || self.image.current().cluster_config().upload_rate;
+        let rate = || self.image.current().broker_config(self.node).upload_rate;
         self.uploads.pace.admit(entry.bytes, rate).await;
         self.bucket.put((id, Kind::Segment, entry.id), parts).await
     }

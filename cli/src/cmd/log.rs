@@ -249,7 +249,7 @@ fn dump_file(
     }
 }
 
-fn open(path: &Path) -> CommandResult<File> {
+pub fn open(path: &Path) -> CommandResult<File> {
     if path.is_dir() {
         let reason = format!(
             "{} is a directory; give its segment files, or check it with `ottla log verify`",
@@ -291,12 +291,19 @@ fn write_batch(
 }
 
 /// The records of an intact batch.
-fn records(file: &File, batch: &DumpedBatch) -> anyhow::Result<Vec<serde_json::Value>> {
+pub fn read_records(
+    file: &File,
+    batch: &DumpedBatch,
+) -> anyhow::Result<Vec<ottla_model::batch::Record>> {
     let mut bytes = vec![0; batch.header.size];
     file.read_exact_at(&mut bytes, batch.position)
         .with_context(|| format!("cannot read the batch at byte {} again", batch.position))?;
-    let records = decode_records(&Bytes::from(bytes), UNPACKED_MAX)
-        .with_context(|| format!("cannot decode the batch at byte {}", batch.position))?;
+    decode_records(&Bytes::from(bytes), UNPACKED_MAX)
+        .with_context(|| format!("cannot decode the batch at byte {}", batch.position))
+}
+
+fn records(file: &File, batch: &DumpedBatch) -> anyhow::Result<Vec<serde_json::Value>> {
+    let records = read_records(file, batch)?;
     let json = |record: &ottla_model::batch::Record| {
         let view = RecordView {
             topic: "",

@@ -1,6 +1,6 @@
 //! `ottla partition reassign`: moves partitions between brokers.
 
-mod limit;
+pub mod limit;
 
 use std::collections::BTreeSet;
 use std::io::Read as _;
@@ -73,6 +73,9 @@ pub struct PlanArgs {
 pub struct ApplyArgs {
     /// A plan in JSON, or `-` for standard input
     file: PathBuf,
+    /// Let the balancer move these partitions later. By default it leaves them alone
+    #[arg(long)]
+    unpin: bool,
     /// Wait until all partitions have moved
     #[arg(long)]
     wait: bool,
@@ -261,7 +264,7 @@ async fn apply(args: ApplyArgs) -> CommandResult {
         Some(rate) => Some(Limit::set(&client, rate, args.wait).await?),
         None => None,
     };
-    let started = start(&client, file, args.request.output.output).await;
+    let started = start(&client, file, args.unpin, args.request.output.output).await;
     if args.wait && matches!(&started, Ok((1.., _))) {
         wait(&client).await?;
     }
@@ -277,6 +280,7 @@ async fn apply(args: ApplyArgs) -> CommandResult {
 async fn start(
     client: &Client,
     file: File,
+    unpin: bool,
     format: OutputFormat,
 ) -> CommandResult<(usize, Several)> {
     let already_there = already_there(client, &file).await?;
@@ -288,7 +292,7 @@ async fn start(
         }),
         replicas: entry.replicas,
     });
-    let (partitions, several) = alter(client, wanted.collect()).await?;
+    let (partitions, several) = alter(client, wanted.collect(), unpin).await?;
     let applied = Applied {
         partitions,
         already_there,
@@ -337,10 +341,17 @@ fn applied_text(applied: &Applied) -> String {
 }
 
 /// Changes reassignments, and reports each partition that was refused. Returns how many were not.
-async fn alter(client: &Client, wanted: Vec<Reassignment>) -> CommandResult<(usize, Several)> {
+async fn alter(
+    client: &Client,
+    wanted: Vec<Reassignment>,
+    unpin: bool,
+) -> CommandResult<(usize, Several)> {
     let names = wanted.iter().map(|it| it.partition.as_ref().map(name));
     let names: Vec<String> = names.map(Option::unwrap_or_default).collect();
-    let results = client.operations().alter_reassignments(wanted).await?;
+    let results = client
+        .operations()
+        .alter_reassignments_with(wanted, unpin)
+        .await?;
     let mut several = Several::default();
     let mut altered = 0;
     for (name, result) in names.into_iter().zip(results) {
@@ -459,7 +470,7 @@ async fn cancel(args: CancelArgs) -> CommandResult {
         partition: Some(partition),
         replicas: Vec::new(),
     });
-    let (partitions, several) = alter(&client, cancelled.collect()).await?;
+    let (partitions, several) = alter(&client, cancelled.collect(), false).await?;
     let cancelled = Cancelled { partitions };
     output::print(args.request.output.output, &cancelled, cancelled_text)?;
     several.outcome()?;

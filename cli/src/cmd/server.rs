@@ -2,7 +2,7 @@
 //! it serves.
 
 mod health;
-mod kafka;
+pub mod kafka;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -199,6 +199,18 @@ fn settings(config: &NodeConfig) -> Vec<(&'static str, Value)> {
     settings.extend(trace_settings(&config.traces));
     settings.extend(config.security.iter().flat_map(security_settings));
     settings.extend(policy_settings(config));
+    if let Some(links) = config.links() {
+        settings.push((
+            "links.controller",
+            links.controller.protocol().name().into(),
+        ));
+        settings.extend(
+            config
+                .roles
+                .broker
+                .then(|| ("links.inter_broker", links.broker.protocol().name().into())),
+        );
+    }
     if config.roles.broker && (config.listeners.len() > 1 || config.kafka.is_some()) {
         settings.extend(
             described_listeners(config)
@@ -436,7 +448,7 @@ fn check_config(config: &NodeConfig, format: OutputFormat) -> CommandResult {
     for warning in config.kafka.iter().flat_map(|it| &it.warnings) {
         output::note(format_args!("warning: {warning}"));
     }
-    if config.controllers.len().is_multiple_of(2) {
+    if !config.controllers.is_empty() && config.controllers.len().is_multiple_of(2) {
         output::note(format_args!(
             "note: {} controllers tolerate no more failures than {}; use 3 or 5",
             config.controllers.len(),

@@ -5,6 +5,7 @@ mod create;
 mod describe;
 mod effects;
 mod min_isr;
+mod replication_factor;
 mod restore;
 
 use clap::{Args, Subcommand};

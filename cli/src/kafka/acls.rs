@@ -92,7 +92,7 @@ pub async fn run(arguments: &[String]) -> CommandResult {
     check(&given)?;
     let wanted = Wanted::of(&given)?;
     let config = connection::of_admin(&given)?;
-    let client = Client::connect(config).await?;
+    let client = config.connect().await?;
     let outcome = match () {
         () if given.has("list") => list(&client, &wanted).await,
         () if given.has("add") => add(&client, &wanted, given.has("force")).await,

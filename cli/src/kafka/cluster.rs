@@ -2,11 +2,11 @@
 
 use std::fmt::Write as _;
 
-use ottla_client::Client;
 use ottla_model::NodeId;
 
-use super::connection::{self, BOOTSTRAP, CONFIG_FILE, CONTROLLERS};
-use super::flags::{Flag, Syntax};
+use super::connection::{self, BOOTSTRAP, CONFIG_FILE, OR_CONTROLLERS};
+use super::controllers;
+use super::flags::{Flag, Given, Syntax};
 use crate::exit::{CommandError, CommandResult};
 use crate::output::print_text;
 
@@ -17,7 +17,7 @@ static CLUSTER: Syntax = Syntax {
     flags: &[
         BOOTSTRAP.formerly(&["b"]),
         CONFIG_FILE.formerly(&["config", "c"]),
-        CONTROLLERS,
+        OR_CONTROLLERS.formerly(&["C"]),
         Flag::value("id", "ID", "The broker to unregister").formerly(&["i"]),
         Flag::switch("include-fenced-brokers", "List fenced brokers, too"),
     ],
@@ -42,7 +42,10 @@ pub async fn run(arguments: &[String]) -> CommandResult {
             CLUSTER.about
         )));
     };
-    let client = Client::connect(connection::of_admin(&given)?).await?;
+    if given.has(OR_CONTROLLERS.name()) {
+        return of_controllers(&given, command).await;
+    }
+    let client = connection::of_admin(&given)?.connect().await?;
     let cluster = client.cluster();
     let text = match command.as_str() {
         "cluster-id" => format!("Cluster ID: {}\n", cluster.cluster_id),
@@ -76,6 +79,39 @@ pub async fn run(arguments: &[String]) -> CommandResult {
     Ok(print_text(&text)?)
 }
 
+async fn of_controllers(given: &Given, command: &str) -> CommandResult {
+    if command == "unregister" {
+        return Err(CommandError::usage("unregister needs --bootstrap-server"));
+    }
+    let cluster = controllers::describe_cluster(&mut controllers::connect(given).await?).await?;
+    if command == "cluster-id" {
+        return Ok(print_text(&format!(
+            "Cluster ID: {}\n",
+            cluster.cluster_id
+        ))?);
+    }
+    let width = cluster
+        .brokers
+        .iter()
+        .map(|it| it.host.len())
+        .max()
+        .unwrap_or(0);
+    let row = |[id, host, port, rack, kind]: [&str; 5]| {
+        format!("{id:<10} {host:<width$} {port:<10} {rack:<10} {kind:<15}\n")
+    };
+    let mut text = row(["ID", "HOST", "PORT", "RACK", "ENDPOINT_TYPE"]);
+    for it in &cluster.brokers {
+        text += &row([
+            &it.broker_id.to_string(),
+            &it.host,
+            &it.port.to_string(),
+            "null",
+            "controller",
+        ]);
+    }
+    Ok(print_text(&text)?)
+}
+
 fn rack(rack: &str) -> &str {
     if rack.is_empty() { "null" } else { rack }
 }
@@ -85,7 +121,7 @@ pub async fn api_versions(arguments: &[String]) -> CommandResult {
     let Some(given) = super::read(&API_VERSIONS, arguments)? else {
         return Ok(());
     };
-    let client = Client::connect(connection::of_admin(&given)?).await?;
+    let client = connection::of_admin(&given)?.connect().await?;
     let apis = ottla_node::kafka_apis().map(|(key, name, versions)| match versions.into_inner() {
         (first, last) if first == last => format!("\t{name}({key}): {last} [usable: {last}]"),
         (first, last) => format!("\t{name}({key}): {first} to {last} [usable: {last}]"),

@@ -1,12 +1,14 @@
-//! `kafka-configs`: describes and changes the settings of topics, groups and the cluster, and the
-//! quotas and passwords of clients. A single broker has its settings in its file.
+//! `kafka-configs`: describes and changes the settings of topics, groups, brokers and the cluster,
+//! and the quotas and passwords of clients.
 
 mod changes;
 mod clients;
 
 use ottla_client::Client;
 use ottla_client::v1::DescribedConfig;
-use ottla_model::config::{ClusterConfig, Overrides, Scope, Setting, Synonym, TopicConfig};
+use ottla_model::config::{
+    ClusterConfig, Overrides, Scope, Setting, Synonym, TopicConfig, with_own_settings,
+};
 use ottla_model::{ErrorCode, NodeId};
 
 use self::changes::Changes;
@@ -104,24 +106,23 @@ pub async fn run(arguments: &[String]) -> CommandResult {
     let entity = check(&given)?;
     let config = connection::of_admin(&given)?;
     if given.has("describe") {
-        let client = Client::connect(config).await?;
+        let client = config.connect().await?;
         return describe(&client, entity, given.has("all")).await;
     }
     let changes = Changes::of(&given)?;
     match entity {
-        Entity::Topic(_) | Entity::Group(_) | Entity::BrokerDefaults => {
-            alter(&Client::connect(config).await?, entity, changes).await
+        Entity::Topic(_) | Entity::Group(_) | Entity::BrokerDefaults | Entity::Broker(_) => {
+            alter(&config.connect().await?, entity, changes).await
         }
         Entity::Clients(wanted) => {
-            let client = Client::connect(config).await?;
+            let client = config.connect().await?;
             clients::alter(&client, &wanted, changes, given.has("force")).await
         }
         Entity::AllTopics => Err(CommandError::usage(
             "An entity name must be specified with --alter of topics",
         )),
-        Entity::Broker(_) | Entity::AllBrokers => Err(CommandError::usage(
-            "the settings of a broker are in its configuration file; change them there, or use \
-             --entity-default for the defaults of all brokers",
+        Entity::AllBrokers => Err(CommandError::usage(
+            "An entity-name or default entity must be specified with --alter of brokers",
         )),
     }
 }
@@ -243,7 +244,7 @@ async fn describe(client: &Client, entity: Entity, all: bool) -> CommandResult {
         Entity::Broker(id) => {
             let is_known = all || cluster.brokers.contains_key(&NodeId(id));
             return Ok(print_text(&match is_known {
-                true => format!("{kind} configs for broker {id} are:\n"),
+                true => of_broker(client, NodeId(id), all).await?,
                 false => nothing("broker", id),
             })?);
         }
@@ -252,11 +253,13 @@ async fn describe(client: &Client, entity: Entity, all: bool) -> CommandResult {
                 .brokers
                 .keys()
                 .filter(|_| entity == Entity::AllBrokers);
-            let brokers = brokers.map(|id| format!("{kind} configs for broker {id} are:\n"));
+            for id in brokers {
+                print_text(&of_broker(client, *id, all).await?)?;
+            }
             let configs = client.admin().cluster_configs().await?;
             let lines = default_lines(&configs, cluster.brokers.len(), all);
             let defaults = format!("Default configs for brokers in the cluster are:\n{lines}");
-            return Ok(print_text(&brokers.chain([defaults]).collect::<String>())?);
+            return Ok(print_text(&defaults)?);
         }
     };
     // Without the permission for them, inherited values are shown without their source.
@@ -289,6 +292,23 @@ async fn describe(client: &Client, entity: Entity, all: bool) -> CommandResult {
     Ok(())
 }
 
+async fn of_broker(client: &Client, id: NodeId, all: bool) -> CommandResult<String> {
+    let (own, cluster) = (
+        client.admin().broker_configs(id).await?,
+        client.admin().cluster_configs().await?,
+    );
+    let mut settings = ClusterConfig::describe(&set(&cluster), client.cluster().brokers.len());
+    with_own_settings(
+        &mut settings,
+        Scope::Broker.describe(&set(&own), &set(&cluster)),
+    );
+    let kind = if all { "All" } else { "Dynamic" };
+    Ok(format!(
+        "{kind} configs for broker {id} are:\n{}",
+        lines(&settings, Scope::Broker, all, &cluster)
+    ))
+}
+
 /// Says that there is nothing to describe. As in Kafka, that is no error.
 fn nothing(kind: &str, name: impl std::fmt::Display) -> String {
     format!("The {kind} '{name}' doesn't exist and doesn't have dynamic config.\n")
@@ -318,6 +338,7 @@ fn lines(settings: &[Setting], own: Scope, all: bool, cluster: &[DescribedConfig
     let synonym = |it: &Synonym| {
         let source = match it.source {
             Some(Scope::Topic) => "DYNAMIC_TOPIC_CONFIG",
+            Some(Scope::Broker) => "DYNAMIC_BROKER_CONFIG",
             Some(Scope::Group) => "DYNAMIC_GROUP_CONFIG",
             Some(Scope::Cluster) if is_static(cluster, it.name) => "STATIC_BROKER_CONFIG",
             Some(Scope::Cluster) => "DYNAMIC_DEFAULT_BROKER_CONFIG",
@@ -345,6 +366,10 @@ async fn alter(client: &Client, entity: Entity, changes: Changes) -> CommandResu
         Entity::Group(name) => (
             admin.alter_group_configs(&name, set, unset).await,
             format!("config for group {name}"),
+        ),
+        Entity::Broker(id) => (
+            admin.alter_broker_configs(NodeId(id), set, unset).await,
+            format!("config for broker {id}"),
         ),
         _ => (
             admin.alter_cluster(set, unset).await,

@@ -5,7 +5,7 @@ pub mod message;
 
 use std::time::Duration;
 
-use ottla_client::{Client, ClientConfig, StartPosition};
+use ottla_client::{Client, StartPosition};
 use ottla_views::position::{Position, Span, Spans};
 
 use self::message::Message;
@@ -87,7 +87,7 @@ pub async fn run(arguments: &[String]) -> CommandResult {
     let mut wanted = wanted(&given, is_earliest)?;
     wanted.read_committed = read_committed;
     let message = Message::of(&given)?;
-    let client = Client::connect(config).await?;
+    let client = config.connect().await?;
     let skips = given.has("skip-message-on-error");
     let format = format(&client, message, skips, &wanted.topic).await?;
     if let Some(group) = group {
@@ -133,7 +133,7 @@ fn membership(group: String, wanted: Wanted) -> Membership {
 /// What the settings of a client ask for.
 struct Settings {
     /// How to reach the cluster.
-    config: ClientConfig,
+    config: connection::Target,
     /// Whether to begin with the oldest record.
     is_earliest: bool,
     read_committed: bool,

@@ -1,14 +1,14 @@
 //! `kafka-console-producer`: writes each line of standard input as a record.
 
 mod line;
-mod settings;
+pub(super) mod settings;
 
 use std::io::{self, IsTerminal as _};
 
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use ottla_client::{Client, ProduceError, Producer, ProducerRecord};
+use ottla_client::{ProduceError, Producer, ProducerRecord};
 
 use self::line::LineFormat;
 use super::connection::{BOOTSTRAP, CONFIG_FILE};
@@ -70,11 +70,12 @@ pub async fn run(arguments: &[String]) -> CommandResult {
         return Ok(());
     };
     let topic = given.required("topic")?.to_owned();
-    let (connection, settings) = settings::of(&given)?;
+    let (connection, settings, is_round_robin) = settings::of(&given)?;
     let format = LineFormat::of(&given)?;
-    let client = Client::connect(connection).await?;
+    let client = super::wire::connect_for_topic(&connection, &topic).await?;
     let mut sending = Sending {
         producer: client.producer(settings),
+        round_robin: is_round_robin.then_some(client),
         topic,
         format,
         is_sync: given.has("sync"),
@@ -95,6 +96,8 @@ type Outcome = BoxFuture<'static, Result<(), (About, ProduceError)>>;
 
 struct Sending {
     producer: Producer,
+    /// Knows the partitions, if they take turns.
+    round_robin: Option<ottla_client::Client>,
     topic: String,
     format: LineFormat,
     is_sync: bool,
@@ -136,7 +139,16 @@ impl Sending {
             };
             for line in chunk? {
                 number += 1;
-                let record = self.format.record(&self.topic, number, &line.value)?;
+                let mut record = self.format.record(&self.topic, number, &line.value)?;
+                if let Some(client) = &self.round_robin {
+                    let count = client
+                        .cluster()
+                        .topic(&self.topic)
+                        .map_or(1, |it| it.partitions.len().max(1));
+                    record.partition = Some(ottla_model::PartitionIndex(
+                        ((number - 1) % count as u64) as i32,
+                    ));
+                }
                 let about = About::of(&record);
                 let sent = self.producer.send(record).await;
                 if self.is_sync {

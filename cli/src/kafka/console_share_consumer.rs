@@ -1,7 +1,7 @@
 //! `kafka-console-share-consumer`: takes and prints the records of a topic as a member of a share
 //! group.
 
-use ottla_client::{AcknowledgeType, Client, ClientConfig};
+use ottla_client::AcknowledgeType;
 
 use super::connection::{self, BOOTSTRAP, CONFIG_FILE};
 use super::console_consumer::message::{self, Message};
@@ -54,7 +54,7 @@ pub async fn run(arguments: &[String]) -> CommandResult {
     };
     let (config, worker) = settings(&given)?;
     let message = Message::of(&given)?;
-    let client = Client::connect(config).await?;
+    let client = config.connect().await?;
     let format = format(&client, message, false, &worker.topic).await?;
     let (taken, end) = share::run(&client, &worker, format.into()).await;
     if let Ok(End::Idle(timeout)) = end {
@@ -70,7 +70,7 @@ pub async fn run(arguments: &[String]) -> CommandResult {
     }
 }
 
-fn settings(given: &Given) -> CommandResult<(ClientConfig, Worker)> {
+fn settings(given: &Given) -> CommandResult<(connection::Target, Worker)> {
     let topic = given.required("topic")?.to_owned();
     let acknowledgement = match (given.has("reject"), given.has("release")) {
         (false, false) => AcknowledgeType::Accept,

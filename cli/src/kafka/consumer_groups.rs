@@ -13,7 +13,6 @@ mod target;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ottla_client::{Client, ClientConfig};
 use regex::Regex;
 
 use self::describe::Shown;
@@ -221,21 +220,18 @@ fn validate(regex: &str) -> CommandResult {
     ))?)
 }
 
-pub fn config(given: &Given) -> CommandResult<ClientConfig> {
-    let config = connection::of_admin(given)?;
-    let request_timeout = match given.number::<u64>("timeout")? {
+pub fn config(given: &Given) -> CommandResult<connection::Target> {
+    let mut target = connection::of_admin(given)?;
+    target.client.request_timeout = match given.number::<u64>("timeout")? {
         Some(0) => return Err(CommandError::usage("The timeout must be greater than 0")),
         Some(timeout) => Duration::from_millis(timeout),
-        None => config.request_timeout,
+        None => target.client.request_timeout,
     };
-    Ok(ClientConfig {
-        request_timeout,
-        ..config
-    })
+    Ok(target)
 }
 
-async fn execute(given: &Given, action: Action, config: ClientConfig) -> CommandResult {
-    let client = Client::connect(config).await?;
+async fn execute(given: &Given, action: Action, config: connection::Target) -> CommandResult {
+    let client = config.connect().await?;
     let groups = async || -> CommandResult<BTreeSet<String>> {
         if given.has("all-groups") {
             let all = list::of_consumers(&client).await?;
@@ -330,7 +326,7 @@ mod tests {
             let words: Vec<String> = words.split_whitespace().map(str::to_owned).collect();
             config(&SYNTAX.read(&words).unwrap())
         };
-        let timeout = config("--timeout 250").unwrap().request_timeout;
+        let timeout = config("--timeout 250").unwrap().client.request_timeout;
         assert_eq!(timeout, Duration::from_millis(250));
         assert!(config("--timeout 0").is_err());
         assert!(config("--timeout soon").is_err());

@@ -276,6 +276,27 @@ impl Given {
         self.text(name).map(parse).transpose()
     }
 
+    /// Like [`Given::number`], for a flag that must be given.
+    pub fn required_number<T: FromStr>(&self, name: &str) -> CommandResult<T> {
+        let text = self.required(name)?;
+        text.parse().map_err(|_| {
+            refusal(format_args!(
+                "Cannot parse argument '{text}' of option {name}"
+            ))
+        })
+    }
+
+    /// The command of a tool that needs exactly one.
+    pub fn command(&self) -> CommandResult<&str> {
+        match &self.commands[..] {
+            [command] => Ok(command),
+            _ => Err(refusal(format_args!(
+                "name one command: {}",
+                self.syntax.commands.join(", ")
+            ))),
+        }
+    }
+
     /// The value of a flag that must be given.
     pub fn required(&self, name: &str) -> CommandResult<&str> {
         let missing = || refusal(format_args!("Missing required argument \"[{name}]\""));

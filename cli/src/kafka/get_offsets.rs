@@ -54,7 +54,7 @@ pub async fn run(arguments: &[String]) -> CommandResult {
     let config = connection::of_admin(&given)?;
     let wanted = Selection::of(&given)?;
     let position = position(given.text("time").unwrap_or("latest"))?;
-    let client = Client::connect(config).await?;
+    let client = config.connect().await?;
     let exclude_internal = given.has("exclude-internal-topics");
     let topics = include::topics(&client.cluster(), None, exclude_internal);
     let asked = topics.iter().filter_map(|topic| {

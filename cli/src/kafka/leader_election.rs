@@ -57,7 +57,7 @@ pub async fn run(arguments: &[String]) -> CommandResult {
         return Ok(());
     };
     let wanted = check(&given)?;
-    let client = Client::connect(connection::of_admin(&given)?).await?;
+    let client = connection::of_admin(&given)?.connect().await?;
     elect(&client, wanted).await
 }
 

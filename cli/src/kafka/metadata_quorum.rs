@@ -1,28 +1,31 @@
-//! `kafka-metadata-quorum describe`: the state of the controllers' quorum.
+//! `kafka-metadata-quorum`: describes and changes the controllers' quorum.
 
 use std::fmt::Write as _;
 
-use ottla_client::Client;
 use ottla_client::v1::{DescribeQuorumResponse, QuorumReplica};
 use ottla_proto::convert::endpoint_text;
 use ottla_views::clock::now_ms;
 
-use super::connection::{self, BOOTSTRAP, CONFIG_FILE, CONTROLLERS};
+use super::connection::{self, BOOTSTRAP, CONFIG_FILE, OR_CONTROLLERS};
+use super::controllers;
 use super::flags::{Flag, Given, Syntax};
 use crate::exit::{CommandError, CommandResult};
 use crate::output::print_text;
 
 static SYNTAX: Syntax = Syntax {
     tool: "kafka-metadata-quorum",
-    about: "describe --status or describe --replication shows the quorum of the controllers",
+    about: "describe --status, describe --replication, add-controller or remove-controller",
     commands: &["describe", "add-controller", "remove-controller"],
     flags: &[
         BOOTSTRAP,
         CONFIG_FILE,
-        CONTROLLERS,
+        OR_CONTROLLERS,
         Flag::switch("status", "Show the leader and the voters"),
         Flag::switch("replication", "Show how far each controller is"),
         Flag::switch("human-readable", "With --replication: show times as ages"),
+        Flag::value("controller-id", "ID", "The controller to remove").formerly(&["i"]),
+        Flag::value("controller-directory-id", "ID", "Its directory id").formerly(&["d"]),
+        Flag::switch("dry-run", "Only say what would be added or removed"),
     ],
     abbreviates: true,
 };
@@ -37,9 +40,23 @@ pub async fn run(arguments: &[String]) -> CommandResult {
     let Some(given) = super::read(&SYNTAX, arguments)? else {
         return Ok(());
     };
+    match given.command() {
+        Ok("add-controller") => return Ok(print_text(&controllers::add(&given).await?)?),
+        Ok("remove-controller") => return Ok(print_text(&controllers::remove(&given).await?)?),
+        _ => {}
+    }
     let shown = check(&given)?;
-    let client = Client::connect(connection::of_admin(&given)?).await?;
-    let quorum = client.admin().describe_quorum().await?;
+    let quorum = match given.has(OR_CONTROLLERS.name()) {
+        true => controllers::describe_quorum(&given).await?,
+        false => {
+            connection::of_admin(&given)?
+                .connect()
+                .await?
+                .admin()
+                .describe_quorum()
+                .await?
+        }
+    };
     let leader = leader(&quorum)?;
     let text = match shown {
         Shown::Status => status(&quorum, leader),
@@ -49,23 +66,11 @@ pub async fn run(arguments: &[String]) -> CommandResult {
 }
 
 fn check(given: &Given) -> CommandResult<Shown> {
-    match given
-        .commands
-        .iter()
-        .map(String::as_str)
-        .collect::<Vec<_>>()[..]
-    {
-        ["describe"] => {}
-        [] => {
-            return Err(CommandError::usage(
-                "name the command: describe --status, or describe --replication",
-            ));
-        }
-        [.., other] => {
-            return Err(CommandError::usage(format_args!(
-                "{other} is not supported: Ottla replaces lost controllers by itself"
-            )));
-        }
+    if given.commands != ["describe"] {
+        return Err(CommandError::usage(format_args!(
+            "name the command: {}",
+            SYNTAX.about
+        )));
     }
     let ages = given.has("human-readable");
     match (given.has("status"), given.has("replication")) {
@@ -282,7 +287,7 @@ CurrentObservers:       []
                 "describe --status --human-readable",
                 "only supported along with",
             ),
-            ("add-controller", "not supported"),
+            ("list", "name the command"),
         ] {
             let refused = shown(line).unwrap_err().to_string();
             assert!(refused.contains(said), "{line}: {refused}");

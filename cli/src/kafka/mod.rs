@@ -12,19 +12,29 @@ mod console_consumer;
 mod console_producer;
 mod console_share_consumer;
 mod consumer_groups;
+mod consumer_perf;
+mod controllers;
+mod delete_records;
+mod dump_log;
+mod features;
 mod flags;
 mod get_offsets;
 mod include;
 mod install;
 mod leader_election;
+mod log_dirs;
 mod metadata_quorum;
 mod names;
+mod producer_perf;
 mod properties;
 mod reassign_partitions;
 mod security;
+mod server_stop;
 mod share_groups;
 mod storage;
 mod topics;
+mod transactions;
+mod wire;
 
 use clap::{Args, Subcommand};
 
@@ -83,6 +93,30 @@ pub enum Tool {
     /// Kafka's tool that formats directories
     #[command(name = "kafka-storage")]
     Storage(Line),
+    /// Kafka's tool for log directories
+    #[command(name = "kafka-log-dirs")]
+    LogDirs(Line),
+    /// Kafka's tool that deletes records
+    #[command(name = "kafka-delete-records")]
+    DeleteRecords(Line),
+    /// Kafka's tool for transactions
+    #[command(name = "kafka-transactions")]
+    Transactions(Line),
+    /// Kafka's tool for feature levels
+    #[command(name = "kafka-features")]
+    Features(Line),
+    /// Kafka's tool that prints segment files
+    #[command(name = "kafka-dump-log")]
+    DumpLog(Line),
+    /// Kafka's tool that stops servers
+    #[command(name = "kafka-server-stop")]
+    ServerStop(Line),
+    /// Kafka's tool that measures a producer
+    #[command(name = "kafka-producer-perf-test")]
+    ProducerPerfTest(Line),
+    /// Kafka's tool that measures a consumer
+    #[command(name = "kafka-consumer-perf-test")]
+    ConsumerPerfTest(Line),
 }
 
 /// The command line of a tool, which reads it itself.
@@ -110,6 +144,14 @@ pub async fn run(tool: Tool) -> CommandResult {
         Tool::ReassignPartitions(line) => reassign_partitions::run(&line.arguments).await,
         Tool::Cluster(line) => cluster::run(&line.arguments).await,
         Tool::BrokerApiVersions(line) => cluster::api_versions(&line.arguments).await,
+        Tool::LogDirs(line) => log_dirs::run(&line.arguments).await,
+        Tool::DeleteRecords(line) => delete_records::run(&line.arguments).await,
+        Tool::Transactions(line) => transactions::run(&line.arguments).await,
+        Tool::Features(line) => features::run(&line.arguments).await,
+        Tool::DumpLog(line) => dump_log::run(&line.arguments),
+        Tool::ServerStop(line) => server_stop::run(&line.arguments),
+        Tool::ProducerPerfTest(line) => producer_perf::run(&line.arguments).await,
+        Tool::ConsumerPerfTest(line) => consumer_perf::run(&line.arguments).await,
         Tool::Storage(line) => storage::run(&line.arguments),
         Tool::LeaderElection(line) => leader_election::run(&line.arguments).await,
     };

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 /// The tools that this program replaces.
-pub const TOOLS: [&str; 16] = [
+pub const TOOLS: [&str; 24] = [
     "kafka-topics",
     "kafka-console-producer",
     "kafka-console-consumer",
@@ -20,24 +20,37 @@ pub const TOOLS: [&str; 16] = [
     "kafka-cluster",
     "kafka-broker-api-versions",
     "kafka-storage",
+    "kafka-log-dirs",
+    "kafka-delete-records",
+    "kafka-transactions",
+    "kafka-features",
+    "kafka-dump-log",
+    "kafka-server-stop",
+    "kafka-producer-perf-test",
+    "kafka-consumer-perf-test",
     SERVER_START,
 ];
 
 /// It stands for `ottla server --config`.
-const SERVER_START: &str = "kafka-server-start";
+pub const SERVER_START: &str = "kafka-server-start";
 
 /// The ending of Kafka's own scripts.
 pub const SCRIPT: &str = ".sh";
+
+/// The name of a program, without its directory and [`SCRIPT`].
+pub fn called_as(program: &Path) -> &str {
+    let name = program
+        .file_name()
+        .and_then(|it| it.to_str())
+        .unwrap_or_default();
+    name.strip_suffix(SCRIPT).unwrap_or(name)
+}
 
 /// The arguments of this process, as those of `ottla`: called as `kafka-topics.sh --list`, it is
 /// `ottla kafka-topics --list`.
 pub fn as_command(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = arguments.into_iter().collect();
-    let called = arguments
-        .first()
-        .and_then(|path| Path::new(path).file_name());
-    let name = called.and_then(|name| name.to_str()).unwrap_or_default();
-    let name = name.strip_suffix(SCRIPT).unwrap_or(name);
+    let name = arguments.first().map_or("", |it| called_as(it.as_ref()));
     if name == SERVER_START {
         arguments.splice(1..1, ["server".into(), "--config".into()]);
     } else if let Some(tool) = TOOLS.into_iter().find(|tool| *tool == name) {

@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use ottla_client::v1::{OngoingReassignment, Reassignment, TopicPartition};
-use ottla_client::{Client, ClientConfig, ClusterSnapshot, TopicInfo};
+use ottla_client::{Client, ClusterSnapshot, TopicInfo};
 use ottla_model::NodeId;
 use ottla_model::config::REFILL_RATE;
 
@@ -198,27 +198,27 @@ fn tersely(text: &str) -> CommandResult {
     })
 }
 
-async fn execute(given: &Given, action: &str, config: ClientConfig) -> CommandResult {
+async fn execute(given: &Given, action: &str, config: connection::Target) -> CommandResult {
     let text = match given.text(PLAN_FILE) {
         Some(path) => read_file(path)?,
         None => String::new(),
     };
     let keeps_limit = given.has("preserve-throttles");
     match action {
-        "list" => list(&Client::connect(config).await?).await,
+        "list" => list(&config.connect().await?).await,
         "generate" => generate(given, config).await,
         "verify" => {
             let plan = Plan::parse(&text)?;
-            verify(&Client::connect(config).await?, &plan, keeps_limit).await
+            verify(&config.connect().await?, &plan, keeps_limit).await
         }
         "cancel" => {
             let plan = Plan::parse(&text)?;
-            cancel(&Client::connect(config).await?, &plan, keeps_limit).await
+            cancel(&config.connect().await?, &plan, keeps_limit).await
         }
         _ => {
             let plan = Plan::parse(&text)?;
             plan.check()?;
-            begin(&Client::connect(config).await?, plan, given).await
+            begin(&config.connect().await?, plan, given).await
         }
     }
 }
@@ -280,10 +280,10 @@ async fn present(client: &Client, partitions: &BTreeMap<At, Vec<i32>>) -> String
     to_json(partitions, |broker, at| directories.find(broker, at))
 }
 
-async fn generate(given: &Given, config: ClientConfig) -> CommandResult {
+async fn generate(given: &Given, config: connection::Target) -> CommandResult {
     let wanted = plan::topics(&read_file(given.required("topics-to-move-json-file")?)?)?;
     let brokers = plan::brokers(given.required("broker-list")?)?;
-    let client = Client::connect(config).await?;
+    let client = config.connect().await?;
     let cluster = client.cluster();
     let mut candidates = candidates(&cluster, &brokers, !given.has("disable-rack-aware"))?;
     let (mut now, mut proposed) = (BTreeMap::new(), BTreeMap::new());
@@ -547,6 +547,7 @@ async fn remove_limit(client: &Client, plan: &Plan) -> CommandResult {
     ))?;
     let limit = vec![REFILL_RATE.to_owned()];
     client.admin().alter_cluster(Vec::new(), limit).await?;
+    crate::cmd::reassign::limit::remove_of_brokers(client).await?;
     let count = topics.len();
     let topics: Vec<&str> = topics.into_iter().collect();
     Ok(print_text(&format!(

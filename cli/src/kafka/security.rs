@@ -1,21 +1,39 @@
 //! The settings of Kafka's clients for encryption and identity.
 
+use ottla_auth::{Login, Secret};
 use ottla_client::{Credentials, Security};
 use ottla_java::client::{ClientSecurity, SaslLogin};
+use ottla_tls::HostNames;
 
 use super::properties::Properties;
 use crate::exit::CommandResult;
 use crate::output;
 
+/// What the properties say, for gRPC and for Kafka's protocol.
+pub struct Secured {
+    pub security: Security,
+    pub host_names: HostNames,
+    pub login: Option<Login>,
+}
+
 /// Takes the settings that say how to connect.
-pub fn take(properties: &mut Properties) -> CommandResult<Security> {
+pub fn take(properties: &mut Properties) -> CommandResult<Secured> {
     let ClientSecurity { stores, login } = properties.take_security()?;
     let is_encrypted = stores.is_some();
-    Ok(Security {
-        tls: stores
-            .map(|it| it.files(|it| output::note(it)))
-            .transpose()?,
-        credentials: login.map(|it| credentials(it, is_encrypted)),
+    Ok(Secured {
+        host_names: stores
+            .as_ref()
+            .map(|it| it.host_names())
+            .unwrap_or_default(),
+        login: login.as_ref().map(|it| {
+            Login::with_password(&it.mechanism, it.user.clone(), Secret::new(&it.password))
+        }),
+        security: Security {
+            tls: stores
+                .map(|it| it.files(|it| output::note(it)))
+                .transpose()?,
+            credentials: login.map(|it| credentials(it, is_encrypted)),
+        },
     })
 }
 
@@ -42,7 +60,7 @@ mod tests {
         properties
             .refuse_rest()
             .map_err(|error| error.to_string())?;
-        Ok(security)
+        Ok(security.security)
     }
 
     #[test]

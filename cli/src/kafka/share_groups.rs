@@ -96,7 +96,7 @@ pub async fn run(arguments: &[String]) -> CommandResult {
     };
     let action = check(&given)?;
     let config = config(&given)?;
-    let outcome = async { execute(&Client::connect(config).await?, &given, action).await };
+    let outcome = async { execute(&config.connect().await?, &given, action).await };
     refusal_as_output("share", outcome.await)
 }
 

@@ -1,8 +1,12 @@
 //! `kafka-storage`, for the scripts that run it before they start a server.
 
-use ottla_model::ClusterId;
+use std::path::Path;
 
-use super::flags::{Flag, Syntax};
+use ottla_model::ClusterId;
+use ottla_node::config::{Format, Overrides, ScramUser};
+
+use super::flags::{Flag, Given, Syntax};
+use crate::cmd::server::kafka::sources;
 use crate::exit::{CommandError, CommandResult};
 use crate::output::print_text;
 
@@ -10,27 +14,30 @@ const UNUSED: &str = "Has no effect";
 
 static SYNTAX: Syntax = Syntax {
     tool: "kafka-storage",
-    about: "random-uuid prints an id. format does nothing: a node formats its directory itself",
+    about: "random-uuid prints an id. format says how a new cluster begins",
     commands: &["format", "random-uuid"],
     flags: &[
-        Flag::value("config", "FILE", UNUSED).formerly(&["c"]),
-        Flag::value("cluster-id", "ID", UNUSED).formerly(&["t"]),
+        Flag::value("config", "FILE", "The node's server.properties").formerly(&["c"]),
+        Flag::value("cluster-id", "ID", "The id of a new cluster").formerly(&["t"]),
         Flag::value("release-version", "VERSION", UNUSED).formerly(&["r"]),
         Flag::value("feature", "NAME=LEVEL", UNUSED)
             .formerly(&["f"])
             .repeated(),
         Flag::switch("ignore-formatted", UNUSED).formerly(&["g"]),
-        Flag::switch("standalone", UNUSED).formerly(&["s"]),
-        Flag::switch("no-initial-controllers", UNUSED).formerly(&["N"]),
-        Flag::refused(
+        Flag::switch("standalone", "This controller founds the cluster alone").formerly(&["s"]),
+        Flag::switch("no-initial-controllers", "This controller is added later").formerly(&["N"]),
+        Flag::value(
             "initial-controllers",
-            "list them in controller.quorum.voters",
+            "ID@HOST:PORT[,…]",
+            "The controllers that found the cluster together",
         )
         .formerly(&["I"]),
-        Flag::refused(
+        Flag::value(
             "add-scram",
-            "name users in the listener's sasl.jaas.config, as user_NAME=\"PASSWORD\"",
+            "MECHANISM=[name=…,password=…]",
+            "A user of the new cluster",
         )
+        .repeated()
         .formerly(&["S"]),
     ],
     abbreviates: false,
@@ -41,9 +48,7 @@ pub fn run(arguments: &[String]) -> CommandResult {
         return Ok(());
     };
     let text = match given.commands.first().map(String::as_str) {
-        Some("format") => {
-            "Nothing to format: a node prepares its directory when it starts.\n".to_owned()
-        }
+        Some("format") => format(&given)?,
         Some(_) => format!("{}\n", ClusterId::from_random(rand::random())),
         None => {
             return Err(CommandError::usage(
@@ -52,4 +57,52 @@ pub fn run(arguments: &[String]) -> CommandResult {
         }
     };
     Ok(print_text(&text)?)
+}
+
+fn format(given: &Given) -> CommandResult<String> {
+    given.excludes(
+        "standalone",
+        &["initial-controllers", "no-initial-controllers"],
+    )?;
+    given.excludes("initial-controllers", &["no-initial-controllers"])?;
+    let users = given.texts("add-scram").into_iter().map(ScramUser::parse);
+    let format = Format {
+        cluster_id: given
+            .text("cluster-id")
+            .filter(|it| !it.is_empty())
+            .map(str::to_owned),
+        is_standalone: given.has("standalone"),
+        initial_controllers: given.text("initial-controllers").map(str::to_owned),
+        users: users
+            .collect::<Result<_, _>>()
+            .map_err(CommandError::usage)?,
+    };
+    // Kafka's images write the file from their variables; here the variables count themselves.
+    let in_image = std::env::var_os("OTTLA_IN_IMAGE").is_some();
+    let file = given
+        .text("config")
+        .map(Path::new)
+        .filter(|it| !in_image || it.exists());
+    let overrides = Overrides {
+        data_dir: std::env::var_os("OTTLA_DATA_DIR").map(Into::into),
+    };
+    let saved = match file.is_some() || in_image {
+        true => format.save(&sources(file, in_image, &[]), overrides),
+        false => Err("--config is missing".to_owned()),
+    };
+    match saved {
+        Ok((dir, true)) => Ok(format!(
+            "Formatting metadata directory {}.\n",
+            dir.display()
+        )),
+        Ok((dir, false)) => Ok(format!(
+            "Log directory {} is already formatted, and stays as it is.\n",
+            dir.display()
+        )),
+        // A node also starts without its id, and scripts rely on that.
+        Err(reason) if format.users.is_empty() && format.initial_controllers.is_none() => {
+            Ok(format!("WARN: nothing was formatted: {reason}\n"))
+        }
+        Err(reason) => Err(CommandError::usage(reason)),
+    }
 }

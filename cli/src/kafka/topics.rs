@@ -3,7 +3,7 @@
 mod describe;
 
 use futures::future::join_all;
-use ottla_client::{Client, ClientConfig, ClientError, NewTopic};
+use ottla_client::{ClientError, NewTopic};
 use ottla_model::ErrorCode;
 
 use self::describe::Shown;
@@ -141,12 +141,12 @@ fn check(given: &Given) -> CommandResult<&'static str> {
     Ok(action)
 }
 
-async fn execute(given: &Given, action: &str, config: ClientConfig) -> CommandResult {
+async fn execute(given: &Given, action: &str, config: connection::Target) -> CommandResult {
     if action == "create" {
         return create(given, config).await;
     }
     let include = given.text("topic").map(Include::new).transpose()?;
-    let client = Client::connect(config).await?;
+    let client = config.connect().await?;
     let cluster = client.cluster();
     let mut topics = include::topics(&cluster, include.as_ref(), given.has("exclude-internal"));
     if action == "list" {
@@ -189,7 +189,7 @@ async fn execute(given: &Given, action: &str, config: ClientConfig) -> CommandRe
     }
 }
 
-async fn create(given: &Given, config: ClientConfig) -> CommandResult {
+async fn create(given: &Given, config: connection::Target) -> CommandResult {
     let topic = new_topic(given)?;
     let name = topic.name.clone();
     if name.contains(['.', '_']) {
@@ -199,7 +199,7 @@ async fn create(given: &Given, config: ClientConfig) -> CommandResult {
              both.\n",
         )?;
     }
-    let client = Client::connect(config).await?;
+    let client = config.connect().await?;
     match client.admin().create_topic(topic).await {
         Ok(_) => Ok(print_text(&format!("Created topic {name}.\n"))?),
         Err(error) if given.has("if-not-exists") && exists_already(&error) => Ok(()),

@@ -106,7 +106,8 @@ impl Connection {
         request.encode(&mut writer, version);
         let frame = self.exchange(writer.frame().concat()).await?;
         let id = self.correlation_id.to_be_bytes();
-        let header_bytes = id.len() + usize::from(version >= R::FLEXIBLE_FROM);
+        let has_tags = version >= R::FLEXIBLE_FROM && R::KEY != ApiVersionsResponse::KEY;
+        let header_bytes = id.len() + usize::from(has_tags);
         if !frame.starts_with(&id) || frame.len() < header_bytes {
             return Err(CallError::NotKafka);
         }

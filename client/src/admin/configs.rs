@@ -1,5 +1,8 @@
 //! The settings of topics, of groups and of the cluster.
 
+use ottla_model::NodeId;
+use ottla_model::config::CORDONED_LOG_DIRS;
+use ottla_model::limits::REASSIGNMENTS_PER_REQUEST_MAX;
 use ottla_proto::v1;
 use ottla_proto::v1::admin_service_client::AdminServiceClient;
 
@@ -88,6 +91,82 @@ impl Admin {
         };
         let what = "altering the settings of a group";
         self.call(what, request, alter).await.map(drop)
+    }
+
+    /// Changes settings of a single broker, and returns others to the cluster's values.
+    ///
+    /// # Errors
+    /// `INVALID_CONFIG` for an unknown setting or an invalid value. Nothing is changed then.
+    pub async fn alter_broker_configs(
+        &self,
+        broker: NodeId,
+        set: Vec<(String, String)>,
+        unset: Vec<String>,
+    ) -> Result<(), ClientError> {
+        let mut call = super::Call::new(&self.client, "altering the settings of a broker");
+        if set.iter().any(|it| it.0 == CORDONED_LOG_DIRS) {
+            // Only the broker itself knows its directories.
+            call = call.once_at(super::BrokerTarget::Node(broker).endpoint(&self.client)?);
+        }
+        let request = v1::AlterBrokerConfigsRequest {
+            broker_id: broker.0,
+            set: entries(set),
+            unset,
+            validate_only: false,
+        };
+        let alter = |mut c: AdminServiceClient<Connection>, r| async move {
+            c.alter_broker_configs(r).await
+        };
+        self.send(call, request, alter).await.map(drop)
+    }
+
+    /// The settings that a single broker can have.
+    ///
+    /// # Errors
+    /// If no broker answers in time.
+    pub async fn broker_configs(
+        &self,
+        broker: NodeId,
+    ) -> Result<Vec<v1::DescribedConfig>, ClientError> {
+        let request = v1::DescribeBrokerConfigsRequest {
+            broker_id: broker.0,
+        };
+        let describe = |mut c: AdminServiceClient<Connection>, r| async move {
+            c.describe_broker_configs(r).await
+        };
+        Ok(self
+            .call("describing the settings of a broker", request, describe)
+            .await?
+            .configs)
+    }
+
+    /// Begins the reassignments that give a topic this many replicas.
+    ///
+    /// # Errors
+    /// `INVALID_REPLICATION_FACTOR` if there are too few brokers, if `min.insync.replicas` is
+    /// higher, or if a partition is being reassigned.
+    pub async fn alter_replication_factor(
+        &self,
+        name: &str,
+        replication_factor: i32,
+    ) -> Result<(), ClientError> {
+        let partitions = self
+            .describe_topic(name)
+            .await?
+            .topic
+            .map_or(0, |it| it.partitions.len());
+        let request = v1::AlterReplicationFactorRequest {
+            name: name.to_owned(),
+            replication_factor,
+        };
+        let alter = |mut c: AdminServiceClient<Connection>, r| async move {
+            c.alter_replication_factor(r).await
+        };
+        for _ in 0..=partitions / REASSIGNMENTS_PER_REQUEST_MAX {
+            self.call("altering the replication factor", request.clone(), alter)
+                .await?;
+        }
+        Ok(())
     }
 
     /// All settings of a group.

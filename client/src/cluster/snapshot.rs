@@ -92,11 +92,22 @@ impl TopicInfo {
     }
 }
 
+/// What tells a cluster from all others, also from those with the same chosen id.
+pub(crate) fn unique_id(view: &v1::ClusterView) -> &str {
+    if view.instance_id.is_empty() {
+        &view.cluster_id
+    } else {
+        &view.instance_id
+    }
+}
+
 /// The cluster's metadata, merged from the reports of one or more brokers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterSnapshot {
     /// The cluster's id, which never changes.
     pub cluster_id: String,
+    /// See [`unique_id`].
+    pub(crate) unique_id: String,
     /// The highest metadata offset that a broker has reported.
     pub metadata_offset: i64,
     /// `None` if the reporting broker does not know it.
@@ -185,6 +196,7 @@ impl ClusterSnapshot {
         let lags = view.metadata_offset < self.metadata_offset;
         if !view.cluster_id.is_empty() {
             self.cluster_id.clone_from(&view.cluster_id);
+            unique_id(view).clone_into(&mut self.unique_id);
         }
         if !lags {
             self.metadata_offset = view.metadata_offset;

@@ -260,7 +260,7 @@ impl Watcher {
     /// Tries the other brokers, then the last one, until one answers.
     async fn reopen(&mut self) -> Changes {
         let began = Instant::now();
-        let mut search = Search::new(&self.view.current().cluster_id, Elapsed::ZERO);
+        let mut search = Search::new(&self.view.current().unique_id, Elapsed::ZERO);
         loop {
             let candidates = self.candidates(&self.view.current());
             let asked = candidates.len();
@@ -290,8 +290,8 @@ impl Watcher {
     async fn try_at(&mut self, endpoint: String, search: &mut Search) -> Option<Changes> {
         let reason = match open(&self.connections, &endpoint).await {
             Ok((first, changes)) => {
-                let known = self.view.current().cluster_id.clone();
-                if known.is_empty() || first.cluster_id == known {
+                let known = self.view.current().unique_id.clone();
+                if known.is_empty() || super::snapshot::unique_id(&first) == known {
                     self.connections.allow_all();
                     self.backoff.on_success();
                     self.endpoint = endpoint;
@@ -304,8 +304,8 @@ impl Watcher {
                     });
                     return Some(changes);
                 }
-                search.on_stranger(&endpoint, &first.cluster_id);
-                let other = &first.cluster_id;
+                search.on_stranger(&endpoint, super::snapshot::unique_id(&first));
+                let other = super::snapshot::unique_id(&first);
                 let reason = format!("it belongs to the cluster {other}, not to {known}");
                 let failure = Failure::NotConnected(reason.clone());
                 self.connections.refuse(&endpoint, failure);

@@ -9,8 +9,9 @@ use ottla_model::{Instant, NodeId};
 use crate::draft::Draft;
 use crate::session::Sessions;
 use crate::{
-    access, backup, cluster_config, draining, drill, election, group_config, internal_topic,
-    mirror, reassignment, release, tier, topic, topic_config, unregistration,
+    access, backup, broker_config, cluster_config, draining, drill, election, group_config,
+    internal_topic, mirror, reassignment, release, replication_factor, tier, topic, topic_config,
+    unregistration,
 };
 
 /// Answers [`crate::Request::Admin`]. `gone` are brokers that are about to be fenced.
@@ -31,6 +32,10 @@ pub(crate) fn decide(
         AdminRequest::CreateInternalTopic(name) => internal_topic::create(draft, random, &name),
         AdminRequest::AlterTopic(it) => topic_config::alter_topic(draft, gone, &it),
         AdminRequest::AlterCluster(it) => cluster_config::alter_cluster(draft, gone, &it),
+        AdminRequest::AlterBroker(it) => broker_config::alter(draft, it),
+        AdminRequest::AlterReplicationFactor(it) => {
+            replication_factor::alter(draft, gone, random, &it)
+        }
         AdminRequest::AlterGroup(it) => group_config::alter_group(draft, it),
         AdminRequest::CreatePartitions(it) => topic::create_partitions(draft, random, it),
         AdminRequest::DeleteTopic(it) => topic::delete_topic(draft, it),

@@ -29,6 +29,8 @@ const UNEVEN: u128 = 4;
 pub struct Wanted<'a> {
     /// Whether replicas and leaders also move between brokers that stay.
     pub evens: bool,
+    /// Whether evening also moves partitions that were assigned by hand.
+    pub evens_pinned: bool,
     /// The size of a replica of each partition.
     pub bytes_of: &'a dyn Fn(TopicIdPartition) -> u64,
     /// Brokers that are to be empty, besides those that are drained.
@@ -84,6 +86,7 @@ pub enum Spread {
 
 pub fn spread(image: &MetadataImage, bytes_of: &dyn Fn(TopicIdPartition) -> u64) -> Spread {
     let wanted = Wanted {
+        evens_pinned: true,
         evens: true,
         bytes_of,
         without: &BTreeSet::new(),
@@ -109,6 +112,7 @@ pub fn spread(image: &MetadataImage, bytes_of: &dyn Fn(TopicIdPartition) -> u64)
 struct Site<'a> {
     rack: Option<&'a str>,
     leaves: bool,
+    is_cordoned: bool,
     /// Whether it can get replicas.
     takes: bool,
     load: u128,
@@ -128,6 +132,8 @@ struct Placed {
     /// A partition moves once in a plan, and not while it is being reassigned.
     is_fixed: bool,
     is_chosen: bool,
+    /// Evening leaves its replicas and their order alone.
+    is_pinned: bool,
 }
 
 struct Plan<'a> {
@@ -144,10 +150,15 @@ impl<'a> Plan<'a> {
     fn new(image: &'a MetadataImage, wanted: &Wanted<'_>) -> Plan<'a> {
         let sites = image.brokers.values().map(|broker| {
             let leaves = broker.draining || wanted.without.contains(&broker.broker);
+            let is_cordoned = image.is_cordoned(broker.broker);
             let site = Site {
                 rack: broker.rack.as_deref(),
                 leaves,
-                takes: !leaves && broker.is_eligible() && !image.is_degraded_broker(broker.broker),
+                is_cordoned,
+                takes: !leaves
+                    && !is_cordoned
+                    && broker.is_eligible()
+                    && !image.is_degraded_broker(broker.broker),
                 load: 0,
                 leaders: 0,
                 holds: BTreeSet::new(),
@@ -177,6 +188,7 @@ impl<'a> Plan<'a> {
                     .topic(id.topic)
                     .and_then(|it| replication_factor(image, &it.name)),
                 is_chosen: false,
+                is_pinned: partition.is_pinned && !wanted.evens_pinned,
             });
         }
         plan.weigh();
@@ -185,7 +197,9 @@ impl<'a> Plan<'a> {
 
     /// Whether every broker that stays is up. One that is away would come back to nothing.
     fn is_complete(&self) -> bool {
-        self.sites.values().all(|site| site.leaves || site.takes)
+        self.sites
+            .values()
+            .all(|site| site.leaves || site.is_cordoned || site.takes)
     }
 
     /// Gives each partition its weight, and each broker its load.
@@ -357,6 +371,7 @@ impl<'a> Plan<'a> {
                 let fitting = holds.filter(|at| {
                     let partition = &self.partitions[*at];
                     self.may_move(*at)
+                        && !partition.is_pinned
                         && partition.weight + slack < gap
                         && !partition.to.contains(new)
                         && self.racks(*at, **old, **new) >= self.racks(*at, **old, **old)
@@ -412,7 +427,7 @@ impl<'a> Plan<'a> {
 
     /// Another order of the replicas copies nothing, so it is possible after a move, too.
     fn may_reorder(&self, at: usize) -> bool {
-        self.partitions[at].is_chosen || self.may_move(at)
+        !self.partitions[at].is_pinned && (self.partitions[at].is_chosen || self.may_move(at))
     }
 
     fn moves(&self) -> Vec<Move> {
@@ -455,6 +470,7 @@ mod tests {
 
     fn planned(fixture: &Fixture, leaving: &[i32], most: usize) -> Vec<Move> {
         let wanted = Wanted {
+            evens_pinned: true,
             evens: true,
             bytes_of: &|id| 1_000 * (id.partition.0 as u64 + 1),
             without: &nodes(leaving).into_iter().collect(),
@@ -517,6 +533,7 @@ mod tests {
         let mut fixture = Fixture::with_brokers(2);
         topic(&mut fixture, "t", &[&[1, 2]]);
         let wanted = Wanted {
+            evens_pinned: true,
             evens: false,
             bytes_of: &|_| 0,
             without: &BTreeSet::from([NodeId(1)]),
@@ -542,6 +559,7 @@ mod tests {
             .0;
         let to = |replicas: &[i32]| {
             AdminRequest::Reassign(vec![Reassign {
+                chosen: ottla_model::admin::Chosen::ByHand,
                 id,
                 replicas: Some(nodes(replicas)),
             }])

@@ -16,6 +16,10 @@ pub struct ControllerConfig {
     pub leader_changes_per_pass: usize,
     /// The feature level of a new cluster.
     pub initial_level: u16,
+    /// The id that the user chose for a new cluster.
+    pub given_cluster_id: Option<String>,
+    /// The SCRAM credentials that a new cluster begins with.
+    pub initial_users: Vec<ottla_access::AccessChange>,
 }
 
 impl Default for ControllerConfig {
@@ -26,6 +30,8 @@ impl Default for ControllerConfig {
             preferred_leader_pause: Duration::from_millis(200),
             leader_changes_per_pass: 500,
             initial_level: ottla_metadata::LEVEL_NEWEST,
+            given_cluster_id: None,
+            initial_users: Vec::new(),
         }
     }
 }

@@ -54,7 +54,7 @@ struct Active {
     may_step_aside: Instant,
     /// The time of the last step of the running drill, or of the activation.
     drill_renewed: Instant,
-    initial_level: u16,
+    config: ControllerConfig,
 }
 
 impl ControllerCore {
@@ -80,7 +80,7 @@ impl ControllerCore {
             may_give_way: now + 2 * self.config.session_timeout,
             may_step_aside: now,
             drill_renewed: now,
-            initial_level: self.config.initial_level,
+            config: self.config.clone(),
         });
     }
 
@@ -378,7 +378,7 @@ impl Active {
         let plain = |reply: Result<Reply, ApiError>| reply.map(Answer::from);
         match request {
             Request::Found { cluster_id } => {
-                plain(registration::found(draft, cluster_id, self.initial_level))
+                plain(registration::found(draft, cluster_id, random, &self.config))
             }
             Request::Activate {
                 controller,

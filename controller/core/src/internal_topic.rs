@@ -198,7 +198,11 @@ mod tests {
         if let Some(it) = moves.into_iter().find(|it| it.id.partition.0 == 0) {
             let isr: Vec<_> = it.to.iter().map(|node| node.0).collect();
             let (id, replicas) = (it.id, Some(it.to));
-            fixture.must(AdminRequest::Reassign(vec![Reassign { id, replicas }]));
+            fixture.must(AdminRequest::Reassign(vec![Reassign {
+                chosen: ottla_model::admin::Chosen::ByHand,
+                id,
+                replicas,
+            }]));
             if fixture.partition(topic).is_reassigning() {
                 let result = fixture.alter(topic, &isr);
                 assert!(!fixture.partition(topic).is_reassigning(), "{result:?}");

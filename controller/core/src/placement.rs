@@ -8,8 +8,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use ottla_metadata::{MetadataImage, TopicImage};
-use ottla_model::NodeId;
+use ottla_metadata::{MetadataImage, PartitionImage, TopicImage};
+use ottla_model::{NodeId, TopicIdPartition};
 
 #[cfg(test)]
 mod tests;
@@ -41,14 +41,79 @@ pub(crate) fn place(
     let first = topic.map_or(0, TopicImage::partition_count);
     let partitions = first..first + count;
     partitions
-        .map(|partition| place_one(&mut candidates, replication_factor, seed, partition))
+        .map(|partition| {
+            place_one(
+                &mut candidates,
+                Vec::new(),
+                replication_factor,
+                seed,
+                partition,
+            )
+        })
         .collect()
+}
+
+/// New assignments for the partitions of a topic that have another number of replicas, and do not
+/// move. Replicas that stay keep their order.
+pub(crate) fn resize(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    replication_factor: usize,
+    seed: u64,
+) -> Vec<(TopicIdPartition, Vec<NodeId>)> {
+    let mut candidates = candidates(image, Some(topic));
+    let mut moves = Vec::new();
+    for (at, (id, partition)) in topic.iter().enumerate() {
+        let mut replicas = partition.replicas.clone();
+        if partition.is_reassigning() || replicas.len() == replication_factor {
+            continue;
+        }
+        while replicas.len() > replication_factor {
+            remove_one(&mut candidates, partition, &mut replicas);
+        }
+        moves.push((
+            id,
+            place_one(&mut candidates, replicas, replication_factor, seed, at),
+        ));
+    }
+    moves
+}
+
+/// Removes the replica that is missed least. The leader always stays.
+fn remove_one(
+    candidates: &mut [Candidate<'_>],
+    partition: &PartitionImage,
+    replicas: &mut Vec<NodeId>,
+) {
+    let find = |node: NodeId| candidates.iter().find(|it| it.broker == node);
+    let rack = |node: NodeId| find(node).map(|it| it.rack);
+    let removed = replicas.iter().copied().max_by_key(|node| {
+        (
+            partition.leader != Some(*node),
+            !partition.isr.contains(node),
+            !partition.elr.contains(node),
+            replicas
+                .iter()
+                .filter(|it| rack(**it) == rack(*node))
+                .count(),
+            find(*node).map(|it| (!it.is_up, it.topic_replicas, it.all_replicas)),
+        )
+    });
+    replicas.retain(|it| Some(*it) != removed);
+    for candidate in candidates
+        .iter_mut()
+        .filter(|it| Some(it.broker) == removed)
+    {
+        candidate.topic_replicas -= 1;
+        candidate.all_replicas -= 1;
+    }
 }
 
 #[derive(Debug)]
 struct Candidate<'a> {
     broker: NodeId,
     is_up: bool,
+    is_cordoned: bool,
     is_degraded: bool,
     rack: Option<&'a str>,
     topic_leaders: usize,
@@ -63,6 +128,7 @@ fn candidates<'a>(image: &'a MetadataImage, topic: Option<&TopicImage>) -> Vec<C
         .map(|broker| Candidate {
             broker: broker.broker,
             is_up: broker.is_eligible() && !broker.draining,
+            is_cordoned: image.is_cordoned(broker.broker),
             is_degraded: image.is_degraded_broker(broker.broker),
             rack: broker.rack.as_deref(),
             topic_leaders: 0,
@@ -82,20 +148,25 @@ fn candidates<'a>(image: &'a MetadataImage, topic: Option<&TopicImage>) -> Vec<C
     candidates
 }
 
+/// Adds to `replicas` until there are enough.
 fn place_one(
     candidates: &mut [Candidate<'_>],
+    mut replicas: Vec<NodeId>,
     replication_factor: usize,
     seed: u64,
     partition: usize,
 ) -> Vec<NodeId> {
-    let mut replicas: Vec<NodeId> = Vec::with_capacity(replication_factor);
     let mut racks: BTreeMap<Option<String>, usize> = BTreeMap::new();
+    for kept in candidates.iter().filter(|it| replicas.contains(&it.broker)) {
+        *racks.entry(kept.rack.map(str::to_owned)).or_default() += 1;
+    }
     while replicas.len() < replication_factor {
         let leads = replicas.is_empty();
         let load = |candidate: &Candidate<'_>| {
             let rack = candidate.rack.map(str::to_owned);
             let leaders = (candidate.topic_leaders, candidate.all_leaders);
             (
+                candidate.is_cordoned,
                 !candidate.is_up,
                 candidate.is_degraded,
                 racks.get(&rack).copied().unwrap_or(0),

@@ -7,11 +7,11 @@
 use std::collections::BTreeSet;
 
 use ottla_metadata::{
-    Cause, LEVEL_0_2, LeaderChange, MetadataImage, PartitionChanged, PartitionImage,
+    Cause, LEVEL_0_2, LEVEL_0_4, LeaderChange, MetadataImage, PartitionChanged, PartitionImage,
 };
-use ottla_model::admin::{AdminReply, Reassign};
+use ottla_model::admin::{AdminReply, Chosen, Reassign};
 use ottla_model::error::ApiError;
-use ottla_model::limits::METADATA_RECORDS_PER_REQUEST_MAX;
+use ottla_model::limits::REASSIGNMENTS_PER_REQUEST_MAX;
 use ottla_model::{ErrorCode, NodeId, TopicIdPartition};
 
 use crate::draft::Draft;
@@ -19,10 +19,7 @@ use crate::election::decide_state;
 use crate::handover::push_planned;
 use crate::partition_change::Wish;
 use crate::release::check_level;
-use crate::topic::assignment_fault;
-
-/// The records of one reassignment: its begin and, if nothing has to be copied, its end.
-const RECORDS_EACH: usize = 2;
+use crate::topic::{assignment_fault, cordon_fault};
 
 /// Answers `AdminRequest::Reassign`: each partition succeeds or fails on its own.
 pub(crate) fn reassign(
@@ -31,7 +28,7 @@ pub(crate) fn reassign(
     requests: &[Reassign],
 ) -> Result<AdminReply, ApiError> {
     check_level(draft.image(), LEVEL_0_2, "partitions that move")?;
-    let most = METADATA_RECORDS_PER_REQUEST_MAX / RECORDS_EACH;
+    let most = REASSIGNMENTS_PER_REQUEST_MAX;
     if requests.len() > most {
         let message = format!(
             "{} partitions are to be reassigned; at most {most} can be at once",
@@ -42,7 +39,8 @@ pub(crate) fn reassign(
     let mut results = Vec::with_capacity(requests.len());
     for request in requests {
         results.push(match &request.replicas {
-            Some(replicas) => begin(draft, gone, request.id, replicas),
+            Some(replicas) => pin_after(draft.image(), request, replicas)
+                .and_then(|pins| begin(draft, gone, request.id, replicas, pins)),
             None => cancel(draft, gone, request.id),
         });
     }
@@ -59,14 +57,40 @@ fn partition_of(image: &MetadataImage, id: TopicIdPartition) -> Result<&Partitio
     })
 }
 
-fn begin(
+/// Whether a request pins or unpins its partition. The balancer may have planned a move before the
+/// partition was pinned; then it may only add replicas, and empty drained brokers.
+fn pin_after(
+    image: &MetadataImage,
+    request: &Reassign,
+    wanted: &[NodeId],
+) -> Result<Option<bool>, ApiError> {
+    if request.chosen != Chosen::ByBalancer {
+        return Ok((image.level() >= LEVEL_0_4).then_some(request.chosen == Chosen::ByHand));
+    }
+    let partition = partition_of(image, request.id)?;
+    let is_drained = |node: &NodeId| image.broker(*node).is_some_and(|it| it.draining);
+    if partition.is_pinned
+        && !wanted.starts_with(&partition.replicas)
+        && !partition.replicas.iter().any(is_drained)
+    {
+        return Err(ApiError::new(
+            ErrorCode::PolicyViolation,
+            "the partition was assigned by hand",
+        ));
+    }
+    Ok(None)
+}
+
+pub(crate) fn begin(
     draft: &mut Draft,
     gone: &BTreeSet<NodeId>,
     id: TopicIdPartition,
     wanted: &[NodeId],
+    pins: Option<bool>,
 ) -> Result<(), ApiError> {
     let partition = partition_of(draft.image(), id)?;
-    if let Some(fault) = assignment_fault(draft.image(), wanted, wanted.len()) {
+    let cordoned = || cordon_fault(draft.image(), &without(wanted, &partition.replicas));
+    if let Some(fault) = assignment_fault(draft.image(), wanted, wanted.len()).or_else(cordoned) {
         let message = format!("the partition cannot have these replicas: {fault}");
         return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
     }
@@ -77,8 +101,10 @@ fn begin(
     let is_new = replicas != partition.replicas
         || adding != partition.adding
         || removing != partition.removing;
-    if is_new {
+    let is_pinned = pins.filter(|it| *it != partition.is_pinned);
+    if is_new || is_pinned.is_some() {
         draft.push(PartitionChanged {
+            is_pinned,
             replicas: Some(replicas),
             adding: Some(adding),
             removing: Some(removing),
@@ -201,6 +227,7 @@ mod tests {
 
     fn ask(fixture: &mut Fixture, topic: TopicId, to: Option<&[i32]>) -> Result<(), ErrorCode> {
         let request = Reassign {
+            chosen: ottla_model::admin::Chosen::ByHand,
             id: first(topic),
             replicas: to.map(nodes),
         };
@@ -300,5 +327,33 @@ mod tests {
             assert_eq!(refused, Err(ErrorCode::InvalidReplicaAssignment));
         }
         assert_eq!(places(&fixture, topic), "[1] +[] -[]");
+    }
+
+    #[test]
+    fn the_balancer_moves_a_pinned_partition_only_off_a_drained_broker() {
+        let mut fixture = Fixture::with_brokers(2);
+        let ids = ["a", "b", "c", "d"].map(|it| first(fixture.topic(it, &[1], &[])));
+        let planned = |fixture: &Fixture| {
+            crate::balance::next_moves(fixture.image(), true, &|_| 0).map_or(0, |it| it.len())
+        };
+        let to = |broker, chosen| {
+            AdminRequest::Reassign(vec![Reassign {
+                id: ids[0],
+                replicas: Some(vec![NodeId(broker)]),
+                chosen,
+            }])
+        };
+        assert_eq!(planned(&fixture), 0);
+        fixture.must(to(1, Chosen::ByHandUnpinned));
+        assert_eq!(planned(&fixture), 1);
+        // The balancer's plan arrives after the partition was pinned again.
+        fixture.must(to(1, Chosen::ByHand));
+        assert_eq!(fixture.must(to(2, Chosen::ByBalancer)), []);
+        fixture.must(AdminRequest::DrainBroker(ottla_model::admin::DrainBroker {
+            broker: NodeId(1),
+            drains: true,
+        }));
+        assert_eq!(planned(&fixture), 4);
+        assert_ne!(fixture.must(to(2, Chosen::ByBalancer)), []);
     }
 }

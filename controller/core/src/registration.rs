@@ -22,12 +22,23 @@ use crate::session::{Liveness, Sessions};
 pub(crate) fn found(
     draft: &mut Draft,
     cluster_id: ClusterId,
-    level: u16,
+    random: u128,
+    config: &crate::ControllerConfig,
 ) -> Result<Reply, ApiError> {
     match draft.image().cluster_id {
         None => {
-            draft.push(ClusterCreated { cluster_id })?;
-            draft.push(at_level(level))?;
+            let given_id = config
+                .given_cluster_id
+                .clone()
+                .filter(|_| config.initial_level >= ottla_metadata::LEVEL_0_4);
+            draft.push(ClusterCreated {
+                cluster_id,
+                given_id,
+            })?;
+            draft.push(at_level(config.initial_level))?;
+            if !config.initial_users.is_empty() {
+                crate::access::alter(draft, random, config.initial_users.clone())?;
+            }
         }
         Some(existing) if existing == cluster_id => {}
         Some(existing) => {
@@ -155,7 +166,9 @@ fn check_cluster(image: &MetadataImage, request: &RegisterBroker) -> Result<(), 
         Some(cluster) => {
             let message = format!(
                 "the data directory of broker {broker} belongs to cluster {}, but this is cluster \
-                 {cluster}; use an empty directory, or correct the list of controllers",
+                 {cluster}; use an empty directory, or correct the list of controllers. If a \
+                 wiped controller has founded that cluster, keep this directory and stop that \
+                 controller",
                 request.cluster_id
             );
             Err(ApiError::new(ErrorCode::InconsistentClusterId, message).in_field("cluster_id"))

@@ -17,6 +17,17 @@ pub(crate) fn invalid(name: &str, message: String) -> ApiError {
     ApiError::new(ErrorCode::InvalidConfig, message).in_field(format!("configs[{name}]"))
 }
 
+const OVERRIDES: &str = "max.connections.per.ip.overrides";
+
+fn has_overrides(image: &MetadataImage, set: &[(String, String)]) -> bool {
+    set.iter()
+        .any(|(name, value)| name == OVERRIDES && !value.is_empty())
+        || !image
+            .cluster_config()
+            .connections_per_ip_overrides
+            .is_empty()
+}
+
 impl Changes {
     /// Checks that each setting is known and given once, with a value that all nodes understand.
     pub fn check(
@@ -42,7 +53,7 @@ impl Changes {
             let value = scope
                 .check(name, value)
                 .map_err(|error| refuse(error.to_string()))?;
-            if name == ottla_model::config::REMOTE_BACKUP {
+            if key.needs_level_4 || name == ottla_model::config::REMOTE_BACKUP {
                 check_level(
                     image,
                     ottla_metadata::LEVEL_0_4,
@@ -55,6 +66,14 @@ impl Changes {
                     LEVEL_0_3,
                     &format!("the {scope} setting {name}={value}"),
                 )?;
+            }
+            if name == "max.connections.per.ip"
+                && value.parse() == Ok(0)
+                && !has_overrides(image, set)
+            {
+                return Err(refuse(format!(
+                    "{name}=0 locks out all clients; also set {OVERRIDES}"
+                )));
             }
             changes.push((name.clone(), Some(value.to_owned())));
         }

@@ -5,8 +5,8 @@
 //! then.
 
 use ottla_metadata::{
-    ConfigChanged, ConfigResource, LEVEL_0_3, MetadataImage, PartitionCreated, TopicCreated,
-    TopicDeleted, TopicImage,
+    ConfigChanged, ConfigResource, LEVEL_0_3, LEVEL_0_4, MetadataImage, PartitionCreated,
+    TopicCreated, TopicDeleted, TopicImage,
 };
 use ottla_model::admin::{self, AdminReply, CreatePartitions, CreateTopic, DeleteTopic};
 use ottla_model::config::{Scope, TopicConfig};
@@ -54,7 +54,14 @@ pub(crate) fn create_topic(
         replication_factor: i32::try_from(assignments[0].len()).unwrap_or(i32::MAX),
     });
     if !request.validate_only {
-        write_topic(draft, topic, request.name, configs.values(), assignments)?;
+        write_topic(draft, topic, request.name, configs.values(), Vec::new())?;
+        push_partitions(
+            draft,
+            topic,
+            0,
+            assignments,
+            !request.assignments.is_empty(),
+        )?;
     }
     Ok(reply)
 }
@@ -75,7 +82,7 @@ pub(crate) fn write_topic<'a>(
             value: Some(value.to_owned()),
         })?;
     }
-    push_partitions(draft, topic, 0, assignments)
+    push_partitions(draft, topic, 0, assignments, false)
 }
 
 /// The answer to a repeated request whose first attempt created the topic.
@@ -116,8 +123,10 @@ pub(crate) fn create_partitions(
     let count = total - present;
     check_record_count(count)?;
     let replication_factor = topic.partitions.front().map_or(1, |p| p.replicas.len());
-    let assignments = if request.assignments.is_empty() {
+    let is_by_hand = !request.assignments.is_empty();
+    let assignments = if !is_by_hand {
         check_replication_factor(image, replication_factor)?;
+        check_uncordoned(image, replication_factor)?;
         place(image, Some(topic), count, replication_factor, seed(random))
     } else if request.assignments.len() == count {
         check_assignments(image, &request.assignments, Some(replication_factor))?;
@@ -129,7 +138,7 @@ pub(crate) fn create_partitions(
         return Err(error.in_field("assignments"));
     };
     if !request.validate_only {
-        push_partitions(draft, id, present, assignments)?;
+        push_partitions(draft, id, present, assignments, is_by_hand)?;
     }
     Ok(AdminReply::Done)
 }
@@ -214,6 +223,7 @@ fn assignments_of(
             None => defaults.replication_factor_for(registered),
         };
         check_replication_factor(image, factor)?;
+        check_uncordoned(image, factor)?;
         return Ok(place(image, None, partitions, factor, seed(random)));
     }
     check_record_count(request.assignments.len())?;
@@ -284,6 +294,30 @@ pub(crate) fn check_replication_factor(
     Err(error.in_field("replication_factor"))
 }
 
+fn check_uncordoned(image: &MetadataImage, factor: usize) -> Result<(), ApiError> {
+    let open = image
+        .brokers
+        .keys()
+        .filter(|it| !image.is_cordoned(**it))
+        .count();
+    if factor <= open {
+        return Ok(());
+    }
+    let message = format!(
+        "the replication factor is {factor}, but only {open} brokers have a log directory that \
+         is not cordoned (cordoned.log.dirs)"
+    );
+    Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message))
+}
+
+/// Why these brokers cannot all get a new replica.
+pub(crate) fn cordon_fault(image: &MetadataImage, added: &[NodeId]) -> Option<String> {
+    let broker = added.iter().find(|it| image.is_cordoned(**it))?;
+    Some(format!(
+        "all log directories of broker {broker} are cordoned"
+    ))
+}
+
 /// Checks replicas that the caller chose.
 fn check_assignments(
     image: &MetadataImage,
@@ -292,7 +326,8 @@ fn check_assignments(
 ) -> Result<(), ApiError> {
     let factor = factor.unwrap_or_else(|| assignments.first().map_or(0, Vec::len));
     for (at, replicas) in assignments.iter().enumerate() {
-        let fault = assignment_fault(image, replicas, factor);
+        let fault =
+            assignment_fault(image, replicas, factor).or_else(|| cordon_fault(image, replicas));
         if let Some(fault) = fault {
             let message = format!("invalid replica assignment {}: {fault}", listed(replicas));
             let error = ApiError::new(ErrorCode::InvalidReplicaAssignment, message);
@@ -345,14 +380,16 @@ fn push_partitions(
     topic: TopicId,
     first: usize,
     assignments: Vec<Vec<NodeId>>,
+    is_by_hand: bool,
 ) -> Result<(), ApiError> {
+    let is_pinned = is_by_hand && draft.image().level() >= LEVEL_0_4;
     for (at, replicas) in assignments.into_iter().enumerate() {
         let index = PartitionIndex(i32::try_from(first + at).unwrap_or(i32::MAX));
-        draft.push(new_partition(
-            draft.image(),
-            TopicIdPartition::new(topic, index),
-            replicas,
-        )?)?;
+        let created = new_partition(draft.image(), TopicIdPartition::new(topic, index), replicas)?;
+        draft.push(PartitionCreated {
+            is_pinned,
+            ..created
+        })?;
     }
     Ok(())
 }
@@ -374,6 +411,7 @@ pub(crate) fn new_partition(
         replicas,
         isr,
         leader,
+        is_pinned: false,
     })
 }
 

@@ -197,9 +197,10 @@ fn object_of(change: &Change<'_>) -> v1::HistoryObject {
         R::PartitionChanged(record) => topic(record.topic, Some(record.partition)),
         R::ConfigChanged(record) => match record.resource {
             ConfigResource::Topic(id) => topic(id, None),
-            ConfigResource::Cluster | ConfigResource::Static | ConfigResource::Group(_) => {
-                object::cluster()
-            }
+            ConfigResource::Cluster
+            | ConfigResource::Static
+            | ConfigResource::Group(_)
+            | ConfigResource::Broker(_) => object::cluster(),
         },
     }
 }
@@ -279,6 +280,10 @@ fn config_setting(before: &MetadataImage, record: &ConfigChanged) -> v1::Setting
     let mut name = record.name.clone();
     let configs = match &record.resource {
         ConfigResource::Cluster => Some(&before.configs),
+        ConfigResource::Broker(id) => {
+            name = format!("{name} of broker {id}");
+            before.broker_configs.get(id)
+        }
         ConfigResource::Static => {
             name = format!("{name} in the configuration of brokers");
             Some(&before.static_configs)

@@ -68,6 +68,7 @@ pub fn topic(number: u128, name: &str, partitions: i32) -> Vec<MetadataRecord> {
 pub fn partition(topic: u128, index: i32) -> MetadataRecord {
     let nodes = [1, 2, 3].map(NodeId).to_vec();
     PartitionCreated {
+        is_pinned: false,
         topic: id(topic),
         partition: PartitionIndex(index),
         replicas: nodes.clone(),

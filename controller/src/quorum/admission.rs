@@ -240,7 +240,12 @@ impl Admission {
         let is_certain = answer.lost_state || since.1.elapsed() >= self.lost_after;
         let ours = self.member.guard.identity().cluster_id();
         let is_foreign = match ours {
-            Some(ours) => !answer.cluster_id.is_empty() && answer.cluster_id != ours.to_string(),
+            Some(_) if answer.cluster_id.is_empty() => self
+                .member
+                .bootstrap
+                .conflict(id, &answer.configured_cluster_id)
+                .is_some(),
+            Some(ours) => answer.cluster_id != ours.to_string(),
             // The cluster id is not known yet, so no directory can be added.
             None => true,
         };

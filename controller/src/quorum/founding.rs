@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
+use ottla_controller_core::bootstrap::{Answer, Mode};
 use ottla_model::Backoff;
 use ottla_model::{DirectoryId, NodeId};
 use ottla_proto::v1::GreetResponse;
+use ottla_shell::{ANY_NODE, Dialer};
 use tokio::time::sleep;
 
 use super::member::Member;
@@ -104,6 +106,14 @@ impl Founding {
         all_present: bool,
     ) -> String {
         let me = self.member.guard.identity().node_id;
+        let conflict = |it: &GreetResponse| {
+            self.member
+                .bootstrap
+                .conflict(NodeId(it.node_id), &it.configured_cluster_id)
+        };
+        if let Some(conflict) = answers.values().find_map(conflict) {
+            return conflict;
+        }
         let missing: BTreeSet<_> = self.member.peers.others().collect();
         let missing: Vec<_> = missing
             .iter()
@@ -149,11 +159,45 @@ impl Founding {
             return "every controller is present; the one with the lowest id founds the cluster"
                 .to_owned();
         }
+        if let Some(obstacle) = self.bootstrap_obstacle(me).await {
+            return obstacle;
+        }
         match self.initialize(answers).await {
             Ok(()) => {
                 "every controller is present and empty; the cluster is bootstrapped".to_owned()
             }
             Err(error) => format!("the cluster could not be bootstrapped: {error}"),
+        }
+    }
+
+    async fn bootstrap_obstacle(&self, me: NodeId) -> Option<String> {
+        let Member {
+            bootstrap, peers, ..
+        } = &self.member;
+        match bootstrap.mode {
+            Mode::Voters => None,
+            Mode::Join => Some(
+                "waiting to be added to the quorum (kafka-metadata-quorum add-controller); for a \
+                 new cluster, format with --standalone or --initial-controllers"
+                    .to_owned(),
+            ),
+            Mode::Standalone => {
+                let answers = bootstrap.servers.iter().map(async |server| {
+                    let Ok(it) = peers.greet_at(ANY_NODE, server, GREET_TIMEOUT).await else {
+                        let address = (&*server.host, server.port);
+                        return Dialer::default()
+                            .dial(ANY_NODE, address, GREET_TIMEOUT)
+                            .await
+                            .map_or(Answer::Down, |_| Answer::Refusal);
+                    };
+                    Answer::Controller {
+                        node: NodeId(it.node_id),
+                        has_cluster: it.has_state || it.lost_state || !it.cluster_id.is_empty(),
+                        is_standalone: it.is_standalone,
+                    }
+                });
+                bootstrap.obstacle(me, &peers.endpoint(me)?, &join_all(answers).await)
+            }
         }
     }
 

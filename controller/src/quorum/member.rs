@@ -22,6 +22,7 @@ pub struct Member {
     pub peers: Peers,
     pub guard: Arc<Guard>,
     pub elections: Elections,
+    pub bootstrap: Arc<ottla_controller_core::bootstrap::Bootstrap>,
     pub status: watch::Receiver<QuorumStatus>,
 }
 

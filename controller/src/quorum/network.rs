@@ -135,7 +135,7 @@ impl Peers {
         let Some(way) = self.book.way(to) else {
             return Err(Status::not_found(format!("controller {to} is not known")));
         };
-        let answer = greet_over(way.urgent, envelope, ttl).await;
+        let answer = greet_over(way.urgent, Some(envelope), ttl).await;
         let answer = answer.inspect_err(|status| self.guard.on_refusal(status))?;
         if answer.node_id != to.0 {
             return Err(Status::failed_precondition(format!(
@@ -154,7 +154,9 @@ impl Peers {
         ttl: Duration,
     ) -> Result<v1::GreetResponse, Status> {
         let channel = channel(to, endpoint, self.dialer(), Arc::default());
-        greet_over(channel, self.guard.envelope_to_any(to), ttl).await
+        // A quorum refuses the envelope of a controller that it does not list.
+        let envelope = (to != ottla_shell::ANY_NODE).then(|| self.guard.envelope_to_any(to));
+        greet_over(channel, envelope, ttl).await
     }
 
     /// Asks a controller whether it also finds that the active controller's process ended, and
@@ -498,12 +500,10 @@ async fn send_parts(
 
 async fn greet_over(
     channel: Channel,
-    envelope: v1::RaftEnvelope,
+    envelope: Option<v1::RaftEnvelope>,
     ttl: Duration,
 ) -> Result<v1::GreetResponse, Status> {
-    let message = v1::GreetRequest {
-        envelope: Some(envelope),
-    };
+    let message = v1::GreetRequest { envelope };
     let mut client = RaftServiceClient::new(channel);
     within(ttl, client.greet(with_ttl(message, ttl))).await
 }

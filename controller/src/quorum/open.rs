@@ -101,6 +101,7 @@ impl Quorum {
             StatusFollower::new(&raft, Arc::clone(&guard), peers.clone(), feed, &elections);
         raft.run();
         let member = Member {
+            bootstrap: Arc::new(config.bootstrap.clone()),
             raft,
             store,
             peers,

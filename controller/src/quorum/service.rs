@@ -278,6 +278,9 @@ impl RaftService for RaftHandler {
                 .map_or(String::new(), |id| id.to_string()),
             has_state: !self.member.store.is_empty() || self.member.status.borrow().has_members,
             lost_state: identity.lost_state,
+            configured_cluster_id: self.member.bootstrap.cluster_id.clone(),
+            is_standalone: self.member.bootstrap.mode
+                == ottla_controller_core::bootstrap::Mode::Standalone,
             version: env!("CARGO_PKG_VERSION").to_owned(),
         }))
     }

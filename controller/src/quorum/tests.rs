@@ -130,7 +130,11 @@ impl Running {
 
 fn found() -> MetadataRecord {
     let cluster_id = ClusterId::from_random(9);
-    ClusterCreated { cluster_id }.into()
+    ClusterCreated {
+        given_id: None,
+        cluster_id,
+    }
+    .into()
 }
 
 fn topic(number: u128) -> MetadataRecord {

@@ -111,6 +111,14 @@ async fn register(
         return Err(not_active(handler));
     }
     let image = handler.feed.current().image;
+    if wire.cluster_id.is_empty()
+        && let Err(message) = image.check_configured_id(&wire.configured_cluster_id)
+    {
+        return Err(refused(ApiError::new(
+            ottla_model::ErrorCode::InconsistentClusterId,
+            message,
+        )));
+    }
     let ours = image.cluster_id;
     let request = registration(wire, ours).map_err(refused)?;
     let (broker, incarnation) = (request.broker, request.incarnation);

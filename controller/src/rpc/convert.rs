@@ -89,6 +89,7 @@ pub fn registration(
         last_broker_epoch,
         listeners,
         static_configs,
+        configured_cluster_id: _,
     } = wire;
     let not_founded = || {
         let message = "the cluster is not bootstrapped yet; try again later";

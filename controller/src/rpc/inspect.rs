@@ -23,7 +23,7 @@ pub fn serve(handler: &ControllerHandler) -> Result<v1::InspectQuorumResponse, A
         reason,
     });
     let quorum = v1::DescribeQuorumResponse {
-        cluster_id: image.cluster_id.map_or(String::new(), |id| id.to_string()),
+        cluster_id: image.public_cluster_id(),
         leader_id: view.leader.map(|leader| leader.0),
         leader_epoch: i64::try_from(view.term).unwrap_or(i64::MAX),
         high_watermark: image.offset.0,

@@ -98,6 +98,8 @@ pub async fn plan(
     };
     let planning = spawn_blocking(move || {
         let wanted = Wanted {
+            // Somebody reads this plan, and decides.
+            evens_pinned: true,
             evens: !request.only_leaving,
             bytes_of: &|id| sizes.get(&id).copied().unwrap_or(0),
             without: &without,

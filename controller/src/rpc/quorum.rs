@@ -153,10 +153,19 @@ async fn find(
     let greeted = handler.quorum.greet_at(controller, endpoint, GREET_TIMEOUT);
     let answer = greeted.await.map_err(|status| absent(&status))?;
     let directory = DirectoryId::from_slice(&answer.directory_id);
+    let image = handler.feed.current().image;
+    let is_misconfigured = answer.cluster_id.is_empty()
+        && image
+            .check_configured_id(&answer.configured_cluster_id)
+            .is_err();
     Ok(Found {
         node: NodeId(answer.node_id),
         directory: directory.ok_or(Absent::Other)?,
-        cluster_id: answer.cluster_id,
+        cluster_id: if is_misconfigured {
+            answer.configured_cluster_id
+        } else {
+            answer.cluster_id
+        },
         has_state: answer.has_state,
         version: answer.version,
     })

@@ -35,6 +35,7 @@ impl FakeBroker {
             })
         };
         let registration = v1::BrokerRegistration {
+            configured_cluster_id: String::new(),
             cluster_id: cluster.status(active).cluster_id.unwrap().to_string(),
             broker_id: id,
             incarnation_id: vec![id as u8; 16].into(),

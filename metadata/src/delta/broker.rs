@@ -18,6 +18,7 @@ impl MetadataDelta {
             return Err(ReplayError::AlreadyFounded { existing });
         }
         self.image.cluster_id = Some(record.cluster_id);
+        self.image.given_cluster_id.clone_from(&record.given_id);
         Ok(())
     }
 
@@ -78,6 +79,7 @@ impl MetadataDelta {
     ) -> Result<(), ReplayError> {
         self.check_broker(record.broker, record.broker_epoch)?;
         self.image.brokers.remove(&record.broker);
+        self.image.broker_configs.remove(&record.broker);
         self.changed_brokers.insert(record.broker);
         Ok(())
     }

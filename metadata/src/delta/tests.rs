@@ -34,6 +34,7 @@ fn topic(name: &str) -> MetadataRecord {
 
 fn partition(index: i32) -> MetadataRecord {
     PartitionCreated {
+        is_pinned: false,
         topic: TOPIC,
         partition: PartitionIndex(index),
         replicas: vec![NodeId(1), NodeId(2)],

@@ -81,6 +81,7 @@ impl MetadataDelta {
             catching_up: Vec::new(),
             leader: Some(record.leader),
             handover: None,
+            is_pinned: record.is_pinned,
             leader_epoch,
             partition_epoch: PartitionEpoch(0),
         };
@@ -117,6 +118,7 @@ impl MetadataDelta {
         if let Some(begins) = record.handover {
             state.handover = begins.then_some(record.cause);
         }
+        state.is_pinned = record.is_pinned.unwrap_or(state.is_pinned);
         state.partition_epoch = state.partition_epoch.next();
         let added = (state.replicas.iter()).filter(|node| !old.replicas.contains(node));
         let added = added.map(|node| (*node, state.partition_epoch));
@@ -143,6 +145,7 @@ impl MetadataDelta {
                 self.changed_topics.insert(*id);
             }
             ConfigResource::Group(group) => self.image.put_group_config(group, name, value),
+            ConfigResource::Broker(id) => self.image.put_broker_config(*id, name, value),
             ConfigResource::Cluster => {
                 self.image.put_cluster_config(name, value);
                 self.resolve_all_topics();

@@ -72,6 +72,8 @@ pub const LEVELS: &[Level] = &[
             "Kafka's clients can store ACLs that never match",
             "backups of topics that are not tiered, and `ottla topic restore`",
             "a clone of the cluster and a copy of its bucket are recognised",
+            "settings of a single broker, and the follower's replication throttle",
+            "the balancer leaves partitions alone that are assigned by hand",
         ],
     },
 ];

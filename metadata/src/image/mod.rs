@@ -5,6 +5,7 @@
 
 mod activations;
 mod broker;
+mod broker_configs;
 mod degraded;
 mod index;
 mod level;
@@ -39,8 +40,11 @@ pub use topics::Topics;
 pub struct MetadataImage {
     /// The position of the next record to be replayed.
     pub offset: MetadataOffset,
-    /// `None` until the cluster is founded.
+    /// Random, so that nodes and buckets never mistake a new cluster for their own. `None` until
+    /// the cluster is founded.
     pub cluster_id: Option<ClusterId>,
+    /// The id that the user chose for the new cluster.
+    pub given_cluster_id: Option<String>,
     pub brokers: OrdMap<NodeId, BrokerRegistration>,
     pub controllers: OrdMap<NodeId, ControllerRegistration>,
     /// The controllers that were added to the quorum, with their endpoint, or removed from it. For
@@ -57,6 +61,8 @@ pub struct MetadataImage {
     cluster_config: Arc<ClusterConfig>,
     /// The settings of the groups that have any.
     pub group_configs: OrdMap<String, OrdMap<String, String>>,
+    /// The settings of the brokers that have any of their own.
+    pub broker_configs: OrdMap<NodeId, OrdMap<String, String>>,
     pub features: OrdMap<String, u16>,
     /// Permissions, credentials and quotas.
     pub access: Arc<Access>,
@@ -86,6 +92,8 @@ impl Default for MetadataImage {
         MetadataImage {
             offset: MetadataOffset::ZERO,
             cluster_id: None,
+            given_cluster_id: None,
+            broker_configs: OrdMap::new(),
             brokers: OrdMap::new(),
             controllers: OrdMap::new(),
             quorum_changes: OrdMap::new(),
@@ -110,6 +118,27 @@ impl Default for MetadataImage {
 }
 
 impl MetadataImage {
+    /// The id that clients see. Empty until the cluster is founded.
+    pub fn public_cluster_id(&self) -> String {
+        let random = || self.cluster_id.map(|it| it.to_string());
+        self.given_cluster_id
+            .clone()
+            .or_else(random)
+            .unwrap_or_default()
+    }
+
+    /// Refuses a node without data that is configured for another cluster.
+    /// `configured` may be empty.
+    pub fn check_configured_id(&self, configured: &str) -> Result<(), String> {
+        match &self.given_cluster_id {
+            Some(given) if !configured.is_empty() && given != configured => Err(format!(
+                "the node is configured for cluster {configured} (CLUSTER_ID), but the \
+             controllers belong to cluster {given}"
+            )),
+            _ => Ok(()),
+        }
+    }
+
     pub fn topic(&self, id: TopicId) -> Option<&TopicImage> {
         self.topics.get(id)
     }

@@ -26,6 +26,8 @@ pub struct PartitionImage {
     /// Why the leader is about to be replaced, during a planned move. The leader then acknowledges
     /// only what all in-sync replicas have, and tells the controller when they have caught up.
     pub handover: Option<Cause>,
+    /// Whether the replicas were assigned by hand, so that the balancer leaves them alone.
+    pub is_pinned: bool,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: PartitionEpoch,
 }

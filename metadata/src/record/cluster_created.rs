@@ -9,12 +9,16 @@ use super::wire::{WireRecord, uuid};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterCreated {
     pub cluster_id: ClusterId,
+    /// The id that the user chose. Since feature level 4.
+    pub given_id: Option<String>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Wire {
     #[prost(bytes = "vec", tag = "1")]
     cluster_id: Vec<u8>,
+    #[prost(string, optional, tag = "2")]
+    given_id: Option<String>,
 }
 
 impl WireRecord for ClusterCreated {
@@ -25,11 +29,13 @@ impl WireRecord for ClusterCreated {
     fn to_wire(&self) -> Wire {
         Wire {
             cluster_id: self.cluster_id.as_bytes().to_vec(),
+            given_id: self.given_id.clone(),
         }
     }
 
     fn from_wire(_version: u32, wire: Wire) -> Result<ClusterCreated, RecordError> {
         Ok(ClusterCreated {
+            given_id: wire.given_id,
             cluster_id: uuid(
                 Self::ID,
                 "cluster_id",

@@ -1,6 +1,6 @@
 //! A setting was given a value or returned to its default.
 
-use ottla_model::TopicId;
+use ottla_model::{NodeId, TopicId};
 
 use super::RecordError;
 use super::wire::{WireRecord, uuid};
@@ -22,6 +22,8 @@ pub enum ConfigResource {
     Group(String),
     /// The cluster, by the configurations of its brokers. Since feature level 3.
     Static,
+    /// A single broker. Since feature level 4.
+    Broker(NodeId),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -37,6 +39,8 @@ pub(crate) struct Wire {
     group: Option<String>,
     #[prost(bool, tag = "5")]
     is_static: bool,
+    #[prost(int32, optional, tag = "6")]
+    broker: Option<i32>,
 }
 
 impl WireRecord for ConfigChanged {
@@ -48,24 +52,31 @@ impl WireRecord for ConfigChanged {
         let (topic, group) = match &self.resource {
             ConfigResource::Topic(topic) => (Some(topic.as_bytes().to_vec()), None),
             ConfigResource::Group(group) => (None, Some(group.clone())),
-            ConfigResource::Cluster | ConfigResource::Static => (None, None),
+            ConfigResource::Cluster | ConfigResource::Static | ConfigResource::Broker(_) => {
+                (None, None)
+            }
         };
         Wire {
             topic,
             group,
             is_static: self.resource == ConfigResource::Static,
+            broker: match self.resource {
+                ConfigResource::Broker(id) => Some(id.0),
+                _ => None,
+            },
             name: self.name.clone(),
             value: self.value.clone(),
         }
     }
 
     fn from_wire(_version: u32, wire: Wire) -> Result<ConfigChanged, RecordError> {
-        let resource = match wire.topic {
-            Some(bytes) => {
+        let resource = match (wire.topic, wire.broker) {
+            (Some(bytes), _) => {
                 ConfigResource::Topic(uuid(Self::ID, "topic", TopicId::from_slice, &bytes)?)
             }
-            None if wire.is_static => ConfigResource::Static,
-            None => wire
+            (None, Some(id)) => ConfigResource::Broker(NodeId(id)),
+            _ if wire.is_static => ConfigResource::Static,
+            _ => wire
                 .group
                 .map_or(ConfigResource::Cluster, ConfigResource::Group),
         };

@@ -19,6 +19,8 @@ pub struct PartitionChanged {
     pub elr: Option<Vec<NodeId>>,
     /// Begins or cancels a handover, from feature level 4. A new leader epoch also ends it.
     pub handover: Option<bool>,
+    /// See [`crate::PartitionImage::is_pinned`]. Since feature level 4.
+    pub is_pinned: Option<bool>,
     pub cause: Cause,
 }
 
@@ -54,6 +56,7 @@ impl PartitionChanged {
             removing: None,
             elr: None,
             handover: None,
+            is_pinned: None,
             cause,
         }
     }
@@ -86,6 +89,8 @@ pub(crate) struct Wire {
     cause: i32,
     #[prost(bool, optional, tag = "10")]
     handover: Option<bool>,
+    #[prost(bool, optional, tag = "11")]
+    is_pinned: Option<bool>,
 }
 
 impl WireRecord for PartitionChanged {
@@ -107,6 +112,7 @@ impl WireRecord for PartitionChanged {
             elr: node_list(&self.elr),
             cause: self.cause.number(),
             handover: self.handover,
+            is_pinned: self.is_pinned,
         }
     }
 
@@ -124,6 +130,7 @@ impl WireRecord for PartitionChanged {
             removing: nodes_of(wire.removing),
             elr: nodes_of(wire.elr),
             handover: wire.handover,
+            is_pinned: wire.is_pinned,
             cause: Cause::from_number(wire.cause),
         })
     }

@@ -15,6 +15,8 @@ pub struct PartitionCreated {
     pub replicas: Vec<NodeId>,
     pub isr: Vec<NodeId>,
     pub leader: NodeId,
+    /// See [`crate::PartitionImage::is_pinned`]. Since feature level 4.
+    pub is_pinned: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -29,6 +31,8 @@ pub(crate) struct Wire {
     isr: Vec<i32>,
     #[prost(int32, tag = "5")]
     leader: i32,
+    #[prost(bool, tag = "6")]
+    is_pinned: bool,
 }
 
 impl WireRecord for PartitionCreated {
@@ -43,6 +47,7 @@ impl WireRecord for PartitionCreated {
             replicas: numbers(&self.replicas),
             isr: numbers(&self.isr),
             leader: self.leader.0,
+            is_pinned: self.is_pinned,
         }
     }
 
@@ -53,6 +58,7 @@ impl WireRecord for PartitionCreated {
             replicas: nodes(wire.replicas),
             isr: nodes(wire.isr),
             leader: NodeId(wire.leader),
+            is_pinned: wire.is_pinned,
         })
     }
 }

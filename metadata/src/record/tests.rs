@@ -94,6 +94,7 @@ fn tier_samples() -> [MetadataRecord; 4] {
         }),
     };
     let created = PartitionCreated {
+        is_pinned: false,
         topic,
         partition: id.partition,
         replicas: vec![NodeId(1)],
@@ -176,6 +177,7 @@ fn cluster_samples() -> Vec<MetadataRecord> {
     let directory = DirectoryId::from_bytes([3; 16]);
     vec![
         ClusterCreated {
+            given_id: None,
             cluster_id: ClusterId::from_bytes([1; 16]),
         }
         .into(),
@@ -310,6 +312,7 @@ fn topic_samples() -> Vec<MetadataRecord> {
         .into(),
         TopicDeleted { topic: TOPIC }.into(),
         PartitionCreated {
+            is_pinned: false,
             topic: TOPIC,
             partition: PartitionIndex(5),
             replicas: nodes(&[1, 2, 3]),
@@ -327,6 +330,7 @@ fn topic_samples() -> Vec<MetadataRecord> {
             removing: Some(Vec::new()),
             elr: Some(nodes(&[3])),
             handover: None,
+            is_pinned: None,
             cause: Cause::SessionTimeout,
         }
         .into(),

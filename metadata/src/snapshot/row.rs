@@ -100,6 +100,8 @@ struct HeaderRow {
     rows_after: u64,
     #[prost(message, repeated, tag = "5")]
     activations: Vec<ActivationRow>,
+    #[prost(string, optional, tag = "6")]
+    given_cluster_id: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -124,6 +126,8 @@ struct BrokerRow {
     served_epoch: Option<i64>,
     #[prost(bool, tag = "6")]
     draining: bool,
+    #[prost(message, repeated, tag = "7")]
+    configs: Vec<PairRow>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -178,6 +182,8 @@ struct PartitionRow {
     /// The cause of a handover.
     #[prost(int32, optional, tag = "10")]
     handover: Option<i32>,
+    #[prost(bool, tag = "11")]
+    is_pinned: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -206,7 +212,12 @@ fn damaged(reason: impl Into<String>) -> RecordError {
 
 pub(super) fn rows_of(image: &MetadataImage) -> Vec<Row> {
     let mut kinds = Vec::new();
-    kinds.extend(image.brokers.values().map(|b| Kind::Broker(broker_row(b))));
+    kinds.extend(
+        image
+            .brokers
+            .values()
+            .map(|b| Kind::Broker(broker_row(image, b))),
+    );
     kinds.extend(image.controllers.values().map(controller_row));
     kinds.extend(image.quorum_changes.iter().map(|(controller, endpoint)| {
         let changed = QuorumChanged {
@@ -256,6 +267,7 @@ pub(super) fn rows_of(image: &MetadataImage) -> Vec<Row> {
         cluster_id: image.cluster_id.map(|id| id.as_bytes().to_vec()),
         next_producer_id: image.next_producer_id.0,
         rows_after: kinds.len() as u64,
+        given_cluster_id: image.given_cluster_id.clone(),
         activations: image.activations.iter().map(activation_row).collect(),
     });
     let rows = std::iter::once(header).chain(kinds);
@@ -276,7 +288,7 @@ fn activation_row(activation: &Activation) -> ActivationRow {
     }
 }
 
-fn broker_row(broker: &BrokerRegistration) -> BrokerRow {
+fn broker_row(image: &MetadataImage, broker: &BrokerRegistration) -> BrokerRow {
     let registered = BrokerRegistered {
         broker: broker.broker,
         incarnation: broker.incarnation,
@@ -288,7 +300,9 @@ fn broker_row(broker: &BrokerRegistration) -> BrokerRow {
         listeners: (*broker.listeners).clone(),
         static_configs: (*broker.static_configs).clone(),
     };
+    let configs = image.broker_configs.get(&broker.broker);
     BrokerRow {
+        configs: configs.into_iter().flat_map(pairs).collect(),
         registered: Some(registered.to_wire()),
         epoch: broker.epoch.0,
         fenced: broker.fenced,
@@ -329,6 +343,7 @@ fn partition_row(partition: &PartitionImage) -> Kind {
         removing: numbers(&partition.removing),
         leader: partition.leader.map(|leader| leader.0),
         handover: partition.handover.map(Cause::number),
+        is_pinned: partition.is_pinned,
         leader_epoch: partition.leader_epoch.0,
         partition_epoch: partition.partition_epoch.0,
         catching_up: (partition.catching_up.iter())
@@ -428,6 +443,7 @@ impl Restore {
             }
             None => None,
         };
+        self.image.given_cluster_id = row.given_cluster_id;
         self.image.next_producer_id = ProducerId(row.next_producer_id);
         for activation in row.activations {
             self.image.activations.push(Activation {
@@ -459,6 +475,10 @@ impl Restore {
             served_epoch: row.served_epoch.map(BrokerEpoch),
         };
         self.image.brokers.insert(registered.broker, registration);
+        for PairRow { name, value } in &row.configs {
+            self.image
+                .put_broker_config(registered.broker, name, Some(value));
+        }
         Ok(())
     }
 
@@ -551,6 +571,7 @@ impl Restore {
                 .collect(),
             leader: row.leader.map(NodeId),
             handover: row.handover.map(Cause::from_number),
+            is_pinned: row.is_pinned,
             leader_epoch: LeaderEpoch(row.leader_epoch),
             partition_epoch: PartitionEpoch(row.partition_epoch),
         };

@@ -13,6 +13,7 @@ fn image() -> MetadataImage {
     let directory = DirectoryId::from_bytes([3; 16]);
     let records: Vec<MetadataRecord> = vec![
         ClusterCreated {
+            given_id: None,
             cluster_id: ClusterId::from_bytes([1; 16]),
         }
         .into(),
@@ -52,6 +53,7 @@ fn image() -> MetadataImage {
         }
         .into(),
         PartitionCreated {
+            is_pinned: false,
             topic,
             partition: PartitionIndex(0),
             replicas: vec![NodeId(1)],

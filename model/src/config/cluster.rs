@@ -16,6 +16,10 @@ use crate::limits::{
 /// The limit of refills and reassignments.
 pub const REFILL_RATE: &str = "leader.replication.throttled.rate";
 
+/// The limit of what a broker receives for refills and reassignments.
+pub const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+/// The limit of moves between log directories.
+pub const LOG_DIRS_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// The `min.insync.replicas` of `__transaction_state`.
 pub const TRANSACTION_MIN_ISR: &str = "transaction.state.log.min.isr";
 
@@ -24,6 +28,11 @@ const REPLICAS: Kind = between(1, REPLICATION_FACTOR_MAX as i64);
 const INTERNAL_PARTITIONS: Kind = between(1, METADATA_RECORDS_PER_REQUEST_MAX as i64 / 2);
 /// The replication factor of new topics, if there are enough brokers.
 const REPLICATION_FACTOR_DEFAULT: usize = 3;
+
+/// `None` for Kafka's largest number, which stands for no limit.
+fn rate(value: &str) -> Option<u64> {
+    optional(value).filter(|it| *it < i64::MAX as u64)
+}
 
 registry! {
     /// The settings in effect for the cluster.
@@ -48,7 +57,8 @@ registry! {
         balances: bool = flag,
         key("balancer.enable", "true", Kind::Boolean,
             "Whether partitions move by themselves to keep replicas, bytes and leaders even over \
-             the brokers. Drained brokers are emptied in any case.")
+             the brokers. Partitions that were assigned by hand stay. Drained brokers are \
+            emptied in any case.")
             .at_any_level();
 
         idle_timeout: Duration =
@@ -145,21 +155,45 @@ registry! {
             "The most members of a streams group. Each stream thread is one.");
 
         /// `None`: no limit.
-        refill_rate: Option<u64> = |value| optional(value).filter(|it| *it < i64::MAX as u64),
+        refill_rate: Option<u64> = rate,
         key(REFILL_RATE, "9223372036854775807", long_from(1),
             "How many bytes a second each broker sends at most to replicas that are being filled: \
              by reassignments, and after a failure. Less than what producers write keeps such a \
              replica from ever being in sync.")
-            .at_any_level();
+            .at_any_level().per_broker();
+
+        follower_rate: Option<u64> = rate,
+        key(FOLLOWER_RATE, "9223372036854775807", long_from(1),
+            "How many bytes a second each broker receives at most for replicas that are being \
+            filled. Their leaders share it equally.")
+            .per_broker().since_level_4();
+
+        log_dirs_rate: Option<u64> = rate,
+        key(LOG_DIRS_RATE, "9223372036854775807", long_from(1),
+            "How many bytes a second each broker copies at most between its log directories. \
+            Without it, `leader.replication.throttled.rate` limits them.")
+            .per_broker().since_level_4();
+
+        connection_rate: u32 = number,
+        key("max.connection.creation.rate", "2147483647", int_from(1),
+            "How many new client connections a second each broker serves. Further ones wait.")
+            .per_broker().since_level_4();
+
+        connections: usize = number,
+        key("max.connections", "2147483647", int_from(1),
+            "The most client connections of each broker. `limits.connections` applies, too.")
+            .per_broker().since_level_4();
 
         connections_per_ip: usize = number,
         key("max.connections.per.ip", "2147483647", int_from(0),
-            "The most connections of one address to one broker, over all its client listeners.");
+            "The most connections of one address to one broker, over all its client listeners.")
+            .per_broker();
 
         connections_per_ip_overrides: BTreeMap<IpAddr, usize> =
             |value| entries(value).filter_map(address_limit).collect(),
         key("max.connections.per.ip.overrides", "", Kind::AddressLimits,
-            "Other limits for some addresses.");
+            "Other limits for some addresses.")
+            .per_broker();
 
         metadata_staleness_max: Option<Duration> =
             |value| optional(value).map(Duration::from_millis),
@@ -217,11 +251,13 @@ registry! {
 
         upload_rate: u64 = number,
         key("remote.log.manager.copy.max.bytes.per.second", "9223372036854775807", long_from(1),
-            "How many bytes a second each broker uploads at most.");
+            "How many bytes a second each broker uploads at most.")
+            .per_broker();
 
         download_rate: u64 = number,
         key("remote.log.manager.fetch.max.bytes.per.second", "9223372036854775807", long_from(1),
-            "How many bytes a second each broker downloads at most for consumers.");
+            "How many bytes a second each broker downloads at most for consumers.")
+            .per_broker();
 
         uploads_at_once: usize = number,
         key("remote.log.max.concurrent.uploads", "3", between(1, 256),

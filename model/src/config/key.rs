@@ -25,6 +25,10 @@ pub struct ConfigKey {
     pub(super) kind: Kind,
     /// Whether a cluster with nodes of version 0.2 may have this value.
     is_compatible: fn(&str) -> bool,
+    /// Whether a single broker may have its own value of this cluster setting.
+    pub(super) is_per_broker: bool,
+    /// Whether nodes of version 0.3 do not know it, so that it is only set at run time.
+    pub needs_level_4: bool,
 }
 
 /// A name in the cluster's settings, and the factor from its unit to that of the setting.
@@ -94,6 +98,8 @@ pub(super) const fn key(
         doc,
         kind,
         is_compatible: |_| false,
+        is_per_broker: false,
+        needs_level_4: false,
     }
 }
 
@@ -127,6 +133,16 @@ impl ConfigKey {
 
     pub(super) const fn at_any_level_if(mut self, is_compatible: fn(&str) -> bool) -> ConfigKey {
         self.is_compatible = is_compatible;
+        self
+    }
+
+    pub(super) const fn per_broker(mut self) -> ConfigKey {
+        self.is_per_broker = true;
+        self
+    }
+
+    pub(super) const fn since_level_4(mut self) -> ConfigKey {
+        self.needs_level_4 = true;
         self
     }
 

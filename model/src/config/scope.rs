@@ -18,6 +18,8 @@ pub enum Scope {
     Group,
     Mirror,
     Cluster,
+    /// A single broker.
+    Broker,
 }
 
 /// A setting was refused.
@@ -66,6 +68,7 @@ impl Scope {
         static TOPIC: Keys = LazyLock::new(|| sorted(topic::KEYS.iter().copied()));
         static GROUP: Keys = LazyLock::new(|| sorted(group::KEYS.iter().copied()));
         static MIRROR: Keys = LazyLock::new(|| sorted(mirror::KEYS.iter().copied()));
+        static BROKER: Keys = LazyLock::new(|| sorted(super::broker::keys()));
         static CLUSTER: Keys = LazyLock::new(|| {
             let heirs = topic::KEYS.iter().chain(group::KEYS);
             let defaults = heirs.flat_map(ConfigKey::cluster_keys);
@@ -81,6 +84,7 @@ impl Scope {
             Scope::Topic => &TOPIC,
             Scope::Group => &GROUP,
             Scope::Mirror => &MIRROR,
+            Scope::Broker => &BROKER,
             Scope::Cluster => &CLUSTER,
         }
     }
@@ -207,6 +211,7 @@ impl fmt::Display for Scope {
             Scope::Topic => "topic",
             Scope::Group => "group",
             Scope::Mirror => "mirror",
+            Scope::Broker => "broker",
             Scope::Cluster => "cluster",
         })
     }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::cluster::REFILL_RATE;
 use super::key::Kind;
 use super::scope::Scope;
 use crate::units::{UnitError, parse_bytes, parse_duration, show_bytes, show_duration};
@@ -25,7 +24,7 @@ impl Counts {
             Counts::Milliseconds
         } else if name.ends_with(".bytes")
             || name.ends_with(".bytes.per.second")
-            || name == REFILL_RATE
+            || super::THROTTLES.contains(&name)
         {
             Counts::Bytes
         } else {
@@ -95,6 +94,7 @@ pub fn shown_value(name: &str, value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::REFILL_RATE;
 
     #[test]
     fn settings_are_typed_with_units_and_shown_with_them() {

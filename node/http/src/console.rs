@@ -97,6 +97,7 @@ impl Consoles {
                 (tls.certificate, tls.key) = (None, None);
             }
             let proxy = Proxy {
+                host_names: Default::default(),
                 client_address,
                 extra_ca: self.extra_ca.clone(),
             };

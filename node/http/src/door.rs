@@ -105,6 +105,8 @@ pub struct Site {
     pub(crate) hosts: Hosts,
     /// Whether requests may change something.
     pub(crate) is_writable: bool,
+    /// Whether the port stands in for that of the JMX exporter.
+    is_exporter: bool,
     requests: Admission,
     scrapes: Admission,
     /// `None` on a port without the schema registry.
@@ -123,6 +125,7 @@ impl Site {
             drills: None,
             hosts: Hosts::new(names),
             is_writable: true,
+            is_exporter: false,
             requests: Admission::new(REQUESTS_MAX),
             scrapes: Admission::new(SCRAPES_MAX),
             registry_requests: None,
@@ -144,6 +147,15 @@ impl Site {
     pub fn with_connect(self, services: Routes) -> Site {
         Site {
             connect: Some(Connect::new(services)),
+            ..self
+        }
+    }
+
+    /// Answers every request with Kafka's metrics, without a login, as the JMX exporter does.
+    #[must_use]
+    pub fn for_exporter(self) -> Site {
+        Site {
+            is_exporter: true,
             ..self
         }
     }
@@ -222,6 +234,16 @@ impl Site {
         connection: Connection,
         request: hyper::Request<Body>,
     ) -> axum::response::Response {
+        if self.is_exporter {
+            let _permit = self
+                .scrapes
+                .request(&format!("{:?}", connection.peer()))
+                .await;
+            let answer = node::metrics(self, Metrics::kafka_text).await;
+            return answer
+                .unwrap_or_else(|it| Answer::failed(&it, false))
+                .into_response();
+        }
         if let Some(connect) = self
             .connect
             .as_ref()

@@ -69,6 +69,22 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     Ok(values)
 }
 
+/// The value of a variable, which Kafka's images copy into a properties file. A line break without
+/// a backslash stays. `None` if an escape is malformed.
+pub fn value_of_variable(text: &str) -> Option<String> {
+    let mut joined = String::new();
+    for (index, line) in text.lines().enumerate() {
+        if is_continued(&joined) {
+            joined.pop();
+            joined += line.trim_start_matches(BLANKS);
+        } else {
+            joined += if index == 0 { "" } else { "\n" };
+            joined += line;
+        }
+    }
+    unescaped(&joined)
+}
+
 fn is_continued(line: &str) -> bool {
     let backslashes = line.bytes().rev().take_while(|byte| *byte == b'\\');
     backslashes.count() % 2 == 1

@@ -7,7 +7,7 @@ mod pkcs8;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use ottla_tls::{Files, in_memory};
+use ottla_tls::{Files, HostNames, in_memory};
 
 use crate::invalid;
 use crate::properties::read_bounded;
@@ -100,19 +100,16 @@ impl Stores {
         }
     }
 
-    /// Whether host names are to be verified. For a caller that honours the setting.
-    pub fn take_checks_names(&mut self) -> bool {
-        std::mem::replace(&mut self.checks_names, true)
+    pub fn host_names(&self) -> HostNames {
+        if self.checks_names {
+            HostNames::OrCommonName
+        } else {
+            HostNames::Ignored
+        }
     }
 
     /// Reads the stores, and returns them in PEM form. `warn` gets each warning as a line.
     pub fn files(self, warn: fn(&str)) -> anyhow::Result<Files> {
-        if !self.checks_names {
-            warn(
-                "WARN: ssl.endpoint.identification.algorithm is ignored: host names are always \
-                 verified",
-            );
-        }
         let authorities = match (&self.authorities, &self.trusted) {
             (Some(text), _) => Some(in_memory(
                 "truststore",
@@ -300,7 +297,6 @@ mod tests {
             ("rsa.jks", &["store-pass"], "ssl.key.password is wrong"),
             ("aes.pem", &["", "guess"], "ssl.key.password is wrong"),
             ("pbes1.pem", &[], "ssl.key.password is wrong or missing"),
-            ("v1.p12", &["store-pass"], "not X.509 version 3"),
             ("make.sh", &[], "JKS, PKCS12 or PEM"),
         ] {
             let error = open("keystore", name, passwords).unwrap_err();
@@ -320,5 +316,11 @@ mod tests {
                 "{at}"
             );
         }
+    }
+
+    #[test]
+    fn a_certificate_of_version_1_serves() {
+        let files = open("keystore", "v1.p12", &["store-pass"]).unwrap();
+        ottla_tls::ServerTls::load(files, ottla_tls::ClientCertificates::Ignored).unwrap();
     }
 }

@@ -38,8 +38,8 @@ fn problem<T>(key: impl Into<String>, message: impl Into<String>) -> Result<T, P
     })
 }
 
-/// Checks the whole file.
-pub(super) fn check(file: &ConfigFile) -> Result<NodeConfig, Problem> {
+/// Checks the whole file. A broker with bootstrap servers need not list the controllers.
+pub(super) fn check(file: &ConfigFile, has_bootstrap_servers: bool) -> Result<NodeConfig, Problem> {
     let id = node_id("node.id", file.node.id)?;
     let roles = roles(&file.node.roles)?;
     let Some(data_dir) = file.node.data_dir.clone() else {
@@ -77,7 +77,10 @@ pub(super) fn check(file: &ConfigFile) -> Result<NodeConfig, Problem> {
         listen,
         listeners,
         cluster: cluster_settings(file, roles)?,
-        controllers: voters(file, id, roles)?,
+        controllers: match file.controllers.is_empty() && has_bootstrap_servers {
+            true => Vec::new(),
+            false => voters(file, id, roles)?,
+        },
         controller: controller(file)?,
         broker: broker(file, machine)?,
         log: log(file, machine)?,

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use ottla_access::{Credential, Mechanism};
 use ottla_auth::SaslMechanism;
-use ottla_tls::{Files, PrincipalMapping};
+use ottla_tls::{ClientCertificates, Files, PrincipalMapping};
 use serde::{Deserialize, Serialize};
 
 use super::endpoint::Endpoint;
@@ -104,4 +104,16 @@ pub struct ListenerSecurity {
     pub mechanisms: Vec<SaslMechanism>,
     /// Users from Kafka's JAAS configuration.
     pub users: BTreeMap<String, Vec<(Mechanism, Credential)>>,
+    /// `connections.max.reauth.ms`.
+    pub reauthentication_ms: Option<i64>,
+}
+
+impl From<ClientAuth> for ClientCertificates {
+    fn from(it: ClientAuth) -> ClientCertificates {
+        match it {
+            ClientAuth::None => ClientCertificates::Ignored,
+            ClientAuth::Requested => ClientCertificates::Accepted,
+            ClientAuth::Required => ClientCertificates::Required,
+        }
+    }
 }

@@ -25,7 +25,9 @@ pub use file::{
     ClientTlsMode, ConfigFile, ControllerEntry, DrillsSection, MirrorsSection, NodeSection,
     RoleName, SecurityMode, SecuritySection, TieredStorageSection, TlsSection, TokensSection,
 };
-pub use kafka::{FromKafka, Outcome, Sources};
+pub use kafka::{
+    Format, FromKafka, LinkSasl, LinkSecurity, LinkSettings, Outcome, ScramUser, Sources,
+};
 pub use listener::{ClientAuth, Listener, ListenerSecurity, Protocol};
 pub use node_config::{LogSettings, NodeConfig, SecuritySettings, TraceSettings};
 
@@ -50,6 +52,18 @@ impl NodeConfig {
                 ..Default::default()
             },
         }
+    }
+
+    /// The links between nodes, if Kafka's listeners say how they are secured.
+    pub fn links(&self) -> Option<&LinkSettings> {
+        self.kafka.as_ref()?.links.as_ref()
+    }
+
+    pub(crate) fn bootstrap(&self) -> ottla_controller::bootstrap::Bootstrap {
+        self.kafka
+            .as_ref()
+            .map(|it| it.bootstrap.clone())
+            .unwrap_or_default()
     }
 
     /// Reads and checks the file at `path`.
@@ -120,7 +134,7 @@ impl NodeConfig {
         if let Some(data_dir) = overrides.data_dir {
             file.node.data_dir = Some(data_dir);
         }
-        check::check(&file).map_err(|problem| ConfigError::key(path, text, problem))
+        check::check(&file, false).map_err(|problem| ConfigError::key(path, text, problem))
     }
 }
 

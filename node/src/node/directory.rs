@@ -62,8 +62,13 @@ impl DirectoryLock {
         let unusable = |error: std::io::Error| {
             let remedy =
                 remedy(error.kind()).unwrap_or("give the node a directory that it can use");
+            let (user, group) = (
+                rustix::process::geteuid().as_raw(),
+                rustix::process::getegid().as_raw(),
+            );
             Refusal::lasting(format!(
-                "cannot use the data directory {shown} (node.data_dir): {error}; {remedy}"
+                "cannot use the data directory {shown} (node.data_dir): {error}; {remedy} (the \
+                 node runs as {user}:{group})"
             ))
         };
         make_private(dir).map_err(unusable)?;

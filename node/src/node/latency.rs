@@ -55,7 +55,7 @@ pub fn start(node: &Node, config: &NodeConfig, security: &Security) {
             oldest_write: it.oldest_write(),
         }),
         probes: DiskProbes::new(Arc::clone(&node.env.disk), clock),
-        reporter: Reporter::new(config, security, clock),
+        reporter: Reporter::new(config, security, node.quorum.known.clone(), clock),
         exported: Arc::default(),
     };
     let exported = Arc::clone(&monitor.exported);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_broker::LoginPolicy;
 use ottla_client::ClientConfig;
-use ottla_tls::{ClientCertificates, Files, RevocationList, ServerOptions, ServerTls};
+use ottla_tls::{Files, RevocationList, ServerOptions, ServerTls};
 
 use crate::config::{ClientAuth, ClientTlsMode, Listener, ListenerSecurity, NodeConfig, Protocol};
 
@@ -34,11 +34,7 @@ impl Protection {
         let Some(own) = &listener.security else {
             return Ok(usual.clone());
         };
-        let certificates = match own.client_auth {
-            ClientAuth::None => ClientCertificates::Ignored,
-            ClientAuth::Requested => ClientCertificates::Accepted,
-            ClientAuth::Required => ClientCertificates::Required,
-        };
+        let certificates = own.client_auth.into();
         let (has_sasl, identifies_nodes) = (own.protocol.has_sasl(), trusts_nodes(config, own));
         let options = ServerOptions {
             principal_mapping: own.principal_mapping.clone(),
@@ -64,6 +60,7 @@ impl Protection {
                 identifies_nodes,
                 mechanisms: Some(own.mechanisms.clone()),
                 users: Arc::new(own.users.clone()),
+                reauthentication_ms: own.reauthentication_ms,
                 ..usual.login.clone()
             },
         })

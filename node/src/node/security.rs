@@ -17,6 +17,7 @@ use ottla_tls::{
 };
 use tokio::time::sleep;
 
+use super::links::Links;
 use super::listeners::Protection;
 use super::{Port, certificates, tokens};
 use crate::config::{ClientTlsMode, NodeConfig, SecurityMode, SecuritySettings, TokensSection};
@@ -30,6 +31,9 @@ const EXPIRY_ROUNDS: u64 = 3_600 / 5;
 #[derive(Default)]
 pub struct Security {
     closed: Option<Closed>,
+    pub links: Option<Arc<Links>>,
+    /// The issuer of tokens, and a further CA for its address.
+    issuer: Option<(TokensSection, Option<PathBuf>)>,
     revoked: Arc<RevocationList>,
     pub dialer: Dialer,
     pub policy: Policy,
@@ -55,6 +59,15 @@ impl Security {
         let mut security = Security::of_section(config, revoked)?;
         security.login.request_bytes_max = config.limits.sasl_max_receive_bytes;
         security.policy = config.acl_policy();
+        if let Some(settings) = config.links() {
+            let links = Arc::new(Links::load(config, settings, &security.revoked)?);
+            security.dialer = Dialer::of_links(Arc::clone(&links) as _);
+            security.links = Some(links);
+        }
+        security.issuer = issuer(config);
+        if let Some((section, _)) = &security.issuer {
+            security.login.tokens = Some(Arc::new(ArcSwap::from_pointee(first_tokens(section)?)));
+        }
         let mode = config.security.as_ref().map(|it| it.client_tls);
         let tls = security.closed.as_ref().map(|it| Arc::clone(&it.clients));
         let usual = Protection {
@@ -93,11 +106,7 @@ impl Security {
         };
         let nodes = server(&settings.nodes, false).map_err(failed)?;
         let clients = server(&settings.clients, true).map_err(failed)?;
-        let tokens = settings
-            .tokens
-            .as_ref()
-            .map(|section| first_tokens(section, &settings));
-        let tokens = tokens.transpose()?;
+
         Ok(Security {
             dialer: Dialer::encrypted(Arc::clone(&dialing), is_closed, Arc::clone(&revoked)),
             revoked,
@@ -107,10 +116,12 @@ impl Security {
                 checks_credentials: true,
                 identifies_nodes: settings.client_tls != ClientTlsMode::Refused,
                 is_behind_tls: settings.client_tls == ClientTlsMode::Refused,
-                tokens: tokens.map(|rules| Arc::new(ArcSwap::from_pointee(rules))),
+
                 ..LoginPolicy::default()
             },
             listeners: Vec::new(),
+            links: None,
+            issuer: None,
             expiries: CertificateExpiries::default(),
             closed: Some(Closed {
                 clients: Arc::new(clients),
@@ -155,6 +166,9 @@ impl Security {
         if let Some(error) = self.certificate_error().or_else(|| self.console_error()) {
             tracing::warn!("{error}");
         }
+        if let Some(links) = self.links.as_ref().filter(|it| it.is_secured) {
+            return links.warn_of_gaps();
+        }
         let is_guarded =
             self.policy.is_closed || self.listeners.iter().any(|it| it.login.is_required);
         match &self.closed {
@@ -192,7 +206,10 @@ impl Security {
 
     /// Uses new files soon after they are written. Ends with the runtime.
     pub async fn follow_files(self: Arc<Self>) {
-        if self.closed.is_none() && self.listeners.iter().all(|it| it.tls.is_none()) {
+        if self.closed.is_none()
+            && self.links.is_none()
+            && self.listeners.iter().all(|it| it.tls.is_none())
+        {
             return;
         }
         let mut last = String::new();
@@ -235,18 +252,24 @@ impl Security {
 
     /// Keeps the keys that come from an issuer's address up to date. Ends with the runtime.
     pub async fn follow_issuer(self: Arc<Self>) {
-        if let (Some(closed), Some(current)) = (&self.closed, &self.login.tokens)
-            && let Some(section) = &closed.settings.tokens
-            && tokens::is_remote(section)
+        if let (Some((section, ca)), Some(current)) = (self.issuer.clone(), &self.login.tokens)
+            && tokens::is_remote(&section)
         {
-            let (section, ca) = (section.clone(), closed.settings.nodes.authorities.clone());
             let fetch = move || tokens::read(&section, ca.as_deref());
             tokens::refresh(fetch, current, &self.login.unknown_key).await;
         }
     }
 
+    fn listener_tls(&self) -> impl Iterator<Item = &Arc<ServerTls>> {
+        let of_links = self.links.iter().flat_map(|it| it.server_tls());
+        self.listeners
+            .iter()
+            .filter_map(|it| it.tls.as_ref())
+            .chain(of_links)
+    }
+
     fn note_expiries(&self) {
-        let of_listeners = self.listeners.iter().filter_map(|it| it.tls.as_ref());
+        let of_listeners = self.listener_tls();
         let of_nodes = self.closed.iter().map(|it| &it.nodes);
         let mut all: Vec<_> = (of_listeners.chain(of_nodes).flat_map(|it| it.expiries())).collect();
         // Of several CAs in one file, the first that expires stays in the map.
@@ -268,20 +291,22 @@ impl Security {
 
     fn reload_certificates(&self) -> Result<bool, String> {
         let mut is_new = false;
-        for tls in self.listeners.iter().filter_map(|it| it.tls.as_ref()) {
+        for tls in self.links.iter().flat_map(|it| it.client_tls()) {
             is_new |= tls.reload().map_err(|error| error.to_string())?;
         }
-        let Some(closed) = &self.closed else {
-            return Ok(is_new);
-        };
-        is_new |= closed.reload()?;
-        let (Some(tokens), Some(section)) = (&self.login.tokens, &closed.settings.tokens) else {
+        for tls in self.listener_tls() {
+            is_new |= tls.reload().map_err(|error| error.to_string())?;
+        }
+        if let Some(closed) = &self.closed {
+            is_new |= closed.reload()?;
+        }
+        let (Some(tokens), Some((section, _))) = (&self.login.tokens, &self.issuer) else {
             return Ok(is_new);
         };
         if tokens::is_remote(section) {
             return Ok(is_new);
         }
-        let rules = tokens::read(section, closed.settings.nodes.authorities.as_deref())?;
+        let rules = tokens::read(section, None)?;
         let is_other = **tokens.load() != rules;
         if is_other {
             tokens.store(Arc::new(rules));
@@ -290,15 +315,24 @@ impl Security {
     }
 }
 
+fn issuer(config: &NodeConfig) -> Option<(TokensSection, Option<PathBuf>)> {
+    let own = config
+        .security
+        .as_ref()
+        .and_then(|it| Some((it.tokens.clone()?, it.nodes.authorities.clone())));
+    let truststore = config
+        .listeners
+        .iter()
+        .find_map(|it| it.security.as_ref()?.tls.as_ref()?.authorities.clone());
+    own.or_else(|| Some((config.kafka.as_ref()?.tokens.clone()?, truststore)))
+}
+
 /// The keys of tokens at the start. Those that the issuer has to send come later, so that a node
 /// also starts while the issuer is down.
-fn first_tokens(
-    section: &TokensSection,
-    settings: &SecuritySettings,
-) -> Result<TokenRules, String> {
+fn first_tokens(section: &TokensSection) -> Result<TokenRules, String> {
     match tokens::is_remote(section) {
         true => Ok(tokens::none_yet(section)),
-        false => tokens::read(section, settings.nodes.authorities.as_deref()),
+        false => tokens::read(section, None),
     }
 }
 

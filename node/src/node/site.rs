@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use ottla_access::Principal;
 use ottla_broker::{BrokerNode, LogFilter, Visit};
-use ottla_controller::ControllerStatus;
+
 use ottla_http::{Denied, Session, Site, Visitor};
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
@@ -21,7 +21,9 @@ use crate::hooks::Hooks;
 /// The state of the node's parts.
 pub struct NodeState {
     broker: Option<Arc<BrokerNode>>,
-    controller: Option<watch::Receiver<ControllerStatus>>,
+    quorum: Arc<super::QuorumClient>,
+    /// Whether nodes need credentials on the internal port, which HTTP cannot show.
+    has_secured_links: bool,
     metrics: Metrics,
     log_filter: Option<Arc<dyn LogFilter>>,
     stop: watch::Receiver<bool>,
@@ -36,7 +38,8 @@ impl NodeState {
         let super_users = &security.policy.super_users;
         NodeState {
             broker: node.broker.clone(),
-            controller: node.controller.as_ref().map(|it| it.status()),
+            quorum: Arc::clone(&node.quorum),
+            has_secured_links: security.links.as_ref().is_some_and(|it| it.is_secured),
             metrics: node.metrics.clone(),
             log_filter: node.hooks.log_filter.clone(),
             stop: node.stop.subscribe(),
@@ -61,9 +64,7 @@ impl ottla_http::Node for NodeState {
             return Err("the node is stopping".to_owned());
         }
         self.started()?;
-        if let Some(status) = &self.controller
-            && status.borrow().active_id.is_none()
-        {
+        if !self.quorum.has_current_metadata() && !self.quorum.waits_to_be_added() {
             return Err("no controller is active".to_owned());
         }
         match &self.broker {
@@ -118,7 +119,7 @@ impl ottla_http::Node for NodeState {
         Box::pin(async move {
             match self.visit(visitor).await? {
                 Some(visit) => visit.admit(changes).map_err(|error| denied(&error)),
-                None if changes && !self.is_super_user(visitor) => {
+                None if changes && (self.has_secured_links || !self.is_super_user(visitor)) => {
                     let message = "only super users may change a node that knows no ACLs";
                     Err(Denied::Forbidden(message.to_owned()))
                 }
@@ -263,7 +264,8 @@ mod tests {
     async fn a_controller_is_changed_by_super_users_and_read_by_whoever_has_a_certificate() {
         let state = |super_users| NodeState {
             broker: None,
-            controller: None,
+            quorum: Arc::default(),
+            has_secured_links: false,
             metrics: Metrics::new(),
             log_filter: None,
             stop: watch::channel(false).1,

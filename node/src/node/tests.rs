@@ -152,7 +152,9 @@ fn exported(text: &str) -> BTreeMap<String, (String, Option<String>, String)> {
             let labels = labels.trim_end_matches('}').split("\",");
             let labels = labels.filter_map(|label| Some(label.split_once('=')?.0));
             let labels: Vec<_> = labels.filter(|label| *label != "le").collect();
-            all.get_mut(base.unwrap()).unwrap().1 = Some(labels.join(", "));
+            // The names of the JMX exporter are untyped, and have no help.
+            let family = all.entry(base.unwrap_or(name).to_owned()).or_default();
+            family.1 = Some(labels.join(", "));
         }
     }
     all

@@ -59,7 +59,7 @@ pub async fn refresh(
 
 /// Whether the keys come over the network, so that they are not asked for often.
 pub fn is_remote(section: &TokensSection) -> bool {
-    section.keys.starts_with("https://")
+    section.keys.starts_with("https://") || section.keys.starts_with("http://")
 }
 
 /// Which tokens are accepted before the keys are known: none.
@@ -97,12 +97,13 @@ fn fetch(address: &str, authorities: Option<&Path>) -> Result<String, String> {
         key: None,
         authorities: ottla_tls::public_authorities().or(own.clone()),
     };
-    let tls = ClientTls::load_trusting(files, own).map_err(|error| error.to_string())?;
+    let tls = ClientTls::load_trusting(files, own, Default::default())
+        .map_err(|error| error.to_string())?;
     let mut tls = (*tls.config()).clone();
     tls.alpn_protocols.clear();
     let client = reqwest::Client::builder()
         .tls_backend_preconfigured(tls)
-        .https_only(true)
+        .https_only(address.starts_with("https://"))
         .user_agent(concat!("ottla/", env!("CARGO_PKG_VERSION")))
         .timeout(PATIENCE);
     let fetching = async {

@@ -82,7 +82,11 @@ fn calls() -> Vec<(AdminRequest, AdminReply, u8)> {
         (elect(Some(vec![id]), true), elected.clone(), 7),
         (elect(None, false), elected, 7),
         (
-            AdminRequest::Reassign(vec![Reassign { id, replicas }]),
+            AdminRequest::Reassign(vec![Reassign {
+                chosen: ottla_model::admin::Chosen::ByHand,
+                id,
+                replicas,
+            }]),
             AdminReply::Reassigned(vec![refused()]),
             12,
         ),
@@ -169,7 +173,7 @@ fn mirror_changes() -> Vec<MirrorChange> {
     ]
 }
 
-fn calls_without_result() -> [(AdminRequest, u8); 7] {
+fn calls_without_result() -> [(AdminRequest, u8); 9] {
     let (broker, validate_only) = (NodeId(4), true);
     let topic = AlterTopic {
         name: name(),
@@ -204,6 +208,22 @@ fn calls_without_result() -> [(AdminRequest, u8); 7] {
             8,
         ),
         (AdminRequest::AlterCluster(cluster), 10),
+        (
+            AdminRequest::AlterBroker(AlterBroker {
+                broker: NodeId(1),
+                set: vec![("a".into(), "b".into())],
+                unset: vec!["c".into()],
+                validate_only: true,
+            }),
+            10,
+        ),
+        (
+            AdminRequest::AlterReplicationFactor(AlterReplicationFactor {
+                name: TopicName::new("t").unwrap(),
+                replication_factor: 2,
+            }),
+            10,
+        ),
         (AdminRequest::AlterGroup(group), 10),
         (AdminRequest::AlterAccess(Vec::new()), 11),
         (

@@ -61,6 +61,18 @@ enum State {
 }
 
 impl Login {
+    /// A login by password: SCRAM if the mechanism has such a name, otherwise PLAIN.
+    pub fn with_password(mechanism: &str, user: String, password: Secret) -> Login {
+        match Mechanism::from_name(mechanism) {
+            None => Login::Plain { user, password },
+            Some(mechanism) => Login::Scram {
+                mechanism,
+                user,
+                password,
+            },
+        }
+    }
+
     pub fn mechanism(&self) -> SaslMechanism {
         match self {
             Login::Plain { .. } => SaslMechanism::Plain,

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use rustls::ClientConfig;
 
 use crate::files::{Contents, Files, TlsError, provider};
+use crate::leaf::presented;
 use crate::loaded::Loaded;
-use crate::node::WithoutHostName;
+use crate::verifier::{HostNames, ServerVerifier};
 
 /// The TLS of a client. New connections use the latest certificates.
 pub struct ClientTls(Loaded<ClientConfig>);
@@ -16,12 +17,19 @@ pub struct ClientTls(Loaded<ClientConfig>);
 impl ClientTls {
     /// Trusts the authorities in `files`, which must name some.
     pub fn load(files: Files) -> Result<ClientTls, TlsError> {
-        ClientTls::load_trusting(files, None)
+        ClientTls::load_trusting(files, None, HostNames::default())
     }
 
     /// Trusts the CAs in `extra_ca`, too.
-    pub fn load_trusting(files: Files, extra_ca: Option<PathBuf>) -> Result<ClientTls, TlsError> {
-        Loaded::load_trusting(files, extra_ca, config).map(ClientTls)
+    pub fn load_trusting(
+        files: Files,
+        extra_ca: Option<PathBuf>,
+        names: HostNames,
+    ) -> Result<ClientTls, TlsError> {
+        Loaded::load_trusting(files, extra_ca, move |files, contents| {
+            config(files, contents, names)
+        })
+        .map(ClientTls)
     }
 
     /// The settings for a new connection.
@@ -36,22 +44,12 @@ impl ClientTls {
     }
 }
 
-/// The settings for a connection in Kafka's protocol, from the files as they are now. Without
-/// `checks_names`, any certificate of a trusted CA is accepted, as with an empty
-/// `ssl.endpoint.identification.algorithm`.
-pub fn kafka_client(files: &Files, checks_names: bool) -> Result<ClientConfig, TlsError> {
+/// The settings for a connection in Kafka's protocol, from the files as they are now.
+pub fn kafka_client(files: &Files, names: HostNames) -> Result<ClientConfig, TlsError> {
     let contents = files.contents(None)?;
-    let mut config = config(files, &contents)?;
+    let mut config = config(files, &contents, names)?;
     config.alpn_protocols.clear();
-    if !checks_names {
-        let verifier = WithoutHostName {
-            node: None,
-            other: None,
-            authorities: Arc::new(files.needed_authorities(&contents)?),
-            provider: provider(),
-        };
-        (config.dangerous()).set_certificate_verifier(Arc::new(verifier));
-    }
+
     Ok(config)
 }
 
@@ -61,17 +59,24 @@ impl fmt::Debug for ClientTls {
     }
 }
 
-fn config(files: &Files, contents: &Contents) -> Result<ClientConfig, TlsError> {
+fn config(files: &Files, contents: &Contents, names: HostNames) -> Result<ClientConfig, TlsError> {
     let authorities = files.needed_authorities(contents)?;
     let builder = ClientConfig::builder_with_provider(provider());
     let builder = builder
         .with_safe_default_protocol_versions()
         .map_err(|error| files.bad_pair(error))?;
-    let builder = builder.with_root_certificates(authorities);
+    let verifier = ServerVerifier {
+        names,
+        node: None,
+        other: None,
+        authorities: Arc::new(authorities),
+    };
+    let builder = builder
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match files.own(contents)? {
-        Some((chain, key)) => builder
-            .with_client_auth_cert(chain, key)
-            .map_err(|error| files.bad_pair(error))?,
+        Some(own) => builder
+            .with_client_cert_resolver(presented(&own).map_err(|error| files.bad_pair(error))?),
         None => builder.with_no_client_auth(),
     };
     config.alpn_protocols = vec![b"h2".to_vec()];

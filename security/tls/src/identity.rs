@@ -50,7 +50,8 @@ impl Identity {
     }
 
     pub(crate) fn mapped(der: &CertificateDer<'_>, rules: Option<&PrincipalMapping>) -> Identity {
-        let Ok(certificate) = EndEntityCert::try_from(der) else {
+        let leaf = crate::leaf::Leaf::new(der);
+        let Ok(certificate) = EndEntityCert::try_from(&leaf.der) else {
             return Identity::default();
         };
         let uris = || certificate.valid_uri_names();

@@ -7,6 +7,7 @@ mod hello;
 mod identity;
 #[cfg(feature = "issue")]
 pub mod issue;
+mod leaf;
 mod loaded;
 mod mapping;
 mod node;
@@ -15,6 +16,7 @@ mod revocation;
 mod server;
 mod subject;
 mod validity;
+mod verifier;
 
 #[cfg(test)]
 mod tests;
@@ -29,3 +31,4 @@ pub use public::public_authorities;
 pub use revocation::{RevocationList, RevocationWatch};
 pub use server::{ClientCertificates, ServerOptions, ServerTls};
 pub use validity::{expires_at, verify_node, verify_server};
+pub use verifier::HostNames;

@@ -5,18 +5,15 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::CertificateDer;
+use rustls::{ClientConfig, Error, RootCertStore};
 
 use crate::files::{Contents, Files, Own, TlsError, certificates_in, provider};
 use crate::identity::{Identity, NodeRef};
+use crate::leaf::presented;
 use crate::loaded::Loaded;
+use crate::verifier::{HostNames, ServerVerifier};
 
 /// The TLS with which a node connects to others. New connections use the latest certificates.
 pub struct NodeTls(Loaded<Parts>);
@@ -54,21 +51,22 @@ impl NodeTls {
         parts.own.0.first().and_then(|it| Identity::of(it).node)
     }
 
-    /// The settings for a connection to this node, and to no other.
+    /// The settings for a connection to this node, and to no other. A negative id stands for any
+    /// node.
     pub fn config(&self, node: NodeRef) -> Result<ClientConfig, Error> {
         let parts = self.0.latest();
-        let (chain, key) = &parts.own;
-        let verifier = WithoutHostName {
+
+        let verifier = ServerVerifier {
+            names: HostNames::Ignored,
             node: Some(node),
             other: parts.other.clone(),
             authorities: Arc::clone(&parts.authorities),
-            provider: Arc::clone(&parts.provider),
         };
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&parts.provider))
             .with_safe_default_protocol_versions()?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
-            .with_client_auth_cert(chain.clone(), key.clone_key())?;
+            .with_client_cert_resolver(presented(&parts.own)?);
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(config)
     }
@@ -94,68 +92,4 @@ fn parts(files: &Files, contents: &Contents) -> Result<Parts, TlsError> {
         provider: provider(),
     };
     Ok(parts)
-}
-
-/// Accepts the certificate of one node, whatever its address.
-/// Verifies a certificate's chain, and the node that it names instead of a host name.
-#[derive(Debug)]
-pub(crate) struct WithoutHostName {
-    /// `None` for any server.
-    pub node: Option<NodeRef>,
-    pub other: Option<CertificateDer<'static>>,
-    pub authorities: Arc<RootCertStore>,
-    pub provider: Arc<CryptoProvider>,
-}
-
-impl ServerCertVerifier for WithoutHostName {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        chain: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        if self.other.as_ref() == Some(certificate) {
-            return Ok(ServerCertVerified::assertion());
-        }
-        let parsed = ParsedCertificate::try_from(certificate)?;
-        let algorithms = self.provider.signature_verification_algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(
-            &parsed,
-            &self.authorities,
-            chain,
-            now,
-            algorithms,
-        )?;
-        match self.node.is_none() || Identity::of(certificate).node == self.node {
-            true => Ok(ServerCertVerified::assertion()),
-            false => Err(CertificateError::NotValidForName.into()),
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signed, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signed, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        algorithms.supported_schemes()
-    }
 }

@@ -14,6 +14,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use crate::files::{TlsError, read_pem};
+use crate::leaf::{Leaf, refusal};
 
 /// The name of the issuer, and the serial number.
 type CertificateId = (String, Vec<u8>);
@@ -134,6 +135,7 @@ impl RevocationWatch {
 #[derive(Debug)]
 pub(crate) struct RevocationVerifier {
     pub inner: Arc<dyn ClientCertVerifier>,
+    pub trusted: Arc<rustls::RootCertStore>,
     pub list: Arc<RevocationList>,
 }
 
@@ -144,9 +146,12 @@ impl ClientCertVerifier for RevocationVerifier {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verified = self.inner.verify_client_cert(certificate, chain, now)?;
+        let usage = webpki::KeyUsage::client_auth();
+        Leaf::new(certificate)
+            .verify(chain, &self.trusted, now, usage)
+            .map_err(refusal)?;
         self.list.watch(chain.iter().chain([certificate])).check()?;
-        Ok(verified)
+        Ok(ClientCertVerified::assertion())
     }
 
     fn client_auth_mandatory(&self) -> bool {
@@ -164,7 +169,7 @@ impl ClientCertVerifier for RevocationVerifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         self.inner
-            .verify_tls12_signature(message, certificate, signed)
+            .verify_tls12_signature(message, &Leaf::new(certificate).der, signed)
     }
 
     fn verify_tls13_signature(
@@ -174,7 +179,7 @@ impl ClientCertVerifier for RevocationVerifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         self.inner
-            .verify_tls13_signature(message, certificate, signed)
+            .verify_tls13_signature(message, &Leaf::new(certificate).der, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -105,7 +105,7 @@ fn config(
     contents: &Contents,
     revoked: &Arc<RevocationList>,
 ) -> Result<ServerConfig, TlsError> {
-    let (chain, key) = files.own(contents)?.ok_or(TlsError::Half)?;
+    let own = files.own(contents)?.ok_or(TlsError::Half)?;
     let builder = ServerConfig::builder_with_provider(provider());
     let builder = builder
         .with_safe_default_protocol_versions()
@@ -116,8 +116,9 @@ fn config(
     };
     let builder = match (authorities, &files.authorities) {
         (Some(authorities), Some(file)) => {
+            let trusted = Arc::new(authorities);
             let verifier =
-                WebPkiClientVerifier::builder_with_provider(Arc::new(authorities), provider());
+                WebPkiClientVerifier::builder_with_provider(Arc::clone(&trusted), provider());
             let verifier = match clients {
                 ClientCertificates::Required => verifier,
                 _ => verifier.allow_unauthenticated(),
@@ -126,12 +127,16 @@ fn config(
                 .build()
                 .map_err(|it| files.bad_authorities(file, it))?;
             let list = Arc::clone(revoked);
-            builder.with_client_cert_verifier(Arc::new(RevocationVerifier { inner, list }))
+            builder.with_client_cert_verifier(Arc::new(RevocationVerifier {
+                inner,
+                trusted,
+                list,
+            }))
         }
         _ => builder.with_no_client_auth(),
     };
-    let config = builder.with_single_cert(chain, key);
-    let mut config = config.map_err(|error| files.bad_pair(error))?;
+    let own = crate::leaf::presented(&own).map_err(|error| files.bad_pair(error))?;
+    let mut config = builder.with_cert_resolver(own);
     config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).into();
     Ok(config)
 }

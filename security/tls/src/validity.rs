@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use rustls::pki_types::{CertificateDer, UnixTime};
-use webpki::{EndEntityCert, Error, KeyUsage};
+use webpki::{Error, KeyUsage};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::parse_x509_certificate;
 
-use crate::files::{Contents, Files, TlsError, certificates_in, provider};
+use crate::files::{Contents, Files, TlsError, certificates_in};
+use crate::leaf::Leaf;
 
 /// When the first certificate in a file expires, in seconds since 1970. `None` if that cannot be
 /// read.
@@ -59,13 +60,8 @@ fn verify(
     let contents = files.contents(extra_ca)?;
     let (chain, _) = files.own(&contents)?.ok_or(TlsError::Half)?;
     let (own, intermediates) = chain.split_first().ok_or(TlsError::Half)?;
-    let roots = files.needed_authorities(&contents)?.roots;
-    let algorithms = provider().signature_verification_algorithms.all;
-    let now = UnixTime::now();
-    let verified = EndEntityCert::try_from(own).and_then(|own| {
-        own.verify_for_usage(algorithms, &roots, intermediates, now, usage, None, None)
-            .map(drop)
-    });
+    let trusted = files.needed_authorities(&contents)?;
+    let verified = Leaf::new(own).verify(intermediates, &trusted, UnixTime::now(), usage);
     let reason = match verified {
         Ok(()) => return Ok(()),
         Err(Error::UnknownIssuer) => {

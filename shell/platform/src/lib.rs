@@ -69,6 +69,13 @@ pub trait Platform: Sync {
     fn exit_with_parent(&self) -> io::Result<()>;
     /// Whether a process has exited. A zombie has.
     fn has_exited(&self, pid: u32) -> bool;
+
+    /// The command line of each process.
+    fn command_lines(&self) -> io::Result<BTreeMap<u32, Vec<String>>>;
+    /// The working directory of a process, where the system tells it.
+    fn working_dir(&self, _pid: u32) -> Option<std::path::PathBuf> {
+        None
+    }
     /// The local ports of a process's TCP connections.
     fn tcp_ports(&self, pid: u32) -> io::Result<BTreeSet<u16>>;
     /// Lowers the CPU priority of this thread, where threads have their own.

@@ -106,6 +106,25 @@ impl Platform for Linux {
         threads <= 1 && matches!(fields(&stat).first(), None | Some(&("Z" | "X")))
     }
 
+    fn command_lines(&self) -> io::Result<BTreeMap<u32, Vec<String>>> {
+        let process = |entry: std::fs::DirEntry| {
+            let pid = entry.file_name().to_str()?.parse().ok()?;
+            let line = std::fs::read_to_string(entry.path().join("cmdline")).ok()?;
+            Some((
+                pid,
+                line.split_terminator('\0').map(str::to_owned).collect(),
+            ))
+        };
+        Ok(std::fs::read_dir("/proc")?
+            .flatten()
+            .filter_map(process)
+            .collect())
+    }
+
+    fn working_dir(&self, pid: u32) -> Option<std::path::PathBuf> {
+        fs::read_link(format!("/proc/{pid}/cwd")).ok()
+    }
+
     fn tcp_ports(&self, pid: u32) -> io::Result<BTreeSet<u16>> {
         let home = Path::new("/proc").join(pid.to_string());
         let mut sockets = BTreeSet::new();

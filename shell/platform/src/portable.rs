@@ -102,6 +102,17 @@ impl Platform for Portable {
             || ps("stat", pid).is_ok_and(|state| state.starts_with('Z'))
     }
 
+    fn command_lines(&self) -> io::Result<BTreeMap<u32, Vec<String>>> {
+        let process = |line: &str| {
+            let mut words = line.split_whitespace().map(str::to_owned);
+            Some((words.next()?.parse().ok()?, words.collect()))
+        };
+        Ok(output("ps", &["-A", "-o", "pid=", "-o", "args="])?
+            .lines()
+            .filter_map(process)
+            .collect())
+    }
+
     fn tcp_ports(&self, pid: u32) -> io::Result<BTreeSet<u16>> {
         let listed = output(
             "lsof",

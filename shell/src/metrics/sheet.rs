@@ -34,6 +34,15 @@ impl Sheet {
         })
     }
 
+    /// The lines of a metric's values, each after the metric's name.
+    pub(super) fn samples(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.0.get(name).into_iter().flat_map(|it| {
+            it.text
+                .lines()
+                .filter_map(|line| line.strip_prefix(it.name))
+        })
+    }
+
     pub(super) fn into_text(self) -> String {
         let size = self.0.values().map(|section| section.text.len()).sum();
         let mut text = String::with_capacity(size);

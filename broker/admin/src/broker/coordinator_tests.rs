@@ -56,6 +56,7 @@ fn created(id: u8, name: &str) -> [MetadataRecord; 2] {
     [
         TopicCreated { topic, name }.into(),
         PartitionCreated {
+            is_pinned: false,
             topic,
             partition,
             replicas: vec![leader],

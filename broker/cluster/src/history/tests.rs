@@ -134,7 +134,15 @@ async fn controllers(missing: &[Option<i64>]) -> (tempfile::TempDir, Controllers
     let identity = BrokerIdentity::open(&RealDisk, dir.path(), NodeId(1), 7).expect("an identity");
     let image = Arc::new(ImageStore::open(Arc::new(RealDisk), dir.path(), identity));
     let (dialer, runtime) = (Dialer::default(), tokio::runtime::Handle::current());
-    (dir, Controllers::new(endpoints, image, dialer, runtime))
+    (
+        dir,
+        Controllers::new(
+            tokio::sync::watch::Sender::new(endpoints.into_iter().collect()),
+            image,
+            dialer,
+            runtime,
+        ),
+    )
 }
 
 fn soon() -> Instant {

@@ -43,8 +43,9 @@ impl Founding {
         {
             return error.clone();
         }
-        let controllers = broker.config.controllers.iter();
+        let controllers = broker.config.controllers.borrow().clone();
         let asked = controllers
+            .iter()
             .map(|(id, endpoint)| async move { (*id, endpoint.clone(), ask(broker, *id).await) });
         let is_founded = broker.config.identity.cluster_id.is_some();
         let message = explain(&join_all(asked).await, is_founded);
@@ -79,7 +80,9 @@ fn explain(controllers: &[(NodeId, Endpoint, Controller)], is_founded: bool) -> 
         all => format!("controllers {} do not answer", all.join(", ")),
     };
     let is_founded = is_founded || any(Controller::Member { led: false });
-    if any(Controller::Member { led: true }) {
+    if controllers.is_empty() {
+        "no server of controller.quorum.bootstrap.servers has a quorum yet".to_owned()
+    } else if any(Controller::Member { led: true }) {
         "the broker is joining the cluster; try again in a moment".to_owned()
     } else if silent.is_empty() {
         "the controllers are electing a leader; try again in a moment".to_owned()

@@ -81,6 +81,7 @@ fn operations_rows() -> Vec<(&'static str, Row)> {
     use Operation::{Alter, Describe};
     use Stranger::IsRefused;
     let named = v1::AlterReassignmentsRequest {
+        unpin: false,
         partitions: vec![v1::Reassignment {
             partition: t(0),
             replicas: vec![1],
@@ -334,6 +335,33 @@ fn admin_rows() -> Vec<(&'static str, Row)> {
                 IsRefused,
                 &[cluster(AlterConfigs)],
                 &v1::AlterClusterRequest::default(),
+            ),
+        ),
+        (
+            "AdminService/AlterBrokerConfigs",
+            row(
+                IsRefused,
+                &[cluster(AlterConfigs)],
+                &v1::AlterBrokerConfigsRequest::default(),
+            ),
+        ),
+        (
+            "AdminService/DescribeBrokerConfigs",
+            row(
+                IsRefused,
+                &[cluster(DescribeConfigs)],
+                &v1::DescribeBrokerConfigsRequest::default(),
+            ),
+        ),
+        (
+            "AdminService/AlterReplicationFactor",
+            row(
+                IsRefused,
+                &[cluster(Alter)],
+                &v1::AlterReplicationFactorRequest {
+                    name: "t".to_owned(),
+                    replication_factor: 1,
+                },
             ),
         ),
         (

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_broker_admin::BrokerCell;
 use ottla_broker_base::memory::UnreadRoom;
-use ottla_shell::listener::{Accepted, ServeKafka};
+use ottla_shell::listener::{Accepted, ConnectionLimits, ServeKafka};
 use ottla_shell::tasks::Task;
 
 use super::api::ApiTable;
@@ -24,11 +24,17 @@ pub fn serve(cell: BrokerCell, table: ApiTable) -> ServeKafka {
             let broker = known.ready();
             broker.map_or(Duration::ZERO, |it| it.pause_of_connection(address))
         }),
-        connections_max: Arc::new(move |address| {
-            let image = limited.ready().map(|it| it.image.current());
-            image.map_or(usize::MAX, |it| {
-                it.cluster_config().connections_max(address)
-            })
+        limits: Arc::new(move |address| {
+            let Some(broker) = limited.ready() else {
+                return ConnectionLimits::NONE;
+            };
+            let image = broker.image.current();
+            let config = image.broker_config(broker.config.node_id);
+            ConnectionLimits {
+                all: config.connections,
+                of_address: config.connections_max(address),
+                per_second: config.connection_rate,
+            }
         }),
     }
 }

@@ -6,7 +6,6 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_access::Mechanism;
 use ottla_auth::{Login, Secret};
 use ottla_java::Stores;
 use ottla_java::client::{ClientSecurity, SaslLogin, resolve};
@@ -110,23 +109,15 @@ impl Properties {
     }
 }
 
-pub(super) fn tls(mut stores: Stores) -> anyhow::Result<ClientConfig> {
-    let checks_names = stores.take_checks_names();
+pub(super) fn tls(stores: Stores) -> anyhow::Result<ClientConfig> {
+    let names = stores.host_names();
     let mut files = stores.files(|warning| tracing::debug!(warning))?;
     files.authorities = files.authorities.or_else(ottla_tls::public_authorities);
-    Ok(ottla_tls::kafka_client(&files, checks_names)?)
+    Ok(ottla_tls::kafka_client(&files, names)?)
 }
 
 fn sasl(login: SaslLogin) -> Login {
-    let (user, password) = (login.user, Secret::new(login.password.as_str()));
-    match Mechanism::from_name(&login.mechanism) {
-        None => Login::Plain { user, password },
-        Some(mechanism) => Login::Scram {
-            mechanism,
-            user,
-            password,
-        },
-    }
+    Login::with_password(&login.mechanism, login.user, Secret::new(login.password))
 }
 
 /// The file with this name in `dir`. A client must not have the broker read any other.

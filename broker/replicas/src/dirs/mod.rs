@@ -39,6 +39,8 @@ struct State {
     ledger: Ledger,
     /// Directories that have failed in this run, and whose replicas are out of use.
     retired: BTreeSet<DirectoryId>,
+    /// The directories in `cordoned.log.dirs`.
+    cordoned: BTreeSet<DirectoryId>,
     unreported: Unreported,
     deletions: BTreeMap<TopicIdPartition, (Arc<LogDir>, PendingDeletion)>,
 }
@@ -57,6 +59,15 @@ impl LogDirs {
     pub fn in_use(&self) -> impl Iterator<Item = &Arc<LogDir>> {
         let is_used = |it: &&Arc<LogDir>| it.takes_replicas || it.store.count() > 0;
         self.online().filter(is_used)
+    }
+
+    pub fn cordon(&self, cordoned: ottla_model::config::Cordoned<'_>) {
+        let dirs = self.opened.iter().filter(|it| cordoned.contains(&it.path));
+        self.state.lock().cordoned = dirs.map(|it| it.id).collect();
+    }
+
+    pub fn is_cordoned(&self, dir: &LogDir) -> bool {
+        self.state.lock().cordoned.contains(&dir.id)
     }
 
     /// The directories that are offline, each with the reason.
@@ -89,7 +100,7 @@ impl LogDirs {
     }
 
     /// The log of a replica. A new one goes to the directory with the fewest, if possible to one
-    /// that is neither full nor degraded. `None` if its directory has failed.
+    /// that is not cordoned, full or degraded. `None` if its directory has failed.
     pub fn get_or_create(
         &self,
         id: TopicIdPartition,
@@ -101,6 +112,7 @@ impl LogDirs {
                 let open = self.online().filter(|it| it.takes_replicas);
                 let dir = open.min_by_key(|it| {
                     (
+                        self.is_cordoned(it),
                         it.space.is_short(),
                         it.journal_room.is_degraded(),
                         it.store.count(),

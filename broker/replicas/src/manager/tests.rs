@@ -105,6 +105,7 @@ pub(crate) fn created(brokers: &[i32]) -> Vec<MetadataRecord> {
         name: TopicName::new("t").expect("a name"),
     }));
     records.push(MetadataRecord::PartitionCreated(PartitionCreated {
+        is_pinned: false,
         topic: TOPIC,
         partition: PartitionIndex(0),
         replicas: replicas.clone(),

@@ -327,7 +327,7 @@ impl FollowerLink {
         for (replica, cursor) in refills {
             let id = replica.id;
             let began = Instant::now();
-            let limited = manager.refill_limit.room(began);
+            let limited = manager.throttles.room(self.follower, began);
             let max_bytes = {
                 let mut state = self.state.lock();
                 state.refill.consider(latency.producers(began));
@@ -346,7 +346,7 @@ impl FollowerLink {
                 continue;
             }
             let sent = self.add(&replica, cursor, max_bytes, message).await;
-            manager.refill_limit.sent(sent.bytes);
+            manager.throttles.sent(self.follower, sent.bytes);
             room = room.saturating_sub(sent.room);
             let now = Instant::now();
             let pause = replica.log().pause_after_read(now - began);

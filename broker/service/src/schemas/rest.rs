@@ -82,7 +82,6 @@ impl Registry for ForCaller {
     }
 
     fn cluster_id(&self) -> String {
-        let id = self.registry.image.current().cluster_id;
-        id.map(|it| it.to_string()).unwrap_or_default()
+        self.registry.image.current().public_cluster_id()
     }
 }

@@ -100,8 +100,36 @@ impl Limit {
     }
 }
 
+/// Removes the throttles that Kafka's tools set on single brokers.
+pub async fn remove_of_brokers(client: &Client) -> CommandResult {
+    for id in client.cluster().brokers.keys() {
+        // Brokers of earlier versions have none, and do not know the call.
+        let configs = client
+            .admin()
+            .broker_configs(*id)
+            .await
+            .unwrap_or_default()
+            .into_iter();
+        let set = Vec::from_iter(
+            configs
+                .filter(|it| it.is_set && ottla_model::config::THROTTLES.contains(&&*it.name))
+                .map(|it| it.name),
+        );
+        if !set.is_empty() {
+            client
+                .admin()
+                .alter_broker_configs(*id, Vec::new(), set)
+                .await?;
+        }
+    }
+    Ok(())
+}
+
 /// Removes the limit, or tells that one is set. Only for a cluster in which no partition moves.
 pub async fn finish(client: &Client, removes: bool) -> CommandResult {
+    if removes {
+        remove_of_brokers(client).await?;
+    }
     // Who may see the moves may not be allowed to see the settings.
     let now = match present(client).await {
         Err(error) if removes => return Err(error),

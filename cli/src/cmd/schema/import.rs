@@ -82,7 +82,7 @@ impl ImportArgs {
         let tls = self
             .url
             .is_tls
-            .then(|| ottla_tls::kafka_client(&files, true))
+            .then(|| ottla_tls::kafka_client(&files, Default::default()))
             .transpose();
         let tls = tls
             .map_err(CommandError::usage)?

@@ -19,6 +19,7 @@ use ottla_proto::v1::{ClusterView, DescribeClusterRequest, InspectQuorumRequest}
 use ottla_shell::Dialer;
 use ottla_tls::{NodeTls, TlsError};
 use serde::Serialize;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -64,6 +65,25 @@ pub(super) async fn run(args: HealthArgs) -> CommandResult {
 
 async fn ask(config: &NodeConfig, patience: Duration) -> NodeHealth {
     let id = config.id.0;
+    let is_dynamic = config
+        .kafka
+        .iter()
+        .any(|it| !it.bootstrap.servers.is_empty());
+    if config
+        .links()
+        .is_some_and(|it| it.is_secured() || is_dynamic)
+    {
+        let address = local_address(config.listen.internal);
+        let finding = match timeout(patience, why_not_ready(address)).await {
+            Ok(Ok(finding)) => finding,
+            _ => Some(format!("nothing answers at {address}")),
+        };
+        return NodeHealth {
+            healthy: finding.is_none(),
+            node_id: id,
+            findings: Vec::from_iter(finding),
+        };
+    }
     let broker = async {
         if !config.roles.broker {
             return Ok(());
@@ -93,6 +113,20 @@ async fn ask(config: &NodeConfig, patience: Duration) -> NodeHealth {
         node_id: id,
         findings,
     }
+}
+
+/// Asks `/readyz`, which needs no credentials, and knows of a controller that waits to be added.
+async fn why_not_ready(address: SocketAddr) -> io::Result<Option<String>> {
+    let (mut stream, mut response) = (
+        tokio::net::TcpStream::connect(address).await?,
+        String::new(),
+    );
+    stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").await?;
+    stream.take(64 * 1024).read_to_string(&mut response).await?;
+    let (head, body) = response
+        .split_once("\r\n\r\n")
+        .ok_or(ErrorKind::InvalidData)?;
+    Ok((head.split(' ').nth(1) != Some("200")).then(|| body.trim().to_owned()))
 }
 
 /// A port of the node, and how to connect to it.

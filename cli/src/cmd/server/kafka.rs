@@ -80,6 +80,13 @@ pub async fn announce(node: &Node, id: i32, kafka: &FromKafka) {
     while !node.is_ready() {
         sleep(READY_CHECK_INTERVAL).await;
     }
+    let configured = &kafka.bootstrap.cluster_id;
+    if let Some(own) = node
+        .cluster_id()
+        .filter(|it| !configured.is_empty() && it != configured)
+    {
+        warn!("the cluster keeps its id {own}; the id {configured} counts only for a new cluster");
+    }
     let deadline = Instant::now() + CREATION_TIMEOUT;
     for topic in &kafka.topics {
         while let Err(error) = node.create_topic(topic.clone(), deadline).await {

@@ -13,6 +13,7 @@ use super::describe;
 use super::effects::{CLEANUP_POLICY, State, warnings};
 use super::{min_isr, names, pairs, refused};
 use crate::args::{KeyValue, RequestArgs, at_least_one, topic_setting};
+use crate::cmd::reassign::limit;
 use crate::exit::CommandResult;
 use crate::{output, session};
 
@@ -21,7 +22,7 @@ const STATE_PATIENCE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 #[command(group(clap::ArgGroup::new("change").required(true).multiple(true)
-    .args(["configs", "delete_configs", "partitions"])))]
+    .args(["configs", "delete_configs", "partitions", "replication_factor"])))]
 pub struct AlterArgs {
     /// The topic
     name: String,
@@ -36,6 +37,13 @@ pub struct AlterArgs {
     /// partition than its earlier ones
     #[arg(long, value_parser = at_least_one::<i32>)]
     partitions: Option<i32>,
+    /// The new number of replicas, on as many racks as possible. Waits until they are in sync
+    #[arg(long, value_parser = at_least_one::<i32>)]
+    #[arg(conflicts_with_all = ["configs", "delete_configs", "partitions"])]
+    replication_factor: Option<i32>,
+    /// The throttle while replicas are added, such as 50MiB; see `ottla partition reassign apply`
+    #[arg(long, value_name = "BYTES_PER_SECOND", requires = "replication_factor")]
+    bandwidth: Option<String>,
     #[command(flatten)]
     request: RequestArgs,
 }
@@ -61,6 +69,7 @@ struct Altered {
 
 /// Changes a topic, and warns of what the change does to its records.
 pub async fn alter(args: AlterArgs) -> CommandResult {
+    let rate = args.bandwidth.as_deref().map(limit::parse).transpose()?;
     let client = session::open(&args.request).await?;
     let altered = Altered {
         name: args.name.clone(),
@@ -113,19 +122,27 @@ pub async fn alter(args: AlterArgs) -> CommandResult {
         after.partitions = usize::try_from(total).ok();
         warn(&args.name, &settled, &after);
     }
+    if let Some(factor) = args.replication_factor {
+        super::replication_factor::change(&client, &args.name, factor, rate).await?;
+    }
     if let Some(asked) = asked_min_isr {
-        let described = client.admin().describe_topic(&args.name).await?;
-        let replicas = described.topic.unwrap_or_default().partitions;
-        let replicas = replicas.iter().map(|partition| partition.replicas.len());
-        if let Some(warning) = replicas.min().and_then(|few| min_isr::warning(&asked, few)) {
-            output::note(warning);
-        }
+        warn_of_min_isr(&client, &args.name, &asked).await?;
     }
     Ok(output::print(
         args.request.output.output,
         &altered,
         |altered| format!("topic {} altered\n", altered.name),
     )?)
+}
+
+async fn warn_of_min_isr(client: &Client, topic: &str, asked: &str) -> CommandResult {
+    let described = client.admin().describe_topic(topic).await?;
+    let replicas = described.topic.unwrap_or_default().partitions;
+    let replicas = replicas.iter().map(|partition| partition.replicas.len());
+    if let Some(warning) = replicas.min().and_then(|few| min_isr::warning(asked, few)) {
+        output::note(warning);
+    }
+    Ok(())
 }
 
 fn warn(topic: &str, before: &State, after: &State) {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ottla_client::{Acks, ClientConfig, Compression, ProducerConfig};
+use ottla_client::{Acks, Compression, ProducerConfig};
 
 use crate::exit::{CommandError, CommandResult};
 use crate::kafka::connection;
@@ -28,8 +28,8 @@ const UNSUPPORTED: [&str; 3] = [
     "transactional.id",
 ];
 
-/// How to reach the cluster, and how to write to it.
-pub fn of(given: &Given) -> CommandResult<(ClientConfig, ProducerConfig)> {
+/// How to reach the cluster, how to write to it, and whether partitions take turns.
+pub fn of(given: &Given) -> CommandResult<(connection::Target, ProducerConfig, bool)> {
     let pairs = Some("command-property");
     let mut properties = Properties::of_client(given, pairs)?;
     for (flag, name) in FLAGS {
@@ -43,12 +43,17 @@ pub fn of(given: &Given) -> CommandResult<(ClientConfig, ProducerConfig)> {
         properties.put("compression.type", codec);
     }
     let connection = connection::take(given, &mut properties)?;
+    let partitioner = properties.take("partitioner.class").unwrap_or_default();
+    let is_round_robin = partitioner == "org.apache.kafka.clients.producer.RoundRobinPartitioner";
+    if !is_round_robin {
+        properties.put("partitioner.class", &partitioner);
+    }
     let settings = take(&mut properties)?;
     properties.ignore_rest();
-    Ok((connection, settings))
+    Ok((connection, settings, is_round_robin))
 }
 
-fn take(properties: &mut Properties) -> CommandResult<ProducerConfig> {
+pub fn take(properties: &mut Properties) -> CommandResult<ProducerConfig> {
     for name in UNSUPPORTED {
         if properties
             .take(name)

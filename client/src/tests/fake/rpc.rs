@@ -415,7 +415,10 @@ not_part_of_the_fake! {
     alter_topic: AlterTopicRequest -> AlterTopicResponse;
     alter_replica_log_dir: AlterReplicaLogDirRequest -> AlterReplicaLogDirResponse;
     alter_cluster: AlterClusterRequest -> AlterClusterResponse;
-    alter_group_configs: AlterGroupConfigsRequest -> AlterGroupConfigsResponse;
+    alter_broker_configs: AlterBrokerConfigsRequest -> AlterBrokerConfigsResponse;
+        describe_broker_configs: DescribeBrokerConfigsRequest -> DescribeBrokerConfigsResponse;
+        alter_replication_factor: AlterReplicationFactorRequest -> AlterReplicationFactorResponse;
+        alter_group_configs: AlterGroupConfigsRequest -> AlterGroupConfigsResponse;
     describe_group_configs: DescribeGroupConfigsRequest -> DescribeGroupConfigsResponse;
     describe_cluster_configs: DescribeClusterConfigsRequest -> DescribeClusterConfigsResponse;
     create_partitions: CreatePartitionsRequest -> CreatePartitionsResponse;

@@ -94,6 +94,7 @@ pub fn next_moves(
         return None;
     }
     let wanted = Wanted {
+        evens_pinned: false,
         evens,
         bytes_of,
         without: &BTreeSet::new(),
@@ -220,13 +221,19 @@ mod tests {
     fn begun(bytes: u64) -> (usize, usize) {
         let mut fixture = Fixture::with_brokers(3);
         for topic in 0..40 {
-            fixture.topic(&format!("t{topic}"), &[1, 2, 3], &[]);
+            let topic = fixture.topic(&format!("t{topic}"), &[1, 2, 3], &[]);
+            fixture.must(AdminRequest::Reassign(vec![ottla_model::admin::Reassign {
+                id: crate::fixture::first(topic),
+                replicas: Some(crate::fixture::nodes(&[1, 2, 3])),
+                chosen: ottla_model::admin::Chosen::ByHandUnpinned,
+            }]));
         }
         fixture.start(4, 4);
         let mut next = || {
             let moves = next_moves(fixture.image(), true, &|_| bytes).unwrap();
             let copied = moves.iter().filter(|it| it.bytes > 0).count();
             let moves = moves.into_iter().map(|it| ottla_model::admin::Reassign {
+                chosen: ottla_model::admin::Chosen::ByBalancer,
                 id: it.id,
                 replicas: Some(it.to),
             });

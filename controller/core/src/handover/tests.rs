@@ -7,7 +7,11 @@ use crate::fixture::{Fixture, first, nodes};
 
 fn reassign(fixture: &mut Fixture, topic: TopicId, replicas: Option<&[i32]>) {
     let (id, replicas) = (first(topic), replicas.map(nodes));
-    fixture.must(AdminRequest::Reassign(vec![Reassign { id, replicas }]));
+    fixture.must(AdminRequest::Reassign(vec![Reassign {
+        chosen: ottla_model::admin::Chosen::ByHand,
+        id,
+        replicas,
+    }]));
 }
 
 const ELECT: AdminRequest = AdminRequest::ElectLeaders(ElectLeaders {

@@ -23,6 +23,7 @@ fn case(isr: &[i32], elr: &[i32], leader: i32, alive: &[i32]) -> Case {
             removing: Vec::new(),
             catching_up: Vec::new(),
             handover: None,
+            is_pinned: false,
             leader: (leader != 0).then_some(NodeId(leader)),
             leader_epoch: LeaderEpoch(4),
             partition_epoch: PartitionEpoch(7),

@@ -4,7 +4,6 @@ use anyhow::{Context as _, anyhow, ensure};
 use p12_keystore::error::Error;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use pem::Pem;
-use x509_parser::x509::X509Version;
 
 use super::{jks, pkcs8};
 
@@ -83,12 +82,7 @@ pub fn pem_identity(text: &str, key_password: Option<&str>) -> anyhow::Result<Op
 
 fn encode_identity(key: &[u8], chain: &[Vec<u8>]) -> anyhow::Result<String> {
     let own = chain.first().context("the key has no certificate")?;
-    let (_, certificate) = x509_parser::parse_x509_certificate(own)?;
-    ensure!(
-        certificate.version() == X509Version::V3,
-        "the certificate is not X.509 version 3; sign it again with an extension, such as \
-         extendedKeyUsage=clientAuth in `openssl x509 -req -extfile`"
-    );
+
     let completed = pkcs8::with_public_key(key, own);
     let mut text = encode(KEY, completed.as_deref().unwrap_or(key));
     text.extend(chain.iter().map(|it| encode(CERTIFICATE, it)));

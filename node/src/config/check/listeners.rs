@@ -137,6 +137,7 @@ fn own_security(
             false => Vec::new(),
         },
         users: Default::default(),
+        reauthentication_ms: None,
     }))
 }
 

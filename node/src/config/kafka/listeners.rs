@@ -46,8 +46,9 @@ impl Address {
 
 /// How Kafka would protect the traffic between nodes.
 pub(super) struct BetweenNodes {
+    /// The name of the controller listener.
+    pub controller_name: String,
     pub controllers: Protocol,
-    pub brokers: Protocol,
 }
 
 fn joined(host: &str, port: u16) -> String {
@@ -129,6 +130,15 @@ impl Translation {
             };
             listeners = advertised.iter().map(any).collect();
         }
+        // As in Kafka, a broker may advertise the controller listener without having it.
+        let of_controllers = self
+            .settings
+            .peek("controller.listener.names")
+            .unwrap_or_default()
+            .to_uppercase();
+        advertised.retain(|it| {
+            self.has_controller() || !list(&of_controllers).any(|name| name == it.name)
+        });
         if let Some(unknown) = advertised
             .iter()
             .find(|it| listeners.iter().all(|known| known.name != it.name))
@@ -233,13 +243,43 @@ impl Translation {
             .first()
             .copied()
             .filter(|_| self.has_controller());
+        self.dynamic_controller(own, &advertised)?;
         self.internal_port(own, of_clients.get(main).copied(), &listeners)?;
-        let brokers = self.file.listeners.get(main).and_then(|it| it.protocol);
+
         let controllers = names.first().and_then(|it| protocols.get(*it)).copied();
         Ok(BetweenNodes {
             controllers: controllers.unwrap_or(Protocol::Plaintext),
-            brokers: brokers.unwrap_or(Protocol::Plaintext),
+            controller_name: names.first().copied().unwrap_or_default().to_owned(),
         })
+    }
+
+    fn dynamic_controller(
+        &mut self,
+        own: Option<&Address>,
+        advertised: &[Address],
+    ) -> Result<(), Refusal> {
+        if let Some(own) = own {
+            let given = advertised
+                .iter()
+                .find(|it| it.name == own.name && !it.is_wildcard());
+            let host = if own.is_wildcard() {
+                host_name()
+            } else {
+                own.host.clone()
+            };
+            self.list_itself(
+                self.bound(own)?,
+                given.map(|it| joined(&it.host, it.port)),
+                joined(&host, own.port),
+            );
+        } else if self.has_controller()
+            && self.file.controllers.is_empty()
+            && let Some(first) = self.servers.first()
+        {
+            let listen = SocketAddr::from((Ipv4Addr::UNSPECIFIED, first.port()));
+            self.list_itself(listen, None, joined(&host_name(), listen.port()));
+        }
+        Ok(())
     }
 
     fn add_listener(
@@ -290,7 +330,7 @@ impl Translation {
         let id = self.file.node.id;
         let voter = self.file.controllers.iter().find(|it| it.id == id);
         let voter = voter.and_then(|it| it.address.parse::<Endpoint>().ok());
-        let is_alone = self.file.controllers.is_empty();
+        let is_alone = self.file.controllers.is_empty() && self.has_controller();
         let (mut listen, host) = match (of_controller, &voter, of_broker) {
             (Some(own), ..) => (self.bound(own)?, None),
             (None, Some(voter), _) => (
@@ -316,7 +356,7 @@ impl Translation {
             }
         };
         if let Some(voter) = &voter {
-            self.check_own_address(voter, listen)?;
+            self.check_own_address(voter, listen);
         }
         if is_alone && listen.ip().is_unspecified() {
             listen.set_ip(Ipv4Addr::LOCALHOST.into());
@@ -337,7 +377,7 @@ impl Translation {
     /// Sets the internal port, also among the controllers if this is one.
     pub(super) fn serve_nodes_at(&mut self, listen: SocketAddr, advertised: String) {
         let id = self.file.node.id;
-        let is_alone = self.file.controllers.is_empty();
+        let is_alone = self.file.controllers.is_empty() && self.has_controller();
         match self.file.controllers.iter_mut().find(|it| it.id == id) {
             Some(own) => own.address.clone_from(&advertised),
             None if is_alone => {

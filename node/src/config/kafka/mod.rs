@@ -1,29 +1,37 @@
 //! Translates Kafka's configuration, from `server.properties` and the variables of its images, into
 //! that of a node. The result is checked like a file.
 
+mod format;
+mod jvm;
+mod links;
 mod listeners;
 mod quorum;
+mod sasl;
 mod security;
 mod settings;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use ottla_access::Policy;
+use ottla_access::{AccessChange, Policy};
+use ottla_controller::bootstrap::Bootstrap;
 use ottla_model::TopicName;
 use ottla_model::admin::CreateTopic;
 use ottla_model::config::Scope;
 use toml::Value;
 
+pub use self::format::{Format, ScramUser};
+pub use self::links::{LinkSasl, LinkSecurity, LinkSettings};
 pub use self::settings::{Outcome, Sources};
 use self::settings::{Refusal, Settings};
 use super::file::{ConfigFile, NodeSection};
-use super::{ConfigError, NodeConfig, Overrides, check};
+use super::{ConfigError, Endpoint, NodeConfig, Overrides, TokensSection, check};
 
 /// What a node has only from Kafka's configuration.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct FromKafka {
     /// What became of each setting, under the name by which it was given.
     pub report: BTreeMap<String, Outcome>,
@@ -31,6 +39,19 @@ pub struct FromKafka {
     pub policy: Policy,
     /// Topics to create once the broker serves.
     pub topics: Vec<CreateTopic>,
+    pub bootstrap: Bootstrap,
+    /// Whether a new controller adds itself to the quorum.
+    pub joins_by_itself: bool,
+    /// The SCRAM credentials that a new cluster begins with.
+    pub initial_users: Vec<AccessChange>,
+    /// `None` if `[security]` protects the links.
+    pub links: Option<LinkSettings>,
+    /// The issuer of OAuth tokens.
+    pub tokens: Option<TokensSection>,
+    /// The address of the JMX exporter.
+    pub exporter: Option<SocketAddr>,
+    /// Settings that DescribeConfigs shows as they were given.
+    pub described: Vec<(&'static str, String)>,
 }
 
 /// Kafka's numbers that a key of the file has in the same unit, with the range of that key.
@@ -87,11 +108,21 @@ const NUMBERS: [(&str, &str, i64, i64); 9] = [
 ];
 
 /// Kafka's defaults where Ottla's differ and an application would notice.
-const DEFAULTS: [(&str, &str); 4] = [
+const DEFAULTS: [(&str, &str); 5] = [
     ("auto.create.topics.enable", "true"),
+    ("balancer.enable", "false"),
     ("default.replication.factor", "1"),
     ("min.insync.replicas", "1"),
     ("transaction.state.log.min.isr", "2"),
+];
+
+const DESCRIBED: [&str; 6] = [
+    "authorizer.class.name",
+    "controller.listener.names",
+    "controller.quorum.bootstrap.servers",
+    "controller.quorum.voters",
+    "inter.broker.listener.name",
+    "super.users",
 ];
 
 /// A century.
@@ -106,8 +137,11 @@ struct Translation {
     warnings: Vec<String>,
     has_ipv6: bool,
     warn: fn(&str),
-    /// The only controller is known from `controller.quorum.bootstrap.servers`, without its id.
-    is_bootstrapped: bool,
+    /// Its servers are filled in last.
+    bootstrap: Bootstrap,
+    /// `controller.quorum.bootstrap.servers`.
+    servers: Vec<Endpoint>,
+    tokens: Option<TokensSection>,
 }
 
 impl NodeConfig {
@@ -121,38 +155,34 @@ impl NodeConfig {
 }
 
 fn translate(sources: &Sources, overrides: Overrides) -> Result<NodeConfig, Refusal> {
-    let node = NodeSection {
-        cores: None,
-        memory_bytes: None,
-        id: 1,
-        roles: Vec::new(),
-        data_dir: None,
-        rack: None,
-    };
-    let mut it = Translation {
-        settings: Settings::read(sources)?,
-        file: ConfigFile::for_node(node),
-        origins: BTreeMap::new(),
-        warnings: Vec::new(),
-        has_ipv6: sources.has_ipv6,
-        warn: sources.warn.unwrap_or(|_| {}),
-        is_bootstrapped: false,
-    };
+    let mut it = Translation::new(sources)?;
     it.identity()?;
-    it.data_dir(overrides)?;
+    let dir = it.data_dir(overrides)?;
+    let format = it.format(&dir)?;
+    let initial_users = format
+        .users
+        .iter()
+        .map(ScramUser::change)
+        .collect::<Result<_, _>>();
+    let initial_users = initial_users.map_err(|it| Refusal::new("--add-scram", it))?;
     let topics = it.topics()?;
-    it.quorum(&topics)?;
+    it.quorum(&format, &topics)?;
     let listeners = it.listeners()?;
-    let users = it.secure_listeners()?;
+    let mut sasl = it.secure_listeners()?;
     it.cluster_settings()?;
     it.file_keys()?;
     let policy = it.acl_policy()?;
     it.check_tls_promises()?;
     it.tiered_storage()?;
-    it.secure_nodes(&listeners)?;
+    let links = it.links(&listeners)?;
+    let exporter = it.exporter();
+    let joins = it
+        .settings
+        .flag("controller.quorum.auto.join.enable", "controllers")?;
+    let described = DESCRIBED.map(|name| Some((name, it.settings.peek(name)?.to_owned())));
     it.warnings.extend(it.settings.warnings());
-    let report = it.settings.finish(&it.file)?;
-    let mut config = check::check(&it.file).map_err(|problem| {
+    let report = it.settings.finish(&it.file, listeners.controllers)?;
+    let mut config = check::check(&it.file, !it.servers.is_empty()).map_err(|problem| {
         let origin = it
             .origins
             .iter()
@@ -164,11 +194,21 @@ fn translate(sources: &Sources, overrides: Overrides) -> Result<NodeConfig, Refu
         )
     })?;
     for listener in &mut config.listeners {
-        if let (Some(security), Some(users)) = (&mut listener.security, users.get(&listener.name)) {
-            security.users.clone_from(users);
+        if let (Some(security), Some(sasl)) = (&mut listener.security, sasl.remove(&listener.name))
+        {
+            (security.mechanisms, security.users) = (sasl.mechanisms, sasl.users);
+            security.reauthentication_ms = sasl.reauthentication_ms;
         }
     }
+    it.bootstrap.servers = it.servers.iter().map(crate::node::endpoint).collect();
     config.kafka = Some(FromKafka {
+        bootstrap: it.bootstrap,
+        joins_by_itself: joins.unwrap_or(false),
+        initial_users,
+        links,
+        tokens: it.tokens,
+        exporter,
+        described: described.into_iter().flatten().collect(),
         report,
         warnings: it.warnings,
         policy,
@@ -178,6 +218,28 @@ fn translate(sources: &Sources, overrides: Overrides) -> Result<NodeConfig, Refu
 }
 
 impl Translation {
+    fn new(sources: &Sources) -> Result<Translation, Refusal> {
+        let node = NodeSection {
+            cores: None,
+            memory_bytes: None,
+            id: 1,
+            roles: Vec::new(),
+            data_dir: None,
+            rack: None,
+        };
+        Ok(Translation {
+            settings: Settings::read(sources)?,
+            file: ConfigFile::for_node(node),
+            origins: BTreeMap::new(),
+            warnings: Vec::new(),
+            has_ipv6: sources.has_ipv6,
+            warn: sources.warn.unwrap_or(|_| {}),
+            bootstrap: Bootstrap::default(),
+            servers: Vec::new(),
+            tokens: None,
+        })
+    }
+
     /// Takes a setting for a key of the file.
     fn take(&mut self, name: &str, key: &str) -> Option<String> {
         let value = self.settings.take(name, key)?;
@@ -186,11 +248,11 @@ impl Translation {
         Some(value)
     }
 
-    fn data_dir(&mut self, overrides: Overrides) -> Result<(), Refusal> {
+    fn data_dir(&mut self, overrides: Overrides) -> Result<PathBuf, Refusal> {
         const KEY: &str = "node.data_dir";
         if let Some(dir) = overrides.data_dir {
-            self.file.node.data_dir = Some(dir);
-            return Ok(());
+            self.file.node.data_dir = Some(dir.clone());
+            return Ok(dir);
         }
         let name = self
             .settings
@@ -207,12 +269,12 @@ impl Translation {
             )));
         }
         self.file.node.data_dir = dirs.first().cloned();
-        if dirs.len() > 1 {
+        if !given.is_empty() && self.has_broker() {
             let origin = self.settings.origin(name);
             self.origins.insert("log.dirs".to_owned(), origin);
-            self.file.log.dirs = Some(dirs);
+            self.file.log.dirs = Some(dirs.clone());
         }
-        Ok(())
+        Ok(dirs.swap_remove(0))
     }
 
     /// `name:partitions:replicas[:cleanup.policy]`, as `KAFKA_CREATE_TOPICS` has them.
@@ -262,7 +324,7 @@ impl Translation {
         )? {
             set.extend((!enabled).then(|| ("auto.leader.rebalance.delay.ms", NEVER_MS.to_owned())));
         }
-        for key in Scope::Cluster.keys() {
+        for key in Scope::Cluster.keys().iter().filter(|it| !it.needs_level_4) {
             let Some(value) = self.settings.take(key.name, "a setting of the cluster") else {
                 continue;
             };

@@ -2,9 +2,11 @@
 
 use std::net::{SocketAddr, ToSocketAddrs as _, UdpSocket};
 
+use ottla_controller::bootstrap::Mode;
 use ottla_model::admin::CreateTopic;
 
 use super::Translation;
+use super::format::{Format, check_cluster_id};
 use super::listeners::host_name;
 use super::settings::{Refusal, list};
 use crate::config::Endpoint;
@@ -30,6 +32,26 @@ fn leads_to(address: &Endpoint, listen: SocketAddr) -> bool {
             }
             false => found.any(|ip| ip == listen.ip()),
         }
+}
+
+/// Reads a list of `id@host:port`. An initial controller ends with its directory id.
+pub(super) fn voters(text: &str) -> Result<Vec<ControllerEntry>, String> {
+    let voter = |text: &str| {
+        let (id, address) = text.split_once('@')?;
+        let (place, last) = address.rsplit_once(':')?;
+        let address = if last.parse::<u16>().is_ok() {
+            address
+        } else {
+            place
+        };
+        Some(ControllerEntry {
+            id: id.parse().ok()?,
+            address: address.to_owned(),
+        })
+    };
+    list(text)
+        .map(|text| voter(text).ok_or_else(|| format!("'{text}' is not id@host:port")))
+        .collect()
 }
 
 impl Translation {
@@ -62,70 +84,105 @@ impl Translation {
         Ok(())
     }
 
-    /// Leaves the controllers empty for a single node that does not list itself.
-    pub(super) fn quorum(&mut self, topics: &[CreateTopic]) -> Result<(), Refusal> {
-        let name = self
+    /// What the directory was formatted with, and the variables that stand for those flags.
+    pub(super) fn format(&mut self, dir: &std::path::Path) -> Result<Format, Refusal> {
+        const ARGUMENTS: &str = "storage.format.args";
+        let mut format = Format::load(dir).map_err(|it| self.settings.refuse("log.dirs", it))?;
+        let arguments = self
             .settings
-            .first_of(&[VOTERS, "initial.controllers", "storage.format.args"]);
-        let mut voters = self.take(name, "controllers");
-        if let (Some(arguments), "storage.format.args") = (&voters, name) {
-            if arguments.contains("--add-scram") {
-                return Err(self.settings.refuse(name, "--add-scram is not supported; name users in sasl.jaas.config, as user_NAME=\"PASSWORD\""));
-            }
-            let mut words = arguments
-                .split([' ', '='])
-                .skip_while(|it| *it != "--initial-controllers");
-            voters = words.nth(1).map(str::to_owned);
+            .take(ARGUMENTS, "the flags of kafka-storage format")
+            .unwrap_or_default();
+        format
+            .add_arguments(&arguments)
+            .map_err(|it| self.settings.refuse(ARGUMENTS, it))?;
+        let name = self.settings.first_of(&["cluster.id", "kraft.cluster.id"]);
+        if let Some(id) = self
+            .settings
+            .take(name, "the id of a new cluster")
+            .or(format.cluster_id.take())
+        {
+            check_cluster_id(&id).map_err(|it| self.settings.refuse(name, it))?;
+            self.bootstrap.cluster_id = id;
         }
-        let Some(voters) = voters else {
-            return self.single_node(topics);
-        };
-        let voter = |text: &str| {
-            let (id, address) = text.split_once('@')?;
-            // An initial controller ends with its directory id.
-            let (place, last) = address.rsplit_once(':')?;
-            let address = if last.parse::<u16>().is_ok() {
-                address
-            } else {
-                place
-            };
-            Some(ControllerEntry {
-                id: id.parse().ok()?,
-                address: address.to_owned(),
-            })
-        };
-        let wrong = |text| {
-            self.settings
-                .refuse(name, format!("'{text}' is not id@host:port"))
-        };
-        let voters = list(&voters).map(|text| voter(text).ok_or_else(|| wrong(text)));
-        self.file.controllers = voters.collect::<Result<_, _>>()?;
+        Ok(format)
+    }
+
+    /// Leaves the controllers empty for a single node that does not list itself, and for a node
+    /// that knows only bootstrap servers.
+    pub(super) fn quorum(
+        &mut self,
+        format: &Format,
+        topics: &[CreateTopic],
+    ) -> Result<(), Refusal> {
+        let name = self.settings.first_of(&[VOTERS, "initial.controllers"]);
+        if self.settings.peek(VOTERS).is_some() {
+            self.settings.ignore(BOOTSTRAP, "the voters are listed");
+        } else {
+            for server in list(
+                &self
+                    .settings
+                    .take(BOOTSTRAP, "controllers")
+                    .unwrap_or_default(),
+            ) {
+                let server = server
+                    .rsplit("://")
+                    .next()
+                    .unwrap_or(server)
+                    .parse::<Endpoint>();
+                self.servers
+                    .push(server.map_err(|it| self.settings.refuse(BOOTSTRAP, it.to_string()))?);
+            }
+        }
+        let listed = self
+            .take(name, "controllers")
+            .or(format.initial_controllers.clone());
+        let listed =
+            voters(&listed.unwrap_or_default()).map_err(|it| self.settings.refuse(name, it))?;
         let id = self.file.node.id;
-        if self.has_controller() && self.file.controllers.iter().all(|it| it.id != id) {
+        if !listed.is_empty() && (!self.has_controller() || listed.iter().any(|it| it.id == id)) {
+            self.file.controllers = listed;
+        } else if !self.servers.is_empty() {
+            self.bootstrap.mode = if format.is_standalone {
+                Mode::Standalone
+            } else {
+                Mode::Join
+            };
+        } else if listed.is_empty() {
+            self.single_node(topics)?;
+        } else {
             let message = format!(
                 "{id} is a controller, but not in {}",
                 self.settings.origin(name)
             );
             return Err(self.settings.refuse("node.id", message));
         }
-        self.settings.ignore(BOOTSTRAP, "the voters are listed");
         Ok(())
     }
 
-    /// A controller that bootstraps from another one would start a second cluster.
-    pub(super) fn check_own_address(
+    /// Lists this controller, if it knows only bootstrap servers. Its address is the advertised
+    /// one, or else its entry among those servers, or else `fallback`.
+    pub(super) fn list_itself(
         &mut self,
-        own: &Endpoint,
         listen: SocketAddr,
-    ) -> Result<(), Refusal> {
-        if self.is_bootstrapped && !leads_to(own, listen) {
-            let message = format!(
-                "{own} is not this node's controller listener; to join other nodes, list all \
-                 controllers with their ids in {}",
-                self.settings.origin(VOTERS)
-            );
-            return Err(self.settings.refuse(BOOTSTRAP, message));
+        advertised: Option<String>,
+        fallback: String,
+    ) {
+        if self.bootstrap.mode == Mode::Voters {
+            return;
         }
+        let is_own = |it: &&Endpoint| Some(it.to_string()) == advertised || leads_to(it, listen);
+        let own = self.servers.iter().find(is_own).map(ToString::to_string);
+        if own.is_some() && self.servers.len() == 1 {
+            self.bootstrap.mode = Mode::Standalone;
+        }
+        let address = advertised.or(own).unwrap_or(fallback);
+        self.file.controllers = vec![ControllerEntry {
+            id: self.file.node.id,
+            address,
+        }];
+    }
+
+    pub(super) fn check_own_address(&mut self, own: &Endpoint, listen: SocketAddr) {
         if own.port() != listen.port() {
             self.warnings.push(format!(
                 "{} has this node at {own}, but its controller listener has the port {}",
@@ -133,7 +190,6 @@ impl Translation {
                 listen.port()
             ));
         }
-        Ok(())
     }
 
     /// A node without voters is a cluster of its own. What suggests that it has peers stops it.
@@ -142,21 +198,14 @@ impl Translation {
             "{}=1@host-1:9093,2@host-2:9093,3@host-3:9093",
             self.settings.origin(VOTERS)
         );
-        let bootstrap = self.settings.take(BOOTSTRAP, "controllers");
-        let bootstrap: Vec<_> = list(bootstrap.as_deref().unwrap_or_default()).collect();
-        if bootstrap.len() > 1 || !self.has_controller() {
+        if !self.has_controller() {
             return Err(self.settings.refuse(
                 VOTERS,
                 format!("is missing; list the controllers with their ids, as in {line}"),
             ));
         }
         let id = self.file.node.id;
-        let own = bootstrap.iter().map(|it| ControllerEntry {
-            id,
-            address: (*it).to_owned(),
-        });
-        self.file.controllers = own.collect();
-        self.is_bootstrapped = !bootstrap.is_empty();
+
         if self.settings.peek(ZOOKEEPER).is_none() {
             return Ok(());
         }

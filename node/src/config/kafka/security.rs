@@ -1,25 +1,23 @@
-//! Kafka's settings for TLS, SASL and ACLs.
+//! Kafka's settings for TLS and ACLs.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 
-use ottla_access::{Credential, Mechanism, Policy, Principal};
-use ottla_auth::{ITERATIONS_DEFAULT, Secret};
-use ottla_java::properties::read_bounded;
-use ottla_java::{Stores, jaas};
+use ottla_access::{Policy, Principal};
+use ottla_java::Stores;
 
 use super::Translation;
-use super::listeners::BetweenNodes;
-use super::quorum::VOTERS;
-use super::settings::{Refusal, list};
+use super::sasl::Sasl;
+use super::settings::{Refusal, list, text_of};
 use crate::config::listener::{ClientAuth, ListenerEntry, Protocol};
-
-type Users = BTreeMap<String, Vec<(Mechanism, Credential)>>;
 
 /// Where Apache's and Confluent's images look for the files that variables name.
 const SECRETS: &str = "/etc/kafka/secrets";
-const JAAS_FILE_OPTION: &str = "-Djava.security.auth.login.config=";
-const MECHANISMS: &str = "sasl.enabled.mechanisms";
+/// Where Bitnami's image looks for stores.
+const BITNAMI_CERTS: [&str; 2] = [
+    "/bitnami/kafka/config/certs",
+    "/opt/bitnami/kafka/config/certs",
+];
 /// The settings of stores, each with the variable that names a file for it.
 const STORES: [(&str, Option<&str>); 8] = [
     ("ssl.keystore.location", Some("ssl.keystore.filename")),
@@ -40,16 +38,16 @@ const AUTHORIZERS: [&str; 3] = [
     "kafka.security.auth.SimpleAclAuthorizer",
 ];
 
-fn text_of(path: &str) -> Result<String, String> {
-    let bytes = read_bounded(path).map_err(|error| format!("{error:#}"))?;
-    Ok(String::from_utf8_lossy(&bytes)
-        .trim_start_matches('\u{feff}')
-        .to_owned())
+fn bitnami_file(name: &str) -> Option<String> {
+    BITNAMI_CERTS
+        .map(|it| format!("{it}/{name}"))
+        .into_iter()
+        .find(|it| Path::new(it).exists())
 }
 
 impl Translation {
-    /// Sets TLS and SASL of each listener. Returns the users of each.
-    pub(super) fn secure_listeners(&mut self) -> Result<BTreeMap<String, Users>, Refusal> {
+    /// Sets TLS and SASL of each listener. Returns what a file has no keys for.
+    pub(super) fn secure_listeners(&mut self) -> Result<BTreeMap<String, Sasl>, Refusal> {
         let (mut entries, mut users) = (std::mem::take(&mut self.file.listeners), BTreeMap::new());
         for (index, entry) in entries.iter_mut().enumerate() {
             let key = |name: &str| format!("listeners[{index}].{name}");
@@ -57,10 +55,7 @@ impl Translation {
                 self.tls(entry, &key)?;
             }
             if entry.protocol.is_some_and(Protocol::has_sasl) {
-                users.insert(
-                    entry.name.clone(),
-                    self.sasl(entry, &key("sasl_mechanisms"))?,
-                );
+                users.insert(entry.name.clone(), self.client_sasl(entry)?);
             }
         }
         self.file.listeners = entries;
@@ -68,7 +63,7 @@ impl Translation {
     }
 
     /// A listener's own setting, or else the general one; and the name of that.
-    fn of_listener(&mut self, listener: &str, name: &str) -> (Option<String>, String) {
+    pub(super) fn of_listener(&mut self, listener: &str, name: &str) -> (Option<String>, String) {
         let own = format!("listener.name.{}.{name}", listener.to_lowercase());
         let is_own = self.settings.peek(&own).is_some();
         let name = if is_own {
@@ -79,7 +74,74 @@ impl Translation {
         (self.settings.take(name, "listeners"), name.to_owned())
     }
 
-    fn tls(
+    /// Adds the stores that Bitnami's image finds by their names. Returns whether there is a
+    /// keystore.
+    fn bitnami_stores(
+        &mut self,
+        properties: &mut BTreeMap<String, String>,
+    ) -> Result<bool, Refusal> {
+        let mut take = |name| self.settings.take(name, "listeners");
+        let is_pem = take("tls.type").is_some_and(|it| it.eq_ignore_ascii_case("PEM"));
+        let ending = if is_pem { "pem" } else { "jks" };
+        let keystore = bitnami_file(&format!("kafka.keystore.{ending}"));
+        let has_own = ["ssl.keystore.location", "ssl.keystore.key"]
+            .iter()
+            .any(|it| properties.contains_key(*it));
+        let keystore = keystore.filter(|_| !has_own);
+        let key = bitnami_file("kafka.keystore.key").filter(|_| is_pem && keystore.is_some());
+        let key = key
+            .map(|it| text_of(&it))
+            .transpose()
+            .map_err(|it| Refusal::new("KAFKA_TLS_TYPE", it))?;
+        let truststore = take("tls.truststore.file")
+            .or_else(|| bitnami_file(&format!("kafka.truststore.{ending}")));
+        let (password, is_found) = (take("certificate.password"), keystore.is_some());
+        for (name, value) in [
+            ("ssl.keystore.location", keystore),
+            ("ssl.keystore.key", key),
+            ("ssl.truststore.location", truststore),
+            ("ssl.keystore.password", password.clone()),
+            ("ssl.truststore.password", password.clone()),
+            ("ssl.key.password", password),
+        ] {
+            if let Some(value) = value {
+                properties.entry(name.to_owned()).or_insert(value);
+            }
+        }
+        Ok(is_found)
+    }
+
+    /// With SASL, only the listener's own setting counts (KIP-684). Bitnami's image requires
+    /// certificates by default.
+    fn client_auth(
+        &mut self,
+        entry: &ListenerEntry,
+        is_bitnami: bool,
+    ) -> Result<Option<ClientAuth>, Refusal> {
+        let own = [
+            format!("listener.name.{}.ssl.client.auth", entry.name),
+            format!("tls.{}.client.auth", entry.name),
+        ];
+        let name =
+            self.settings
+                .first_of(&[&own[0], &own[1], "ssl.client.auth", "tls.client.auth"]);
+        let is_ssl = entry.protocol == Some(Protocol::Ssl);
+        let value = self
+            .settings
+            .take(name, "listeners")
+            .filter(|_| is_ssl || own.iter().any(|it| it == name));
+        match value.map(|it| it.to_lowercase()).as_deref() {
+            None => Ok((is_bitnami && is_ssl).then_some(ClientAuth::Required)),
+            Some("none") => Ok(None),
+            Some("requested") => Ok(Some(ClientAuth::Requested)),
+            Some("required") => Ok(Some(ClientAuth::Required)),
+            Some(_) => Err(self
+                .settings
+                .refuse(name, "use none, requested or required")),
+        }
+    }
+
+    pub(super) fn tls(
         &mut self,
         entry: &mut ListenerEntry,
         key: &dyn Fn(&str) -> String,
@@ -100,6 +162,7 @@ impl Translation {
             }
             properties.extend(value.map(|value| (name.to_owned(), value)));
         }
+        let is_bitnami = self.bitnami_stores(&mut properties)?;
         let files = Stores::take(&mut properties)
             .files(self.warn)
             .map_err(|it| {
@@ -107,23 +170,7 @@ impl Translation {
             })?;
         (entry.certificate, entry.key, entry.ca) =
             (files.certificate, files.key, files.authorities);
-        // With SASL, only the listener's own setting counts (KIP-684).
-        let (client_auth, name) = self.of_listener(&entry.name, "ssl.client.auth");
-        let counts = entry.protocol == Some(Protocol::Ssl) || name.starts_with("listener.");
-        entry.client_auth = match client_auth
-            .filter(|_| counts)
-            .map(|it| it.to_lowercase())
-            .as_deref()
-        {
-            None | Some("none") => None,
-            Some("requested") => Some(ClientAuth::Requested),
-            Some("required") => Some(ClientAuth::Required),
-            Some(_) => {
-                return Err(self
-                    .settings
-                    .refuse(&name, "use none, requested or required"));
-            }
-        };
+        entry.client_auth = self.client_auth(entry, is_bitnami)?;
         let (versions, name) = self.of_listener(&entry.name, "ssl.enabled.protocols");
         if versions.is_some_and(|it| !list(&it).any(|it| it == "TLSv1.2")) {
             return Err(self
@@ -140,115 +187,6 @@ impl Translation {
             self.origins.insert(key(field), self.settings.origin(name));
         }
         Ok(())
-    }
-
-    fn sasl(&mut self, entry: &mut ListenerEntry, key: &str) -> Result<Users, Refusal> {
-        let mut passwords = self.bitnami_users()?;
-        let (mechanisms, name) = self.of_listener(&entry.name, MECHANISMS);
-        let default = if passwords.is_empty() {
-            "GSSAPI"
-        } else {
-            "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"
-        };
-        let mechanisms: Vec<_> = list(mechanisms.as_deref().unwrap_or(default))
-            .map(str::to_uppercase)
-            .collect();
-        self.origins
-            .insert(key.to_owned(), self.settings.origin(&name));
-        if mechanisms.iter().any(|it| it == "GSSAPI") {
-            let message = "GSSAPI is not supported; use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512";
-            return Err(self.settings.refuse(&name, message));
-        }
-        let mut modules = Vec::new();
-        let listener = entry.name.to_lowercase();
-        self.settings.ignore(
-            "sasl.jaas.config",
-            "as in Kafka, it needs the listener's prefix",
-        );
-        for mechanism in &mechanisms {
-            let name = format!(
-                "listener.name.{listener}.{}.sasl.jaas.config",
-                mechanism.to_lowercase()
-            );
-            let options = self
-                .settings
-                .take(&name, "listeners")
-                .map(|it| jaas::options(&it));
-            modules.extend(
-                options
-                    .transpose()
-                    .map_err(|it| self.settings.refuse(&name, it))?,
-            );
-        }
-        if modules.is_empty() {
-            modules = self.jaas_file(&listener)?;
-        }
-        let options = modules.into_iter().flatten();
-        passwords.extend(
-            options.filter_map(|(name, it)| Some((name.strip_prefix("user_")?.to_owned(), it))),
-        );
-        if passwords.is_empty() && mechanisms == ["PLAIN"] {
-            let name = format!("listener.name.{listener}.plain.sasl.jaas.config");
-            return Err(self.settings.refuse(
-                &name,
-                "PLAIN needs users, as user_NAME=\"PASSWORD\", here or in the JAAS file of KAFKA_OPTS",
-            ));
-        }
-        entry.sasl_mechanisms = Some(mechanisms);
-        let user = |(name, password): (String, String)| {
-            // The salt is the same on all brokers, so that a session of the console is, too.
-            let salt = ring::digest::digest(&ring::digest::SHA256, name.as_bytes());
-            let password = Secret::new(password);
-            let derive = |it: &Mechanism| {
-                Ok((
-                    *it,
-                    ottla_auth::derive(*it, &password, salt.as_ref(), ITERATIONS_DEFAULT)?,
-                ))
-            };
-            let credentials: Result<_, ottla_auth::InvalidCredential> =
-                Mechanism::ALL.iter().map(derive).collect();
-            Ok((
-                name.clone(),
-                credentials
-                    .map_err(|it| Refusal::new(&format!("the user {name}"), it.to_string()))?,
-            ))
-        };
-        passwords.into_iter().map(user).collect()
-    }
-
-    fn bitnami_users(&mut self) -> Result<BTreeMap<String, String>, Refusal> {
-        let [users, passwords] = ["client.users", "client.passwords"].map(|name| {
-            let given = self.settings.take(name, "listeners").unwrap_or_default();
-            let entries = given.split([',', ';', ' ']).filter(|it| !it.is_empty());
-            entries.map(str::to_owned).collect::<Vec<_>>()
-        });
-        match users.len() == passwords.len() {
-            true => Ok(users.into_iter().zip(passwords).collect()),
-            false => Err(self
-                .settings
-                .refuse("client.passwords", "needs one password for each user")),
-        }
-    }
-
-    /// The login modules of a listener in the file that `KAFKA_OPTS` names.
-    fn jaas_file(&mut self, listener: &str) -> Result<Vec<BTreeMap<String, String>>, Refusal> {
-        let path_in = |variable: &'static str| {
-            let options = self.settings.peek(variable)?.split_whitespace();
-            let mut paths = options
-                .filter_map(|it| it.trim_matches(['"', '\'']).strip_prefix(JAAS_FILE_OPTION));
-            Some((variable, paths.next_back()?.to_owned()))
-        };
-        let Some((variable, path)) = path_in("opts").or_else(|| path_in("extra.args")) else {
-            return Ok(Vec::new());
-        };
-        self.settings.take(variable, "only its JAAS file");
-        let sections =
-            text_of(&path).and_then(|it| jaas::sections(&it).map_err(|it| format!("{path}: {it}")));
-        let mut sections = sections.map_err(|it| self.settings.refuse(variable, it))?;
-        let own = sections.remove(&format!("{listener}.KafkaServer"));
-        Ok(own
-            .or_else(|| sections.remove("KafkaServer"))
-            .unwrap_or_default())
     }
 
     /// ACLs count with an authorizer, as in Kafka, or with a key of `[security]` about them.
@@ -365,37 +303,5 @@ impl Translation {
             }
         }
         Ok(())
-    }
-
-    /// Nodes protect their traffic only with certificates that name them. A single node has none,
-    /// and keeps its internal port to itself.
-    pub(super) fn secure_nodes(&mut self, between: &BetweenNodes) -> Result<(), Refusal> {
-        let is_plaintext = [between.controllers, between.brokers] == [Protocol::Plaintext; 2];
-        if is_plaintext || self.file.security.is_some() {
-            return Ok(());
-        }
-        let listen = self.file.listen.internal.parse::<SocketAddr>();
-        if let (true, 1, Ok(listen)) = (
-            self.has_broker() && self.has_controller(),
-            self.file.controllers.len(),
-            listen,
-        ) {
-            let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, listen.port()));
-            self.serve_nodes_at(listen, listen.to_string());
-            self.settings.take(
-                VOTERS,
-                "controllers; on loopback, so no other node can join",
-            );
-            return Ok(());
-        }
-        let [certificate, key, ca] = ["certificate", "key", "authorities"]
-            .map(|it| self.settings.origin(&format!("ottla.security.{it}")));
-        Err(self.settings.refuse(
-            "listener.security.protocol.map",
-            format!(
-                "TLS or SASL between nodes needs certificates that name the nodes; make them with \
-             `ottla certs node`, and set {certificate}, {key} and {ca}"
-            ),
-        ))
     }
 }

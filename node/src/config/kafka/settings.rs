@@ -8,6 +8,7 @@ use ottla_model::config::Scope;
 use ottla_views::nearest::nearest;
 use serde::Serialize;
 
+use crate::config::Protocol;
 use crate::config::file::ConfigFile;
 
 /// Where Kafka's settings come from. Later sources take precedence.
@@ -76,15 +77,16 @@ pub(super) struct Settings {
 const UNPREFIXED: [&str; 3] = ["CLUSTER_ID", "EXTRA_ARGS", "STORAGE_FORMAT_ARGS"];
 
 /// Settings of a node whose misspelling changes much.
-const OF_NODES: [&str; 4] = [
+const OF_NODES: [&str; 5] = [
     "advertised.listeners",
     "authorizer.class.name",
     "log.dirs",
     "ssl.client.auth",
+    "super.users",
 ];
 
 /// Why settings that begin so have no effect. The first that fits counts.
-const NO_EFFECT: [(&[&str], &str); 11] = [
+const NO_EFFECT: [(&[&str], &str); 10] = [
     (
         &[
             "extra.args",
@@ -101,10 +103,6 @@ const NO_EFFECT: [(&[&str], &str); 11] = [
     (
         &["log4j", "tools.log4j"],
         "set levels with --log-level or RUST_LOG",
-    ),
-    (
-        &["cluster.id", "kraft.cluster.id"],
-        "the controllers choose the cluster id, so that brokers never mistake a new cluster for theirs",
     ),
     (&["log.cleaner.enable"], "compaction always runs"),
     (
@@ -138,7 +136,32 @@ const NO_EFFECT: [(&[&str], &str); 11] = [
     (&[""], "Ottla has no such setting"),
 ];
 
-/// Settings of TLS and SASL that protect nothing.
+/// Settings of TLS whose protection would not hold.
+const UNSUPPORTED_TLS: [&str; 3] = [
+    "ssl.cipher.suites",
+    "ssl.engine.factory.class",
+    "ssl.provider",
+];
+
+/// The beginnings of variables that the scripts of images read themselves, so that the escapes of a
+/// properties file do not apply.
+const VERBATIM: [&str; 5] = ["OPTS", "JMX_", "JVM_", "OTTLA_", "CREATE_TOPICS"];
+
+/// Bitnami's variables that a variable with the ending `_FILE` may stand for.
+const FROM_FILES: [&str; 10] = [
+    "certificate.password",
+    "client.passwords",
+    "client.users",
+    "cluster.id",
+    "controller.password",
+    "controller.user",
+    "initial.controllers",
+    "inter.broker.password",
+    "inter.broker.user",
+    "kraft.cluster.id",
+];
+
+/// Settings of TLS and SASL that are ignored without a warning.
 const HARMLESS: [&str; 13] = [
     "sasl.client.",
     "sasl.kerberos.",
@@ -157,9 +180,8 @@ const HARMLESS: [&str; 13] = [
 
 /// Settings that promise a protection or a feature that Ottla does not have, with the values that
 /// promise nothing.
-const UNSUPPORTED: [(&str, &[&str]); 7] = [
+const UNSUPPORTED: [(&str, &[&str]); 6] = [
     ("alter.config.policy.class.name", &[]),
-    ("connections.max.reauth.ms", &["0"]),
     ("create.topic.policy.class.name", &[]),
     ("delegation.token.master.key", &[]),
     ("delegation.token.secret.key", &[]),
@@ -185,7 +207,7 @@ const UNENFORCED_LIMITS: [(&str, &str); 4] = [
     ),
     (
         "max.connection.creation.rate",
-        "the quota connection_creation_rate",
+        "kafka-configs to set max.connection.creation.rate",
     ),
     (
         "max.connections",
@@ -225,6 +247,22 @@ fn is_service_link(name: &str, value: &str) -> bool {
         || words.windows(3).any(is_port)
 }
 
+fn unescaped(name: &str, variable: &str, value: &str) -> Result<String, Refusal> {
+    if VERBATIM.iter().any(|it| name.starts_with(it)) || FROM_FILES.contains(&&*normalized(name)) {
+        return Ok(value.to_owned());
+    }
+    let malformed = || Refusal::new(variable, r"has a malformed \uxxxx; write a backslash as \\");
+    properties::value_of_variable(value).ok_or_else(malformed)
+}
+
+/// The text of a file that a setting names.
+pub(super) fn text_of(path: &str) -> Result<String, String> {
+    let bytes = properties::read_bounded(path).map_err(|error| format!("{error:#}"))?;
+    Ok(String::from_utf8_lossy(&bytes)
+        .trim_start_matches('\u{feff}')
+        .to_owned())
+}
+
 impl Settings {
     pub fn read(sources: &Sources) -> Result<Settings, Refusal> {
         let values = match &sources.file {
@@ -248,7 +286,7 @@ impl Settings {
                     .strip_prefix(prefix)
                     .filter(|it| !it.starts_with("CFG_"));
                 if let Some(name) = name.filter(|_| !is_service_link(variable, value)) {
-                    settings.put(name, variable, value);
+                    settings.put(name, variable, &unescaped(name, variable, value)?);
                     settings.prefix = if sources.file.is_none() { prefix } else { "" };
                 } else if UNPREFIXED.contains(&variable.as_str()) {
                     settings.put(variable, variable, value);
@@ -261,8 +299,28 @@ impl Settings {
                 .ok_or_else(|| Refusal::new("--override", "write name=value"))?;
             settings.put(name, name, value);
         }
+        settings.read_files()?;
         settings.resolve_providers()?;
         Ok(settings)
+    }
+
+    fn read_files(&mut self) -> Result<(), Refusal> {
+        for name in FROM_FILES {
+            let variable = format!("{name}.file");
+            // As in Bitnami's image, a file that is missing is passed over.
+            self.ignore(&variable, "the file does not exist");
+            if let Some(path) = self.peek(&variable).filter(|it| Path::new(it).exists()) {
+                let text = text_of(path).map_err(|it| self.refuse(&variable, it))?;
+                self.put(name, &self.origin(&variable), &text);
+                self.given.remove(&variable);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the variables are those of Bitnami's image.
+    pub fn is_bitnami(&self) -> bool {
+        self.prefix == "KAFKA_CFG_"
     }
 
     /// Replaces the placeholders of config providers, once, in the merged settings.
@@ -300,7 +358,8 @@ impl Settings {
         Ok(())
     }
 
-    /// An empty value is none, but for the cleanup policy that keeps everything.
+    /// An empty value is none, but for the cleanup policy that keeps everything, and for the check
+    /// of host names that it turns off.
     fn put(&mut self, name: &str, origin: &str, value: &str) {
         let given = Given {
             origin: origin.to_owned(),
@@ -308,7 +367,10 @@ impl Settings {
             outcome: None,
         };
         let name = normalized(name);
-        if given.value.is_empty() && name != "log.cleanup.policy" {
+        if given.value.is_empty()
+            && name != "log.cleanup.policy"
+            && !name.ends_with("ssl.endpoint.identification.algorithm")
+        {
             let removed = self.given.remove(&name).map(|it| it.origin);
             self.empty.insert(given.origin, removed);
         } else {
@@ -328,7 +390,13 @@ impl Settings {
                 return Some(format!("{}: {why}", it.origin));
             }
             let known = Scope::Cluster.keys().iter().map(|key| key.name);
-            let meant = nearest(name, known.chain(OF_NODES)).filter(|it| is_typo(name, it))?;
+            let Some(meant) = nearest(name, known.chain(OF_NODES))
+                .filter(|it| *it != name.as_str() && is_typo(name, it))
+            else {
+                let is_security = name.split('.').any(|it| it == "ssl" || it == "sasl");
+                let is_known = HARMLESS.iter().any(|it| name.contains(it));
+                return (is_security && !is_known).then(|| format!("{} has no effect", it.origin));
+            };
             Some(format!("{} has no effect; is {meant} meant?", it.origin))
         });
         let unresolved = self.unresolved.iter().map(|it| {
@@ -433,8 +501,17 @@ impl Settings {
     }
 
     /// Accounts for the settings that were not taken. One that would protect something is refused.
-    pub fn finish(&mut self, file: &ConfigFile) -> Result<BTreeMap<String, Outcome>, Refusal> {
-        let protocols = || file.listeners.iter().filter_map(|it| it.protocol);
+    pub fn finish(
+        &mut self,
+        file: &ConfigFile,
+        of_controllers: Protocol,
+    ) -> Result<BTreeMap<String, Outcome>, Refusal> {
+        let protocols = || {
+            file.listeners
+                .iter()
+                .filter_map(|it| it.protocol)
+                .chain([of_controllers])
+        };
         let (has_tls, has_sasl) = (
             protocols().any(|it| it.has_tls()),
             protocols().any(|it| it.has_sasl()),
@@ -459,11 +536,12 @@ impl Settings {
                 })
             };
             let protects = |it: &str| {
-                has_tls && (it.starts_with("ssl.") || it.starts_with("tls."))
-                    || has_sasl && it.starts_with("sasl.")
+                // As in Kafka, a callback handler counts only with the prefix of its listener.
+                has_tls && UNSUPPORTED_TLS.contains(&it)
+                    || has_sasl && is_own && it == "sasl.server.callback.handler.class"
             };
-            let is_harmless = |it: &str| HARMLESS.iter().any(|start| it.starts_with(start));
-            let is_refused = is(&promises) || is(&protects) && !is(&is_harmless);
+
+            let is_refused = is(&promises) || is(&protects);
             if given.outcome.is_none() && is_refused {
                 return Err(Refusal::new(
                     &given.origin,
@@ -474,7 +552,7 @@ impl Settings {
                 .iter()
                 .find(|(starts, _)| starts.iter().any(|it| name.starts_with(it)));
             let why = match name.starts_with("ssl.") || name.starts_with("sasl.") || is_own {
-                true => "no listener needs it",
+                true => "no listener needs it, or Kafka has no such setting",
                 false => why.map_or("", |it| it.1),
             };
             let why = unenforced_limit(&name).unwrap_or_else(|| why.to_owned());

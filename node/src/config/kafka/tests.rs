@@ -1,5 +1,6 @@
 use ottla_access::Principal;
 use ottla_auth::SaslMechanism;
+use ottla_controller::bootstrap::Mode;
 
 use super::*;
 use crate::config::listener::Protocol;
@@ -194,7 +195,7 @@ fn what_cannot_be_honoured_stops_the_start_and_is_named() {
     for (setting, hint) in [
         (
             "KAFKA_INTER_BROKER_LISTENER_NAME=HOST",
-            "KAFKA_OTTLA_SECURITY_CERTIFICATE",
+            "KAFKA_SASL_MECHANISM_INTER_BROKER_PROTOCOL: must be",
         ),
         (
             "KAFKA_SASL_ENABLED_MECHANISMS=GSSAPI",
@@ -205,8 +206,8 @@ fn what_cannot_be_honoured_stops_the_start_and_is_named() {
             "HANDLER_CLASS: Ottla cannot",
         ),
         (
-            "KAFKA_LISTENER_NAME_HOST_CONNECTIONS_MAX_REAUTH_MS=1",
-            "REAUTH_MS: Ottla cannot",
+            "KAFKA_LISTENER_NAME_HOST_CONNECTIONS_MAX_REAUTH_MS=soon",
+            "REAUTH_MS: ",
         ),
         (
             "KAFKA_AUTHORIZER_CLASS_NAME=x",
@@ -249,7 +250,7 @@ fn what_cannot_be_honoured_stops_the_start_and_is_named() {
 }
 
 #[test]
-fn a_controller_does_not_bootstrap_from_another_node() {
+fn a_controller_founds_no_cluster_if_its_bootstrap_server_is_another_node() {
     let with = |host: &str, bootstrap: &str| {
         format!(
             "KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://{host}:9093 \
@@ -257,15 +258,17 @@ fn a_controller_does_not_bootstrap_from_another_node() {
         )
     };
     for host in ["", "127.0.0.1"] {
-        assert_eq!(of(&with(host, "localhost:9093")).controllers.len(), 1);
+        assert_eq!(
+            of(&with(host, "localhost:9093")).bootstrap().mode,
+            Mode::Standalone
+        );
     }
     for (host, other) in [
         ("127.0.0.1", "127.0.0.2:9093"),
         ("", "localhost:9094"),
         ("", "192.0.2.1:9093"),
     ] {
-        let refused = refusal(&with(host, other));
-        assert!(refused.contains("QUORUM_VOTERS"), "{refused}");
+        assert_eq!(of(&with(host, other)).bootstrap().mode, Mode::Join);
     }
 }
 
@@ -400,4 +403,82 @@ fn no_protection_is_dropped_in_silence() {
         renamed.listeners[1].security.as_ref().unwrap().users.len(),
         1
     );
+}
+
+#[test]
+fn variables_have_the_escapes_of_a_properties_file() {
+    for (value, rack) in [("a\\\n   b", "ab"), (r"a\\b\u0041", r"a\bA")] {
+        let mut sources = sources("");
+        sources
+            .variables
+            .insert("KAFKA_BROKER_RACK".into(), value.into());
+        let config = NodeConfig::from_kafka(&sources, Overrides::default()).unwrap();
+        assert_eq!(config.rack.unwrap(), rack);
+    }
+    assert!(refusal(r"KAFKA_BROKER_RACK=c:\users").contains("KAFKA_BROKER_RACK"));
+}
+
+#[test]
+fn what_kafka_ignores_is_ignored_with_a_warning() {
+    let config = of(&format!(
+        "{COMBINED} {WITH_SASL} KAFKA_SASL_PROTOCOL=PLAIN \
+         KAFKA_OPTS=-Djava.security.auth.login.config=/missing"
+    ));
+    assert_eq!(
+        config.kafka.unwrap().warnings,
+        ["KAFKA_SASL_PROTOCOL has no effect"]
+    );
+}
+
+#[test]
+fn only_a_controller_that_is_told_so_founds_a_cluster_alone() {
+    for (more, mode) in [
+        ("127.0.0.1:9093", Mode::Standalone),
+        ("127.0.0.2:9093", Mode::Join),
+        ("127.0.0.1:9093,127.0.0.2:9093", Mode::Join),
+        (
+            "127.0.0.1:9093,127.0.0.2:9093 STORAGE_FORMAT_ARGS=--standalone",
+            Mode::Standalone,
+        ),
+        (
+            "127.0.0.2:9093 KAFKA_INITIAL_CONTROLLERS=1@a:9093:x,2@b:9093:y",
+            Mode::Voters,
+        ),
+        (
+            "127.0.0.2:9093 KAFKA_INITIAL_CONTROLLERS=2@b:9093:y",
+            Mode::Join,
+        ),
+    ] {
+        let config = of(&format!(
+            "KAFKA_PROCESS_ROLES=controller KAFKA_LISTENERS=CONTROLLER://127.0.0.1:9093 \
+             KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS={more}"
+        ));
+        assert_eq!(config.bootstrap().mode, mode, "{more}");
+    }
+}
+
+#[test]
+fn a_wrong_scram_user_is_refused_without_showing_its_password() {
+    assert!(ScramUser::parse(r#"SCRAM-SHA-256=[name="a",password="x=y",iterations=8192]"#).is_ok());
+    for options in [
+        "password=hidden",
+        "name=a",
+        "name=a,password=hidden,iterations=1",
+        "name=a,password=hid,den",
+        "name=a,password=hidden,salt=AA==",
+    ] {
+        let error = ScramUser::parse(&format!("SCRAM-SHA-256=[{options}]"))
+            .err()
+            .unwrap();
+        assert!(!error.contains("hid"), "{error}");
+    }
+}
+
+#[test]
+fn a_broker_may_advertise_the_controller_listener() {
+    let config = of(&format!(
+        "{COMBINED} KAFKA_NODE_ID=4 KAFKA_PROCESS_ROLES=broker KAFKA_LISTENERS=INNER://:19092 \
+         KAFKA_ADVERTISED_LISTENERS=INNER://d:19092,CONTROLLER://a:9093"
+    ));
+    assert_eq!(listeners(&config), ["INNER 0.0.0.0:19092 d:19092"]);
 }

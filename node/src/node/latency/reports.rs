@@ -18,7 +18,7 @@ use ottla_shell::{Clock, Dialer};
 use tonic::transport::Channel;
 
 use crate::config::NodeConfig;
-use crate::node::endpoint;
+
 use crate::node::security::Security;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,7 +31,7 @@ struct Controller {
 
 pub struct Reporter {
     me: NodeId,
-    configured: BTreeMap<NodeId, Endpoint>,
+    configured: ottla_broker::KnownControllers,
     dialer: Dialer,
     expiries: CertificateExpiries,
     clock: Clock,
@@ -41,14 +41,16 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    pub fn new(config: &NodeConfig, security: &Security, clock: Clock) -> Reporter {
-        let configured = config.controllers.iter();
+    pub fn new(
+        config: &NodeConfig,
+        security: &Security,
+        configured: ottla_broker::KnownControllers,
+        clock: Clock,
+    ) -> Reporter {
         Reporter {
             me: config.id,
-            configured: configured
-                .map(|it| (it.id, endpoint(&it.address)))
-                .collect(),
-            dialer: security.dialer.clone(),
+            configured,
+            dialer: security.dialer.for_controllers(),
             expiries: security.expiries.clone(),
             clock,
             controllers: BTreeMap::new(),
@@ -65,7 +67,7 @@ impl Reporter {
     /// Reports to each controller whose report is due.
     pub fn tick(&mut self, image: &MetadataImage, report: &[Measurement]) {
         let pause = report_pause(report, image.cluster_config());
-        let endpoints = controller_endpoints(&self.configured, image);
+        let endpoints = controller_endpoints(&self.configured.borrow(), image);
         (self.controllers).retain(|id, it| endpoints.get(id) == Some(&it.endpoint));
         for (id, endpoint) in endpoints {
             let controller = self.controllers.entry(id).or_insert_with(|| Controller {

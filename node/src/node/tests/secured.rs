@@ -217,6 +217,7 @@ async fn host_acls_see_the_visitor_of_the_console_on_every_broker() {
         assert!(matches!(status, 403 | 404), "{status}");
     }
     let claim = Proxy {
+        host_names: Default::default(),
         client_address: ALLOWED.parse().ok(),
         extra_ca: None,
     };

@@ -5,6 +5,7 @@ pub mod api_versions;
 pub mod cluster;
 pub mod configs;
 pub mod consumer_groups;
+pub mod delegation_tokens;
 pub mod fetch;
 pub mod group_admin;
 pub mod group_offsets;

@@ -23,7 +23,8 @@ pub struct Identity {
 /// Which tokens are accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenRules {
-    /// The only issuer that is believed, exactly as tokens name it.
+    /// The only issuer that is believed, exactly as tokens name it. If it is empty, the keys alone
+    /// decide.
     pub issuer: String,
     /// A token must be for one of these. If there is none, its audience is not checked.
     pub audiences: Vec<String>,
@@ -51,9 +52,11 @@ impl TokenRules {
         let content = open(token, &self.keys)?;
         let claims: Map<String, Value> = serde_json::from_slice(&content)
             .map_err(|_| InvalidToken::Malformed("its content is no JSON object"))?;
-        let issuer = text(&claims, "iss")?;
-        if issuer != self.issuer {
-            return Err(InvalidToken::Issuer(shown(issuer)));
+        if !self.issuer.is_empty() {
+            let issuer = text(&claims, "iss")?;
+            if issuer != self.issuer {
+                return Err(InvalidToken::Issuer(shown(issuer)));
+            }
         }
         if !self.audiences.is_empty() {
             let audiences = audiences(&claims)?;

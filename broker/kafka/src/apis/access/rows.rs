@@ -3,6 +3,7 @@
 use ottla_kafka::messages::acls::{CreatableAcl, DeletedAclsFilter};
 use ottla_kafka::messages::cluster::{AlteredLogDir, LogDirsTopic};
 use ottla_kafka::messages::configs::{AlteredResource, DescribedResource, IncrementalResource};
+use ottla_kafka::messages::delegation_tokens::*;
 use ottla_kafka::messages::fetch::{FetchPartition, FetchTopic};
 use ottla_kafka::messages::group_offsets::{
     CommitPartition, CommitTopic, OffsetDeletePartition, OffsetDeleteTopic, OffsetFetchGroup,
@@ -172,6 +173,26 @@ pub fn rows() -> std::collections::BTreeMap<i16, Row> {
             SeesNothing,
             cluster(Describe),
             encoded(&ListGroupsRequest::default()),
+        ),
+        (
+            IsServed,
+            Vec::new(),
+            encoded(&CreateDelegationTokenRequest::default()),
+        ),
+        (
+            IsServed,
+            Vec::new(),
+            encoded(&RenewDelegationTokenRequest::default()),
+        ),
+        (
+            IsServed,
+            Vec::new(),
+            encoded(&ExpireDelegationTokenRequest::default()),
+        ),
+        (
+            IsServed,
+            Vec::new(),
+            encoded(&DescribeDelegationTokenRequest::default()),
         ),
         (
             IsServed,
