@@ -16,7 +16,7 @@ const DAY_MS: i64 = 86_400_000;
 /// All absences together stay below the longest expiration that can be set.
 const DAYS_MAX: i64 = 20;
 /// Below `message.timestamp.after.max.ms`, beyond which a broker rightly refuses records.
-const SKEW_MS_MAX: i64 = 1_800_000;
+pub const SKEW_MS_MAX: i64 = 1_800_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {

@@ -14,6 +14,9 @@ use crate::world::net::Host;
 use crate::world::process::Timing;
 use crate::world::socket::address;
 
+/// The largest `producer.id.expiration.ms`.
+pub const PRODUCER_EXPIRATION_MS: i64 = i32::MAX as i64;
+
 pub const CLIENT_PORT: u16 = 9092;
 pub const INTERNAL_PORT: u16 = 9093;
 /// The listener on which users log in.
@@ -293,6 +296,9 @@ impl Plan {
         let config = NodeConfig::parse("plan".as_ref(), &text, Overrides::default());
         let mut config = config.expect("a valid configuration");
         self.settings.apply(&mut config);
+        if self.has(Workload::Access) {
+            crate::clients::access::secure_links(&mut config, format!("of-{}", controllers[0]));
+        }
         if is_secured {
             crate::clients::access::secure(&mut config);
         }
@@ -407,7 +413,7 @@ impl Settings {
     fn apply_cluster_settings(&self, config: &mut NodeConfig) {
         // Nothing that a client still uses expires while a node is away for days.
         let never = i32::MAX.to_string();
-        config.broker.producer_expiration = Duration::from_millis(i32::MAX as u64);
+        config.broker.producer_expiration = Duration::from_millis(PRODUCER_EXPIRATION_MS as u64);
         let cluster = [
             ("offsets.retention.minutes", never.clone()),
             ("transactional.id.expiration.ms", never),

@@ -2,18 +2,18 @@
 //! calling every broker, over gRPC and over connections of Kafka's protocol that stay open (I19).
 //! The other workloads run as an anonymous super user.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use futures::future::{join, join_all};
 use ottla_access::{Mechanism, Policy, Principal};
-use ottla_auth::{ITERATIONS_DEFAULT, Secret};
+use ottla_auth::{ITERATIONS_DEFAULT, SaslMechanism, Secret};
 use ottla_kafka::messages::acls::{DescribeAclsRequest, DescribeAclsResponse};
 use ottla_kafka::messages::sasl::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
-use ottla_node::config::{FromKafka, NodeConfig};
+use ottla_node::config::{FromKafka, LinkSasl, LinkSecurity, LinkSettings, NodeConfig};
 use ottla_proto::v1::access_change::Change;
 use ottla_proto::v1::access_service_client::AccessServiceClient;
 use ottla_proto::v1::{self, AlterAccessRequest, DescribeAccessRequest};
@@ -25,6 +25,7 @@ use crate::world::net::Host;
 use crate::world::trace::{self, require};
 use crate::world::{dice, os, sleep_ms};
 
+const NODE_USER: &str = "node";
 const STALENESS_MAX_MS: u64 = 6_000;
 const PASSWORD: &str = "the-simulated-password";
 
@@ -37,17 +38,57 @@ pub struct Users {
     confirmed: BTreeSet<String>,
 }
 
+/// Nodes log in at each other, and the cluster has a given id. A broker without a controller knows
+/// only bootstrap servers.
+pub fn secure_links(config: &mut NodeConfig, cluster_id: String) {
+    let (password, scram) = (Secret::new(PASSWORD), Mechanism::ScramSha256);
+    let stored = |it: &Mechanism| {
+        (
+            *it,
+            ottla_auth::derive(*it, &password, b"the salt", ITERATIONS_DEFAULT)
+                .expect("a valid password"),
+        )
+    };
+    let own = BTreeMap::from([(
+        NODE_USER.to_owned(),
+        Mechanism::ALL.iter().map(stored).collect(),
+    )]);
+    let link = |mechanism| LinkSecurity {
+        tls: None,
+        sasl: Some(LinkSasl {
+            mechanism,
+            user: NODE_USER.to_owned(),
+            password: password.clone(),
+            mechanisms: vec![mechanism],
+            users: BTreeMap::new(),
+            own: own.clone(),
+        }),
+    };
+    let policy = config.acl_policy();
+    let kafka = config.kafka.get_or_insert_default();
+    kafka.policy = policy;
+    kafka.links = Some(LinkSettings {
+        controller: link(SaslMechanism::Scram(scram)),
+        broker: link(SaslMechanism::Plain),
+    });
+    kafka.bootstrap.cluster_id = cluster_id;
+    if !config.roles.controller {
+        let servers = config.controllers.drain(..);
+        kafka.bootstrap.servers = servers
+            .map(|it| ottla_metadata::Endpoint::new(it.address.host(), it.address.port()))
+            .collect();
+    }
+}
+
 pub fn secure(config: &mut NodeConfig) {
     let policy = Policy {
         is_closed: true,
-        super_users: [Principal::anonymous()].into(),
+        super_users: [Principal::anonymous(), Principal::user(NODE_USER)].into(),
         ..Policy::default()
     };
     config.kafka = Some(FromKafka {
         policy,
-        report: Default::default(),
-        warnings: Vec::new(),
-        topics: Vec::new(),
+        ..config.kafka.take().unwrap_or_default()
     });
     (config.cluster).insert(
         "metadata.max.staleness.ms".to_owned(),

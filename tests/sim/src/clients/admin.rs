@@ -258,18 +258,28 @@ pub async fn alter(
     topic: Text,
     configs: &[(&'static str, impl ToString)],
 ) -> bool {
+    let kind = if topic.is_empty() {
+        BROKER_RESOURCE
+    } else {
+        TOPIC_RESOURCE
+    };
+    alter_resource(client, what, (kind, topic), configs).await
+}
+
+async fn alter_resource(
+    client: &mut Client,
+    what: &str,
+    (resource_type, resource_name): (i8, Text),
+    configs: &[(&'static str, impl ToString)],
+) -> bool {
     let configs = configs.iter().map(|(name, value)| IncrementalConfig {
         name: (*name).into(),
         config_operation: 0,
         value: Some(value.to_string().into()),
     });
     let resource = IncrementalResource {
-        resource_type: if topic.is_empty() {
-            BROKER_RESOURCE
-        } else {
-            TOPIC_RESOURCE
-        },
-        resource_name: topic,
+        resource_type,
+        resource_name,
         configs: configs.collect(),
     };
     let request = IncrementalAlterConfigsRequest {
@@ -344,6 +354,17 @@ pub async fn reassign(mut client: Client) {
                 .map(|it| i32::from(*it))
                 .collect(),
         );
+        if dice::percent(20) {
+            let broker = dice::pick(&dice::pick(&topic.partitions).replica_nodes).to_string();
+            let throttle = [(dice::pick(&ottla_model::config::THROTTLES), 1 << 20)];
+            alter_resource(
+                &mut client,
+                "broker throttled",
+                (BROKER_RESOURCE, broker.into()),
+                &throttle,
+            )
+            .await;
+        }
         let replicas = dice::percent(85).then(|| brokers[..REPLICAS].to_vec());
         let index = dice::pick(&topic.partitions).partition_index;
         set_replicas(

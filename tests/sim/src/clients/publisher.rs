@@ -1,6 +1,7 @@
 //! A producer from `CreateProducer`. It repeats each call at any broker until one answers (I21).
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 
 use futures::future::join;
 use ottla_model::ErrorCode as E;
@@ -14,7 +15,8 @@ use tonic::{Code, Status};
 use super::{Client, Failure, back_off, expect};
 use crate::check::Partition;
 use crate::durability;
-use crate::plan::Workload;
+use crate::faults::SKEW_MS_MAX;
+use crate::plan::{PRODUCER_EXPIRATION_MS, Workload};
 use crate::world::dice;
 use crate::world::trace::{self, require};
 
@@ -138,6 +140,8 @@ pub async fn publish_all(
     deserved: &[E],
 ) -> Vec<Positions> {
     let mut answers = Vec::new();
+    let deserved = &[deserved, &[E::UnknownProducerId]].concat();
+    let earliest_clock = client.run.clock.0.load(Relaxed) - SKEW_MS_MAX;
     while answers.len() < requests.len() && !client.run.is_over() {
         let rest = requests[answers.len()..].to_vec();
         let result = match dice::range(0..4) {
@@ -166,7 +170,16 @@ pub async fn publish_all(
         match result {
             Ok(()) => {}
             Err(Failure::NoResponse) => back_off().await,
-            Err(Failure::Code(_)) => break,
+            Err(Failure::Code(code)) => {
+                // An interrupted call can be repeated for half of `producer.id.expiration.ms`.
+                let age_ms = client.run.latest_clock.get() - earliest_clock;
+                require!(
+                    "I21",
+                    code != E::UnknownProducerId || age_ms > PRODUCER_EXPIRATION_MS / 2,
+                    "a call has expired after at most {age_ms} ms"
+                );
+                break;
+            }
         }
     }
     if let Some(first) = answers.first().filter(|_| dice::percent(30))
