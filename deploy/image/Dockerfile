@@ -12,9 +12,9 @@ RUN cargo build --profile dist --locked --bin ottla \
 # The program, the libraries that it is linked to, and a CA bundle.
 FROM scratch AS minimal
 COPY --from=files /files/rootfs/ /
-# A new volume takes over the owner of the directory that it is mounted on.
-COPY --from=files --chown=65532:65532 /files/data/ /var/lib/ottla/
-COPY --from=files --chown=65532:65532 /files/data/ /var/lib/ottla-objects/
+# A new volume takes over the owner and the mode of the directory that it is mounted on. Group 0 may
+# write there, because OpenShift runs containers as any user in that group.
+COPY --from=files --chown=65532:0 /files/data/ /var/lib/
 USER 65532:65532
 VOLUME /var/lib/ottla
 EXPOSE 9092 9093

@@ -19,7 +19,8 @@ if ! grep -qs 'BEGIN CERTIFICATE' "$bundle"; then
     exit 2
 fi
 
-mkdir -p "$2/data" "$rootfs"/{etc/ottla,tmp,var/lib/kafka/data,bitnami/kafka,kafka}
+install -d -m 775 "$2"/data/{ottla,ottla-objects}
+mkdir -p "$rootfs"/{etc/ottla,tmp,var/lib/kafka/data,bitnami/kafka,kafka}
 chmod 1777 "$rootfs/tmp"
 # The volumes of Kafka's images. Compose files run those as several users.
 chmod 777 "$rootfs"/{var/lib/kafka/data,bitnami/kafka,kafka}

@@ -17,6 +17,8 @@ script() {
 }
 
 ln -s usr/bin/ottla /ottla
+# As in Confluent's image, on which start scripts rely.
+ln -sf bash /usr/bin/sh
 for directory in /usr/bin /opt/kafka/bin /opt/bitnami/kafka/bin; do
     /usr/bin/ottla install-kafka-tools $directory >/dev/null
 done
@@ -46,6 +48,9 @@ script /usr/bin/zookeeper-server-start 'echo "Ottla needs no ZooKeeper, so none 
 mkdir -p /etc/{ottla,kafka/secrets} /mnt/shared/config /opt/{kafka,bitnami/kafka}/config /home/appuser
 echo '# For kafka-server-start.sh. KAFKA_* and --override add to this file.' \
     > /opt/kafka/config/server.properties
+
+# Scripts pass this file to Kafka's tools.
+echo '# KAFKA_* variables configure the node.' > /etc/kafka/kafka.properties
 
 # Apache's and Confluent's images run as 1000, Bitnami's as 1001 in group 0.
 printf '%s\n' 'appuser:x:1000:1000::/home/appuser:/bin/bash' 'bitnami:x:1001:0::/home/appuser:/bin/bash' \

@@ -4,7 +4,7 @@ services:
     image: ottla-kafka
     user: "1001"
     ports: ["9094:9094"]
-    volumes: ["data:/bitnami"]
+    volumes: ["data:/bitnami/kafka"]
     environment:
       - ALLOW_PLAINTEXT_LISTENER=yes
       - KAFKA_ENABLE_KRAFT=yes

@@ -1,18 +1,17 @@
-"""Ottla's images stand in for Kafka's: Compose files and the start sequences of Testcontainers, in
-which only the image differs, serve Kafka clients on the host and in a container.
+"""Ottla's images stand in for Kafka's: Compose files, in which only the image differs,
+serve Kafka clients on the host and in a container.
 
 test_swap.py runs this in new namespaces: `case.py OTTLA STORE` builds the images, and with a name as
 a third argument it checks that case. The cases are the files in this folder.
 
-Needs root, ip, nc, openssl and keytool, but no Docker engine.
+Needs root, ip, nc, openssl and keytool, but no Docker engine. With `docker` as a fourth argument, the case
+runs on the engine of DOCKER_HOST instead.
 `x-test` in a file says what to check:
 
     host, container   the brokers' addresses on that side: the bootstrap, and what metadata must list
-    ready             the log line to wait for, instead of "Kafka Server started"
-    script            a start script that is copied into the running container: its path, mode and text
     topics            topics that must exist, with words of `kafka-topics --describe`
     restart           a broker that is made anew, and must find its records in its volume
-    security          sasl or ssl
+    security          sasl, ssl or sasl_ssl
 
 Services whose names begin with `init` must end with 0."""
 
@@ -26,6 +25,7 @@ from pathlib import Path
 
 import yaml
 from harness import fail
+from swap.docker import ComposeProject
 from swap.engine import DEADLINE, Project, build_images, run
 
 CASES = Path(__file__).resolve().parent
@@ -49,7 +49,8 @@ def make_stores(directory):
     tool(f"{new} -subj /CN=ca -keyout ca.key -out ca.crt")
     for name in ("broker", "client"):
         tool(f"{new} -subj /CN={name} -keyout {name}.key -out {name}.crt -CA ca.crt -CAkey ca.key "
-             f"-addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:localhost,DNS:{name}")
+             f"-addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:localhost,DNS:{name},"
+             "DNS:kafka-1,DNS:kafka-2,DNS:kafka-3")
     tool(f"openssl pkcs12 -export -in broker.crt -inkey broker.key -certfile ca.crt -out broker.p12 "
          f"-passout pass:{PASSWORD}")
     tool(f"keytool -importkeystore -srckeystore broker.p12 -srcstorepass {PASSWORD} "
@@ -60,14 +61,13 @@ def make_stores(directory):
 
 
 class Case:
-    def __init__(self, name, ottla, store):
+    def __init__(self, name, ottla, store, engine=Project):
         compose = yaml.safe_load((CASES / f"{name}.yaml").read_text())
         self.ottla, self.test, self.directory = ottla, compose["x-test"], store / name
-        if unknown := set(self.test) - {"host", "container", "ready", "script", "topics", "restart",
-                                        "security"}:
+        if unknown := set(self.test) - {"host", "container", "topics", "restart", "security"}:
             fail(f"x-test has the unknown keys {unknown}")
         shutil.copytree(CASES / "files", self.directory)
-        self.login = {}
+        self.login, self.tool_login = {}, []
         if self.test.get("security") == "sasl":
             self.login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN",
                           "sasl.username": "admin", "sasl.password": "admin-secret"}
@@ -77,7 +77,16 @@ class Case:
             self.login = {"security.protocol": "SSL", "ssl.ca.location": f"{secrets}/ca.crt",
                           "ssl.certificate.location": f"{secrets}/client.crt",
                           "ssl.key.location": f"{secrets}/client.key"}
-        self.project = Project(compose["services"], store, self.directory)
+        elif self.test.get("security") == "sasl_ssl":
+            make_stores(self.directory / "secrets")
+            self.login = {"security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN",
+                          "sasl.username": "admin", "sasl.password": "admin-secret",
+                          "ssl.ca.location": f"{self.directory}/secrets/ca.crt"}
+            (self.directory / "secrets/admin.properties").write_text(
+                (self.directory / "admin.properties").read_text().replace("SASL_PLAINTEXT", "SASL_SSL")
+                + f"ssl.truststore.location={self.login['ssl.ca.location']}\n")
+            self.tool_login = ["--command-config", self.directory / "secrets/admin.properties"]
+        self.project = engine(compose["services"], store, self.directory)
         self.jobs = [it for name, it in self.project.containers.items() if name.startswith("init")]
         self.nodes = [it for it in self.project.containers.values() if it not in self.jobs]
 
@@ -89,20 +98,14 @@ class Case:
 
     def topics(self, *arguments):
         return run(*self.project.beside(self.ottla, "kafka-topics", "--bootstrap-server",
-                                        self.test["container"], *arguments))
+                                        self.test["container"], *self.tool_login, *arguments))
 
     def await_serving(self, node):
-        node.await_log(self.test.get("ready", "Kafka Server started"))
+        node.await_log("Kafka Server started")
         node.await_health()
 
     def start(self):
         self.project.up()
-        if script := self.test.get("script"):
-            (node,) = self.nodes
-            copied = node.root / "tmp/copied"
-            copied.write_text(script["text"])
-            copied.chmod(script["mode"])
-            copied.rename(node.root / script["path"].lstrip("/"))
         for node in self.nodes:
             self.await_serving(node)
         for job in self.jobs:
@@ -139,7 +142,7 @@ class Case:
         # No other replica can bring back the records of this topic.
         node_id = next((it for name, it in node.environment.items() if name.endswith("_NODE_ID")), "1")
         run(self.ottla, "kafka-topics", "--bootstrap-server", self.test["host"], "--create", "--topic",
-            "alone", "--replica-assignment", node_id)
+            "alone", "--replica-assignment", node_id, *self.tool_login)
         self.client("host", "write", "alone", "before")
         if is_cluster:
             self.topics("--create", "--topic", "replicated", "--partitions", "3",
@@ -156,11 +159,15 @@ class Case:
                 r"Isr: \d+,\d+,\d+", self.topics("--describe", "--topic", "replicated"))) == 3)
             self.client("container", "read", "replicated", "after-all", "before", "meanwhile")
 
-    def passwords_and_acls_count(self):
-        alice = {**self.login, "sasl.username": "alice", "sasl.password": "alice-secret"}
+    def passwords_count(self):
         for side in ("host", "container"):
             self.client(side, "refused", "exchanged", "_AUTHENTICATION",
                         login={**self.login, "sasl.password": "wrong"})
+
+    def passwords_and_acls_count(self):
+        self.passwords_count()
+        alice = {**self.login, "sasl.username": "alice", "sasl.password": "alice-secret"}
+        for side in ("host", "container"):
             self.client(side, "refused", "exchanged", "TOPIC_AUTHORIZATION_FAILED", login=alice)
         # The file's init service has allowed her this topic.
         self.client("host", "exchange", "of-alice", "host", "host", login=alice)
@@ -175,16 +182,16 @@ class Case:
         self.both_sides_exchange_records()
         self.configured_topics_exist()
         {"sasl": self.passwords_and_acls_count, "ssl": self.certificates_count,
-         None: self.own_tools_use_the_host_listener}[self.test.get("security")]()
+         "sasl_ssl": self.passwords_count, None: self.own_tools_use_the_host_listener}[self.test.get("security")]()
         if "restart" in self.test:
             self.records_survive_a_new_container()
         for node in self.nodes:
-            expect(f"the exit status of {node.name}, which should run", node.process.poll(), None)
+            expect(f"the exit status of {node.name}, which should run", node.exit_status(), None)
 
 
 if __name__ == "__main__":
     program, images = map(Path, sys.argv[1:3])
     if len(sys.argv) > 3:
-        Case(sys.argv[3], program, images).check()
+        Case(sys.argv[3], program, images, ComposeProject if sys.argv[4:] == ["docker"] else Project).check()
     else:
         build_images(program, images)

@@ -31,6 +31,15 @@ def write(settings, topic, side):
         sys.exit(f"not all records were written to {topic}: {set(map(str, errors))}")
 
 
+def transact(settings, topic, side):
+    producer = Producer({**settings, "transactional.id": side})
+    producer.init_transactions(DEADLINE)
+    producer.begin_transaction()
+    for value in values(side):
+        producer.produce(topic, value, key=value)
+    producer.commit_transaction(DEADLINE)
+
+
 def read(settings, topic, group, *sides):
     """Reads exactly the records of these sides in a group, and commits."""
     consumer = Consumer({**settings, "group.id": group, "auto.offset.reset": "earliest",
@@ -80,5 +89,5 @@ def refused(settings, topic, reason):
 
 
 if __name__ == "__main__":
-    action = {it.__name__: it for it in (write, read, exchange, refused)}[sys.argv[1]]
+    action = {it.__name__: it for it in (write, transact, read, exchange, refused)}[sys.argv[1]]
     action(json.loads(sys.argv[2]), *sys.argv[3:])

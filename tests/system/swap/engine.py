@@ -217,6 +217,9 @@ class Container:
 
         wait_for(f"{self.name}: {what}", lambda: condition() or check_alive(), DEADLINE)
 
+    def exit_status(self):
+        return self.process.poll()
+
     def await_log(self, line):
         self.wait_until(f"it logs {line}", lambda: re.search(line, self.log.read_text()))
 
