@@ -80,7 +80,7 @@ class Names:
             return self.apis.get(value, value)
         if field == "TopicId":
             return self.placeholders.get(("topic", value), "<topic id>")
-        if field == "LogDir":
+        if field == "LogDir" or field == "Value" and ("directory", str(value)) in self.placeholders:
             return self.placeholders.get(("directory", value), "<set>")
         if field == "ProducerId" and parent.get("ErrorCode", "NONE") != "NONE":
             return value

@@ -94,6 +94,56 @@ def broker_settings(s):
 
 
 @scenario
+def throttles(s):
+    """Cruise Control sets the rates and the throttled replicas, and deletes them. It reads each change back."""
+    t = c.create(s, s / "t")
+    rates, replicas = ([f"{side}.replication.throttled.{it}" for side in ("leader", "follower")]
+                       for it in ("rate", "replicas"))
+    for tag, how, rate, listed in (("set", SET, "5000000", "0:1,1:1"), ("deleted", DELETE, None, None)):
+        for kind, name, keys, value in ((BROKER, "1", rates, rate), (TOPIC, t, replicas, listed)):
+            c.describe(s, kind, name, keys, f"before {tag}")
+            c.alter(s, kind, name, *((how, it, value) for it in keys), tag=tag)
+            c.describe(s, kind, name, keys, tag)
+
+
+@scenario
+def settings_of_one_broker(s):
+    for name in ("leader.replication.throttled.rate", "replica.alter.log.dirs.io.max.bytes.per.second",
+                 "max.connections", "max.connections.per.ip", "max.connection.creation.rate"):
+        for broker, how, value in (("", SET, "9000"), ("1", SET, "word"), ("1", SET, "8000"), ("1", DELETE, None),
+                                   ("", DELETE, None)):
+            tag = f"{name}={value} of '{broker}'"
+            c.alter(s, BROKER, broker, (how, name, value), tag=tag)
+            c.describe(s, BROKER, "1", [name], tag, synonyms=True)
+    c.alter(s, BROKER, "1", (SET, "num.partitions", "2"), tag="read-only")
+
+
+@scenario
+def disks_cordoned(s):
+    t = c.create(s, s / "t")
+    c.produce(s, t)
+
+    def move(tag, path):
+        s.send("AlterReplicaLogDirs", tag, Dirs=[{"Path": path, "Topics": [{"Name": t, "Partitions": [0]}]}])
+
+    move("before", "<directory b>")
+    s.wait("DescribeLogDirs", lambda it: find(it, "IsFutureKey") == [False], Topics=[{"Topic": t, "Partitions": [0]}])
+    c.alter(s, BROKER, "1", (SET, "cordoned.log.dirs", "/unknown"), tag="unknown")
+    c.alter(s, BROKER, "1", (SET, "cordoned.log.dirs", "<directory a>"), tag="cordoned")
+    c.describe(s, BROKER, "1", ["cordoned.log.dirs"], "cordoned")
+    s.send("DescribeLogDirs", "cordoned", Topics=[])
+    move("cordoned", "<directory a>")
+    c.alter(s, BROKER, "1", (DELETE, "cordoned.log.dirs", None), tag="deleted")
+    c.describe(s, BROKER, "1", ["cordoned.log.dirs"], "deleted")
+
+
+@scenario
+def delegation_tokens(s):
+    for verb in ("Create", "Renew", "Expire", "Describe"):
+        s.send(f"{verb}DelegationToken")
+
+
+@scenario
 def group_settings(s):
     g = s / "g"
     c.describe(s, GROUP, g, tag="defaults")
