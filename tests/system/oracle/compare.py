@@ -62,7 +62,8 @@ class Names:
 
     def foreign(self, item):
         """Whether an item of a list belongs to another scenario."""
-        found = re.search(r"s\d+-", str(key(item)))
+        # The random bytes of a topic id may look like a prefix.
+        found = isinstance(key(item), str) and re.search(r"s\d+-", key(item))
         return found and found[0] != self.prefix
 
     def normalise(self, api, value, field="", parent=None):

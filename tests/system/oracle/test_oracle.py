@@ -13,7 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 from oracle import generator, servers
-from oracle.compare import KINDS
+from oracle.compare import KINDS, Names
 from oracle.session import SCENARIOS, Over, Session, Tally, Unlisted
 
 DISKS = ("a", "b")
@@ -94,3 +94,8 @@ def test_same_answers(directory, start_cluster, pytestconfig, seconds, requests)
     print(f"{passed} passed, {len(failures)} failed")
     if failures:
         pytest.fail("\n\n".join(failures), pytrace=False)
+
+
+def test_a_topic_id_is_not_taken_for_a_name_of_another_scenario():
+    names = Names("s1-", {})
+    assert names.foreign({"Name": "s2-t"}) and not names.foreign({"TopicId": b"s2-".ljust(16)})
