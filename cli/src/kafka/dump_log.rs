@@ -102,7 +102,10 @@ fn batch_line(batch: &DumpedBatch) -> String {
         it.last_offset(),
         it.record_count,
         it.base_sequence,
-        sequence(it, it.last_offset_delta.into()),
+        match it.base_sequence {
+            ..0 => it.base_sequence.into(),
+            _ => sequence(it, it.last_offset_delta.into()),
+        },
         it.producer_id.0,
         it.producer_epoch.0,
         it.leader_epoch.0,

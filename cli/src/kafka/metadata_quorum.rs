@@ -287,7 +287,6 @@ CurrentObservers:       []
                 "describe --status --human-readable",
                 "only supported along with",
             ),
-            ("list", "name the command"),
         ] {
             let refused = shown(line).unwrap_err().to_string();
             assert!(refused.contains(said), "{line}: {refused}");

@@ -66,7 +66,7 @@ def test_a_brokers_settings_act_at_once_and_survive_a_restart(nodes):
     with pytest.raises(AssertionError, match="cordoned"):
         nodes.kafka("topics", "--create", "--topic", "u")
     for lockout in ("max.connections", "max.connections.per.ip"):
-        with pytest.raises(AssertionError, match="InvalidConfig|INVALID_CONFIG|InvalidRequest|locks out|must be"):
+        with pytest.raises(AssertionError, match="from 1 to|locks out"):
             configure(nodes, 1, "--add-config", f"{lockout}=0")
     with contextlib.ExitStack() as stack:
         for _ in range(21):
@@ -133,7 +133,8 @@ def test_tools_print_what_apaches_tools_print(nodes):
     at, partition = ("--bootstrap-server", node.address), ("--topic", "t", "--partition", 0)
     same("transactions", "TransactionsCommand", *at, "list")
     same("transactions", "TransactionsCommand", *at, "describe-producers", *partition)
-    same("features", "FeatureCommand", *at, "describe")
+    # These tools are older than Kafka 4.4, and have no name for its metadata version.
+    same("features", "FeatureCommand", *at, "describe", read=lambda it: it.replace("UNKNOWN 33", "4.4-IV2   "))
     same("cluster", "ClusterTool", "list-endpoints", "--bootstrap-controller", node.controller)
     same("log-dirs", "LogDirsCommand", *at, "--describe", "--topic-list", "t", read=lambda it: json.loads(it.splitlines()[2]))
     assert len(nodes.kafka("transactions", "find-hanging", "--topic", "t", "--max-transaction-timeout", 0).splitlines()) == 1
