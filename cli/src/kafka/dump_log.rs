@@ -1,10 +1,12 @@
 //! `kafka-dump-log`: prints the batches and records of segment files.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use ottla_log::RealDisk;
 use ottla_log::dump::{DumpedBatch, dump_segment};
-use ottla_model::batch::{BatchHeader, Record};
+use ottla_model::batch::{BatchHeader, Ending, Record};
 
 use super::flags::{Flag, Syntax};
 use crate::cmd::log::{open, read_records};
@@ -49,6 +51,13 @@ pub fn run(arguments: &[String]) -> CommandResult {
         let print = |batch: &DumpedBatch| -> CommandResult {
             let mut text = batch_line(batch);
             if batch.validity.is_ok() && (with_data || given.has("deep-iteration")) {
+                if let Some(ending) = batch
+                    .header
+                    .ends()
+                    .filter(|_| batch.header.record_count == 1)
+                {
+                    text += &marker_line(&file, batch, ending)?;
+                }
                 text.extend(
                     read_records(&file, batch)?
                         .iter()
@@ -126,6 +135,24 @@ fn batch_line(batch: &DumpedBatch) -> String {
     )
 }
 
+fn marker_line(file: &File, batch: &DumpedBatch, ending: Ending) -> anyhow::Result<String> {
+    // A marker's record ends with the coordinator epoch, and one byte for its number of headers.
+    let (header, mut epoch) = (&batch.header, [0; 4]);
+    file.read_exact_at(&mut epoch, batch.position + header.size as u64 - 5)?;
+    let marker = match ending {
+        Ending::Committed => "COMMIT",
+        Ending::Aborted => "ABORT",
+    };
+    Ok(format!(
+        "| offset: {} {}: {} keySize: 4 valueSize: 6 sequence: -1 headerKeys: [] \
+         endTxnMarker: {marker} coordinatorEpoch: {}\n",
+        header.base_offset,
+        timestamp_type(header),
+        header.max_timestamp.0,
+        i32::from_be_bytes(epoch)
+    ))
+}
+
 fn record_line(header: &BatchHeader, record: &Record, with_data: bool) -> String {
     let (key, value) = (record.key.as_deref(), record.value.as_deref());
     let size = |bytes: Option<&[u8]>| bytes.map_or(-1, |it| it.len() as i64);
@@ -134,16 +161,9 @@ fn record_line(header: &BatchHeader, record: &Record, with_data: bool) -> String
             format!(" {name}: {}", String::from_utf8_lossy(it))
         })
     };
-    let data = match (key, value) {
-        (Some(&[.., kind]), Some(&[_, _, a, b, c, d])) if header.attributes.is_control() => {
-            let marker = if kind == 1 { "COMMIT" } else { "ABORT" };
-            format!(
-                " endTxnMarker: {marker} coordinatorEpoch: {}",
-                i32::from_be_bytes([a, b, c, d])
-            )
-        }
-        _ if with_data => shown("key", key) + &shown("payload", value),
-        _ => String::new(),
+    let data = match with_data {
+        true => shown("key", key) + &shown("payload", value),
+        false => String::new(),
     };
     format!(
         "| offset: {} {}: {} keySize: {} valueSize: {} sequence: {} headerKeys: [{}]{data}\n",
