@@ -2,6 +2,7 @@
 //! services of the same port, which authenticate it and apply ACLs and quotas.
 
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -28,6 +29,8 @@ use crate::visitor::{Denied, Visitor};
 const JSON: &str = "application/json";
 const PROTOBUF: &str = "application/proto";
 const BODY_BYTES_MAX: usize = 2 << 20;
+/// How long a refusal waits for the rest of its request.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most requests of one tenant that are served at once.
 const REQUESTS_MAX: usize = 256;
 /// Below the time after which any HTTP request is given up.
@@ -62,7 +65,23 @@ impl Connect {
         connection: Connection,
         request: hyper::Request<Body>,
     ) -> Answer {
-        let (head, body) = request.into_parts();
+        let (head, mut body) = request.into_parts();
+        let answer = self.route(site, connection, head, &mut body).await;
+        // HTTP/2 resets a stream whose request is unread, and curl then discards the response.
+        let mut rest = Limited::new(body, BODY_BYTES_MAX);
+        let discard = async { while let Some(Ok(_)) = rest.frame().await {} };
+        // After the timeout, the response is sent all the same.
+        let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard).await;
+        answer
+    }
+
+    async fn route(
+        &self,
+        site: &Site,
+        connection: Connection,
+        head: Parts,
+        body: &mut Body,
+    ) -> Answer {
         if let Err(refusal) = site.hosts.check(&head.method, &head.headers) {
             return failure(
                 StatusCode::FORBIDDEN,
@@ -110,14 +129,14 @@ impl Connect {
         }
     }
 
-    async fn serve(&self, site: &Site, call: &UnaryCall, body: Body) -> Result<Bytes, Status> {
+    async fn serve(&self, site: &Site, call: &UnaryCall, body: &mut Body) -> Result<Bytes, Status> {
         if header(&call.head, CONTENT_ENCODING.as_str()).is_some_and(|it| it != "identity") {
             return Err(Status::unimplemented(
                 "the only supported Content-Encoding is identity",
             ));
         }
         let tenant = call.tenant(site).await?;
-        let _upload = self.admission.upload(&tenant, is_small(&body)).await;
+        let _upload = self.admission.upload(&tenant, is_small(body)).await;
         let body = Limited::new(body, BODY_BYTES_MAX)
             .collect()
             .await

@@ -94,3 +94,8 @@ def test_a_subscriber_gets_no_record_after_an_acl_is_revoked(start_cluster):
         assert "PERMISSION_DENIED" in refusal(log.Ack, ack_tokens=[token])
         cluster.produce(revoked, ["secret"])
         assert subscriber.next().code() == grpc.StatusCode.PERMISSION_DENIED
+
+
+def test_a_refusal_reaches_a_client_whose_body_is_late(cluster):
+    late = "(sleep 0.2; echo '{}') | curl -sS -X POST -T - --http2-prior-knowledge \"$0\""
+    assert "Content-Type must be" in run("bash", "-c", late, f"http://{cluster.nodes[0]['client']}/ottla.v1.LogService/Publish")
