@@ -91,6 +91,27 @@ impl Bootstrap {
     }
 }
 
+/// Whether a controller without data asks the quorum to add it.
+#[derive(Debug, Default)]
+pub struct Joining {
+    /// The quorum forgets a founder's address when it removes the founder's lost directory.
+    replaces_voter: bool,
+}
+
+impl Joining {
+    /// Takes a look at the quorum, and returns whether to ask now. `is_listed`: the quorum has a
+    /// controller with this id. `auto_joins`: `controller.quorum.auto.join.enable` applies.
+    pub fn asks(&mut self, is_new: bool, is_listed: bool, auto_joins: bool) -> bool {
+        self.replaces_voter = (self.replaces_voter || is_listed) && is_new;
+        !is_listed && (self.replaces_voter || auto_joins)
+    }
+
+    /// Whether the controller has lost its directory, and is not back in the quorum yet.
+    pub fn replaces_voter(&self) -> bool {
+        self.replaces_voter
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -127,5 +148,15 @@ mod tests {
     #[test]
     fn a_standalone_controller_that_lost_its_disk_founds_no_second_cluster() {
         assert!(!founds(0, "s-c") && !founds(0, "s-r"));
+    }
+
+    #[test]
+    fn a_wiped_voter_asks_to_be_added_and_a_removed_voter_does_not() {
+        for is_new in [true, false] {
+            let mut joining = Joining::default();
+            assert!(!joining.asks(is_new, false, false));
+            assert!(!joining.asks(is_new, true, false));
+            assert_eq!(joining.asks(is_new, false, false), is_new);
+        }
     }
 }

@@ -8,7 +8,7 @@ use futures::future::select_ok;
 use ottla_access::Principal;
 use ottla_broker::{KnownControllers, Quorum, VoterChange, control_channel};
 use ottla_controller::ControllerStatus;
-use ottla_controller::bootstrap::{Bootstrap, Mode};
+use ottla_controller::bootstrap::{Bootstrap, Joining, Mode};
 use ottla_metadata::Endpoint;
 use ottla_model::error::ApiError;
 use ottla_model::{Backoff, ErrorCode, NodeId};
@@ -183,8 +183,7 @@ impl QuorumClient {
     pub async fn discover(self: Arc<Self>) {
         let configured = self.known.borrow().clone();
         let (mut backoff, mut told) = (Backoff::new(BACKOFF_MIN, BACKOFF_MAX), None::<Instant>);
-        // The quorum forgets a founder's address when it removes the founder's lost directory.
-        let mut replaces_voter = false;
+        let mut joining = Joining::default();
         loop {
             let round = async {
                 let quorum = self.find().await?;
@@ -195,10 +194,10 @@ impl QuorumClient {
                     .iter()
                     .chain(&quorum.observers)
                     .any(|it| it.node == self.me.0);
-                replaces_voter = (replaces_voter || is_listed) && self.is_new();
-                let joins = replaces_voter || self.joins_by_itself && self.waits_to_be_added();
+                let auto_joins = self.joins_by_itself && self.waits_to_be_added();
+                let joins = joining.asks(self.is_new(), is_listed, auto_joins);
                 match configured.get(&self.me) {
-                    Some(own) if joins && !is_listed => {
+                    Some(own) if joins => {
                         self.change(None, VoterChange::Add(self.me, own.clone()))
                             .await
                     }
@@ -209,7 +208,7 @@ impl QuorumClient {
                 backoff.on_success();
                 let has_started =
                     self.controller.get().is_some() || !configured.contains_key(&self.me);
-                sleep(if replaces_voter || !has_started {
+                sleep(if joining.replaces_voter() || !has_started {
                     BACKOFF_MAX
                 } else {
                     DISCOVERY_INTERVAL
