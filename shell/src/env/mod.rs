@@ -31,7 +31,8 @@ pub use object_store::{ObjectStore, StoreFuture};
 pub use silence::{Links, Silencer};
 pub use slow_disk::SlowDisk;
 pub use spawner::{
-    Blocking, BlockingError, Runtime, Spawner, scheduler, spawn_blocking, start_runtime,
+    Blocking, BlockingError, Runtime, Spawner, scheduler, spawn_blocking, spawn_compute,
+    start_runtime,
 };
 
 /// Everything through which a node reaches the world.
@@ -224,5 +225,18 @@ mod tests {
             panicked,
             Err(BlockingError::Panicked("on purpose".to_owned()))
         );
+    }
+
+    #[tokio::test]
+    async fn a_computation_does_not_wait_behind_calls_that_hang() {
+        let runtime = start_runtime("test").unwrap();
+        let task = runtime.handle().spawn(async {
+            let _hung = Vec::from_iter((0..100).map(|_| {
+                let (release, released) = oneshot::channel::<()>();
+                (release, spawn_blocking(|| released.blocking_recv()))
+            }));
+            tokio::time::timeout(Duration::from_secs(30), spawn_compute(|| 7)).await
+        });
+        assert_eq!(task.await.unwrap(), Ok(Ok(7)));
     }
 }

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::future::Future;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
@@ -26,6 +26,9 @@ pub trait Spawner: Debug + Send + Sync + 'static {
     fn runtime(&self, name: &str, env: Arc<Env>) -> io::Result<Runtime>;
     /// Runs a call that may block, or drops it if the node ends first. Called from a task.
     fn blocking(&self, call: Blocking);
+
+    /// Runs a call that needs only the CPU. It never waits behind the calls of a slow disk.
+    fn compute(&self, call: Blocking);
     fn scheduler(&self) -> Arc<dyn Scheduler>;
     /// Called before each step of a supervised task or unit, and as a part of that step. `waker`
     /// asks for another step.
@@ -90,6 +93,17 @@ impl Spawner for System {
         tokio::task::spawn_blocking(|| call()());
     }
 
+    fn compute(&self, call: Blocking) {
+        static POOL: LazyLock<tokio::runtime::Runtime> = LazyLock::new(|| {
+            Builder::new_current_thread()
+                .max_blocking_threads(BLOCKING_THREADS_MAX)
+                .thread_name("compute")
+                .build()
+                .expect("a runtime without drivers makes no system call")
+        });
+        POOL.spawn_blocking(|| call()());
+    }
+
     fn scheduler(&self) -> Arc<dyn Scheduler> {
         Threads::scheduler()
     }
@@ -114,12 +128,29 @@ pub enum BlockingError {
 pub fn spawn_blocking<T: Send + 'static>(
     call: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = Result<T, BlockingError>> + Send {
+    spawn_call(Spawner::blocking, call)
+}
+
+/// As [`spawn_blocking`], for a call that takes milliseconds of CPU time and touches no disk.
+pub fn spawn_compute<T: Send + 'static>(
+    call: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T, BlockingError>> + Send {
+    spawn_call(Spawner::compute, call)
+}
+
+fn spawn_call<T: Send + 'static>(
+    start: fn(&dyn Spawner, Blocking),
+    call: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T, BlockingError>> + Send {
     let (env, (sender, result)) = (current(), oneshot::channel());
-    Arc::clone(&env.spawner).blocking(Box::new(move || {
-        let done = env.enter(|| catch_unwind(AssertUnwindSafe(call)));
-        let done = done.map_err(|panic| BlockingError::Panicked(panic_message(&*panic).into()));
-        Box::new(move || drop(sender.send(done)))
-    }));
+    start(
+        &*Arc::clone(&env.spawner),
+        Box::new(move || {
+            let done = env.enter(|| catch_unwind(AssertUnwindSafe(call)));
+            let done = done.map_err(|panic| BlockingError::Panicked(panic_message(&*panic).into()));
+            Box::new(move || drop(sender.send(done)))
+        }),
+    );
     async { result.await.unwrap_or(Err(BlockingError::Cancelled)) }
 }
 

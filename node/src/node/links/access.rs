@@ -58,8 +58,10 @@ pub fn permit(
 pub fn credential(
     sasl: &LinkSasl,
     chosen: SaslMechanism,
-    (stored, is_current): (&Access, bool),
-    (user, mechanism): (&str, Mechanism),
+    stored: &Access,
+    is_current: bool,
+    user: &str,
+    mechanism: Mechanism,
 ) -> Option<Credential> {
     let [listed, own] = [&sasl.users, &sasl.own].map(|users| {
         users

@@ -124,7 +124,7 @@ async fn log_in(stream: &mut Transport, sasl: &LinkSasl) -> io::Result<()> {
         wire::send(stream, &message).await?;
         let answer = wire::receive(stream).await?;
         // Salting a password takes milliseconds.
-        let stepped = env::spawn_blocking(move || (client.step(&answer), client));
+        let stepped = env::spawn_compute(move || (client.step(&answer), client));
         (next, client) = stepped.await.map_err(io::Error::other)?;
     }
     Ok(())

@@ -303,13 +303,13 @@ impl Gate {
     ) -> io::Result<(Vec<u8>, Result<Principal, Exchange>)> {
         let (links, is_current) = (Arc::clone(&self.links), self.quorum.has_current_metadata());
         let turn = self.password_checks.acquire().await;
-        let stepped = env::spawn_blocking(move || {
+        let stepped = env::spawn_compute(move || {
             let (image, chosen) = (links.image(), exchange.mechanism);
             let stored = image.as_ref().map_or(&links.initial_users, |it| &it.access);
             let sasl = links.end(exchange.link).settings.sasl.as_ref();
             let realm = Realm {
                 credentials: &|user, mechanism| {
-                    access::credential(sasl?, chosen, (stored, is_current), (user, mechanism))
+                    access::credential(sasl?, chosen, stored, is_current, user, mechanism)
                 },
                 decoys: Decoys {
                     secret: &links.decoy_secret,

@@ -44,6 +44,10 @@ impl Spawner for Planter {
         System.blocking(call);
     }
 
+    fn compute(&self, call: Blocking) {
+        System.compute(call);
+    }
+
     fn scheduler(&self) -> Arc<dyn Scheduler> {
         System.scheduler()
     }

@@ -20,7 +20,7 @@ use super::net::Interface;
 use super::os;
 use super::store::Store;
 use super::thread::Thread;
-use super::units::Units;
+use super::units::{Needs, Units};
 
 /// Of a thread that gets little CPU time. The main thread, which seldom has work, is one.
 const SLOW_THREAD: Delay = Delay {
@@ -252,13 +252,21 @@ impl Spawner for Threads {
     }
 
     fn blocking(&self, call: Blocking) {
-        let call = Box::new(BlockingCall {
-            runtime: Handle::current(),
-            call: Some(call),
-            reply: None,
-        });
-        let started = self.units.start("blocking call", Arc::default(), call);
-        started.expect("simulated units always start");
+        self.units.add(
+            "blocking call",
+            Arc::default(),
+            BlockingCall::new(call),
+            Needs::Disk,
+        );
+    }
+
+    fn compute(&self, call: Blocking) {
+        self.units.add(
+            "computation",
+            Arc::default(),
+            BlockingCall::new(call),
+            Needs::Cpu,
+        );
     }
 
     fn scheduler(&self) -> Arc<dyn Scheduler> {
@@ -271,6 +279,16 @@ struct BlockingCall {
     runtime: Handle,
     call: Option<Blocking>,
     reply: Option<Box<dyn FnOnce() + Send>>,
+}
+
+impl BlockingCall {
+    fn new(call: Blocking) -> Box<BlockingCall> {
+        Box::new(BlockingCall {
+            runtime: Handle::current(),
+            call: Some(call),
+            reply: None,
+        })
+    }
 }
 
 impl Unit for BlockingCall {

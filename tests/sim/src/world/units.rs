@@ -24,7 +24,7 @@ struct State {
     all: Vec<Started>,
     next_number: u64,
     disk_delay: DiskDelay,
-    /// No unit and no blocking call gets a step.
+    /// Nothing that needs the disk gets a step.
     is_hung: bool,
     /// How long the running step has slept.
     slept: Duration,
@@ -39,9 +39,21 @@ struct DiskDelay {
 }
 
 impl DiskDelay {
-    fn draw(self) -> u64 {
-        self.drawn.draw() + self.sync_ms / 2
+    fn draw(self, needs: Needs) -> u64 {
+        self.drawn.draw()
+            + if needs == Needs::Disk {
+                self.sync_ms / 2
+            } else {
+                0
+            }
     }
+}
+
+/// What the steps of a unit wait for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Needs {
+    Disk,
+    Cpu,
 }
 
 struct Started {
@@ -51,6 +63,7 @@ struct Started {
     /// `None` during a step.
     unit: Option<Box<dyn Unit>>,
     state: Waits,
+    needs: Needs,
 }
 
 #[derive(Clone, Copy)]
@@ -81,6 +94,20 @@ impl Units {
         }))
     }
 
+    pub fn add(&self, name: &'static str, signal: Arc<Signal>, unit: Box<dyn Unit>, needs: Needs) {
+        let mut state = self.0.lock();
+        state.next_number += 1;
+        let (number, at) = (state.next_number, os::now() + state.disk_delay.draw(needs));
+        state.all.push(Started {
+            number,
+            name,
+            signal,
+            unit: Some(unit),
+            state: Waits::ForDisk(at),
+            needs,
+        });
+    }
+
     pub fn set_disk_delay(&self, delay: Delay) {
         self.0.lock().disk_delay.drawn = delay;
     }
@@ -95,11 +122,11 @@ impl Units {
 
     /// Does the steps that are due, as long as `is_alive` holds.
     pub fn run(&self, is_alive: impl Fn() -> bool) {
-        if self.0.lock().is_hung {
-            return;
-        }
+        let is_hung = self.0.lock().is_hung;
+        let is_due =
+            |_: &dyn Unit, needs, at| at <= os::now() && !(is_hung && needs == Needs::Disk);
         for _ in 0..STEPS_MAX {
-            let Some(number) = self.choose(|_, at| at <= os::now()).filter(|_| is_alive()) else {
+            let Some(number) = self.choose(is_due).filter(|_| is_alive()) else {
                 return;
             };
             self.step(number);
@@ -108,7 +135,7 @@ impl Units {
     }
 
     /// One of the units that have work, and that `may_step` accepts with the time of that work.
-    fn choose(&self, may_step: impl Fn(&dyn Unit, u64) -> bool) -> Option<u64> {
+    fn choose(&self, may_step: impl Fn(&dyn Unit, Needs, u64) -> bool) -> Option<u64> {
         let State {
             all, disk_delay, ..
         } = &mut *self.0.lock();
@@ -118,9 +145,9 @@ impl Units {
             if let Waits::ForSignal(until) = started.state
                 && (started.signal.take() || until <= os::now())
             {
-                started.state = Waits::ForDisk(os::now() + disk_delay.draw());
+                started.state = Waits::ForDisk(os::now() + disk_delay.draw(started.needs));
             }
-            if matches!(started.state, Waits::ForDisk(at) if may_step(&**unit, at)) {
+            if matches!(started.state, Waits::ForDisk(at) if may_step(&**unit, started.needs, at)) {
                 numbers.push(started.number);
             }
         }
@@ -138,7 +165,7 @@ impl Units {
         let mut state = self.0.lock();
         let ended = os::now() + millis(state.slept);
         let waits = match next {
-            Next::Now => Waits::ForDisk(ended + state.disk_delay.draw()),
+            Next::Now => Waits::ForDisk(ended + state.disk_delay.draw(state.find(number).needs)),
             Next::OnSignal(timeout) => {
                 Waits::ForSignal(timeout.map_or(u64::MAX, |it| ended.saturating_add(millis(it))))
             }
@@ -187,16 +214,7 @@ impl Scheduler for Units {
         signal: Arc<Signal>,
         unit: Box<dyn Unit>,
     ) -> io::Result<()> {
-        let mut state = self.0.lock();
-        state.next_number += 1;
-        let (number, at) = (state.next_number, os::now() + state.disk_delay.draw());
-        state.all.push(Started {
-            number,
-            name,
-            signal,
-            unit: Some(unit),
-            state: Waits::ForDisk(at),
-        });
+        self.add(name, signal, unit, Needs::Disk);
         Ok(())
     }
 
@@ -206,7 +224,7 @@ impl Scheduler for Units {
             if let Some(timeout) = timeout {
                 return self.0.lock().slept += timeout;
             }
-            let number = self.choose(|unit, _| unit.is_waited_for());
+            let number = self.choose(|unit, _, _| unit.is_waited_for());
             let number = number.or_else(|| self.0.lock().sleep_until_timer());
             self.step(number.expect("a deadlock: the units that a call waits for have no work"));
         }
