@@ -11,11 +11,16 @@ pub enum Door {
     Tls,
     /// Kafka requests start with a length of four bytes.
     Kafka,
+    /// A replication stream in plain frames.
+    Replication,
     Unknown,
 }
 
 /// The most bytes that are needed to identify the protocol.
 pub const OPENING_BYTES_MAX: usize = PREFACE.len() + FRAME_HEADER_BYTES + SETTINGS_BYTES_MAX;
+
+/// The start of a replication stream in plain frames. The last byte is the version.
+pub const REPLICATION_PREFACE: &[u8; 4] = b"OTR1";
 
 /// The largest request a Kafka client may send (`socket.request.max.bytes`).
 const KAFKA_REQUEST_MAX: u32 = 100 * 1024 * 1024;
@@ -38,6 +43,8 @@ pub fn door(said: &[u8]) -> Option<Door> {
     }
     Some(if METHODS.contains(&&first[..]) {
         Door::Http1
+    } else if first == REPLICATION_PREFACE {
+        Door::Replication
     } else if first[0] == 0x16 && first[1] == 3 {
         Door::Tls
     } else if (8..=KAFKA_REQUEST_MAX).contains(&u32::from_be_bytes(*first)) {

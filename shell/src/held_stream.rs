@@ -35,6 +35,14 @@ impl HeldStream<Place> {
         HeldStream::of_listener(stream, place, listener)
     }
 
+    /// Such a connection, from which `said` has been read.
+    pub fn after(stream: Transport, place: Place, said: Vec<u8>) -> HeldStream<Place> {
+        HeldStream {
+            said,
+            ..HeldStream::accepted(stream, place)
+        }
+    }
+
     /// Such a connection of HTTP/2, from which `said` has been read.
     pub fn http2(stream: Transport, place: Place, said: Vec<u8>) -> HeldStream<Place> {
         HeldStream {

@@ -66,6 +66,8 @@ pub struct PortPurpose {
     pub links: Option<Arc<dyn LinkServer>>,
     /// Serve the gRPC connections that carry records between brokers, if there are any.
     pub replication: Workers,
+    /// Serves replication streams in plain frames, on the runtimes of `replication`.
+    pub followers: Option<ServeFollower>,
 }
 
 /// The limits of a port.
@@ -104,6 +106,9 @@ impl ConnectionLimits {
         per_second: u32::MAX,
     };
 }
+
+/// Serves a follower's connection. Called on the runtime that will serve it.
+pub type ServeFollower = Arc<dyn Fn(Accepted) + Send + Sync>;
 
 /// Serves a connection of HTTP/1, on any runtime.
 pub type ServeHttp = Arc<dyn Fn(Unserved, Place) + Send + Sync>;
@@ -310,7 +315,9 @@ async fn greet(
     }
     let is_open = !purpose.needs_tls;
     match (door, &purpose.kafka) {
-        (Door::Grpc, _) if is_open => {
+        (Door::Grpc | Door::Replication, _)
+            if is_open && (door == Door::Grpc || purpose.followers.is_some()) =>
+        {
             Box::pin(to_grpc(
                 Transport::Plain(stream),
                 place,
@@ -331,7 +338,7 @@ async fn greet(
     }
 }
 
-/// Hands a connection to this worker's gRPC server, or to one for replication.
+/// Hands a connection to this worker's gRPC server, or to a runtime for replication.
 async fn to_grpc(
     mut stream: Transport,
     place: Place,
@@ -344,9 +351,18 @@ async fn to_grpc(
         // Under TLS the opening cannot be peeked at. A failure recurs in the server.
         let _ = tokio::time::timeout(OPENING_TIMEOUT, read_opening(&mut stream, &mut said)).await;
     }
-    let worker = carries_records(&said).then(|| purpose.replication.next());
-    let open = |stream| {
-        let stream = HeldStream::http2(stream, place, said);
+    let follower = purpose
+        .followers
+        .clone()
+        .filter(|_| door(&said) == Some(Door::Replication));
+    let worker = (follower.is_some() || carries_records(&said)).then(|| purpose.replication.next());
+    let hold = if follower.is_some() {
+        HeldStream::after
+    } else {
+        HeldStream::http2
+    };
+    let open = move |stream| {
+        let stream = hold(stream, place, said);
         if let Some(on_open) = on_open {
             on_open(stream.connection());
         }
@@ -359,7 +375,10 @@ async fn to_grpc(
     };
     Task::request(async move {
         if stream.reattach().is_ok() {
-            let _ = worker.grpc.send(Ok(open(stream))).await;
+            match follower {
+                Some(serve) => serve(open(stream)),
+                None => drop(worker.grpc.send(Ok(open(stream))).await),
+            }
         }
     })
     .start_on(&worker.runtime);
@@ -448,7 +467,7 @@ async fn refuse(mut stream: Box<dyn Socket>, door: Door, purpose: &PortPurpose) 
         .into_bytes(),
         Door::Kafka => kafka_refusal(&*stream).await,
         Door::Tls => vec![0x15, 3, 1, 0, 2, 2, 70],
-        Door::Grpc | Door::Unknown => text.into_bytes(),
+        Door::Grpc | Door::Replication | Door::Unknown => text.into_bytes(),
     };
     // The client may be gone already.
     let _ = stream.write_all(&answer).await;

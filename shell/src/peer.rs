@@ -15,6 +15,10 @@ impl Peer {
         Peer(request.extensions().get::<Connection>().cloned())
     }
 
+    pub fn at(connection: &Connection) -> Peer {
+        Peer(Some(connection.clone()))
+    }
+
     /// Refuses a node that claims to be another. Without certificates that name nodes, claims are
     /// believed.
     pub fn check(&self, claimed: NodeId) -> Result<(), Status> {

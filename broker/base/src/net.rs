@@ -10,6 +10,7 @@ use ottla_model::limits::{
     H2_CONNECTION_WINDOW, H2_FRAME_SIZE, H2_INTERNAL_FRAME_SIZE, H2_STREAM_WINDOW,
 };
 use ottla_shell::Dialer;
+use ottla_shell::transport::Transport;
 use tonic::transport::{Channel, Uri};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
@@ -27,15 +28,18 @@ pub fn data_channel(node: NodeId, endpoint: &Endpoint, dialer: &Dialer) -> Chann
     channel(node, endpoint, dialer, H2_INTERNAL_FRAME_SIZE)
 }
 
+/// A connection to a node's internal port, after TLS and the login.
+pub async fn connect(node: NodeId, endpoint: &Endpoint, dialer: &Dialer) -> io::Result<Transport> {
+    dialer
+        .dial(node, (&endpoint.host, endpoint.port), CONNECT_TIMEOUT)
+        .await
+}
+
 fn channel(node: NodeId, endpoint: &Endpoint, dialer: &Dialer, frame_bytes: u32) -> Channel {
     let (place, dialer) = (endpoint.clone(), dialer.clone());
     let connector = tower::service_fn(move |_: Uri| {
         let (place, dialer) = (place.clone(), dialer.clone());
-        async move {
-            let address = (place.host.as_str(), place.port);
-            let stream = dialer.dial(node, address, CONNECT_TIMEOUT).await?;
-            Ok::<_, io::Error>(TokioIo::new(stream))
-        }
+        async move { connect(node, &place, &dialer).await.map(TokioIo::new) }
     });
     let uri = format!("http://{endpoint}");
     let endpoint = Channel::from_shared(uri).unwrap_or_else(|_| {

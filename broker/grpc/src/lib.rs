@@ -23,5 +23,5 @@ mod view;
 mod watch;
 
 pub use health::Health;
-pub use ottla_broker_grpc_data::{ClientLayers, ProbeIdentity};
+pub use ottla_broker_grpc_data::{ClientLayers, ProbeIdentity, serve_followers};
 pub use routes::{add_internal_services, client_routes};

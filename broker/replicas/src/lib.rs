@@ -14,6 +14,7 @@ pub mod pending;
 pub mod recovery;
 pub mod replica;
 pub mod replication;
+pub mod shared_frame;
 pub mod throttles;
 mod timers;
 

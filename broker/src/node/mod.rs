@@ -24,7 +24,7 @@ use ottla_model::admin::{AdminRequest, CreateTopic};
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, ClusterId, ErrorCode};
 use ottla_shell::env;
-use ottla_shell::listener::ServeKafka;
+use ottla_shell::listener::{ServeFollower, ServeKafka};
 use ottla_shell::metrics::Metrics;
 use ottla_shell::{Connection, error_chain};
 use parking_lot::Mutex;
@@ -149,6 +149,11 @@ impl BrokerNode {
     /// Adds the services for other nodes.
     pub fn add_internal_services(&self, routes: &mut RoutesBuilder) {
         grpc::add_internal_services(routes, &self.cell, self.identity.clone(), &self.health);
+    }
+
+    /// Serves replication streams on the internal port.
+    pub fn followers(&self) -> ServeFollower {
+        grpc::serve_followers(self.cell.clone())
     }
 
     /// Serves Kafka clients on the client port.

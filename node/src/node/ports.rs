@@ -37,6 +37,7 @@ impl Node {
         }
         if let Some(broker) = &self.broker {
             broker.add_internal_services(&mut routes);
+            port.purpose.followers = Some(broker.followers());
         }
         // For the other nodes of the cluster.
         let limits = PortLimits {

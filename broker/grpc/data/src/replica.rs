@@ -1,45 +1,25 @@
 //! `ReplicaService`: the streams of followers, and the probe that distinguishes a process that
 //! ended from a network fault.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _};
-use ottla_broker_admin::{Broker, BrokerCell, reassignments};
+use ottla_broker_admin::{BrokerCell, reassignments};
 use ottla_broker_base::Listener;
 use ottla_broker_cluster::peers::{Ended, partition_id, partitions};
-use ottla_broker_core::partition::{FollowerAck, FollowerState, Input, Partition};
 use ottla_broker_core::transactions::{Add, Version};
 use ottla_broker_mirror::{commits, status};
-use ottla_broker_replicas::replication::{FollowerLink, StreamNumber};
 use ottla_broker_service::{markers, offset_import, transactions};
 use ottla_model::batch::{Ending, Marker};
 use ottla_model::error::ApiError;
-use ottla_model::{
-    BrokerEpoch, DirectoryId, ErrorCode, IncarnationId, LeaderEpoch, NodeId, Offset,
-    TopicIdPartition,
-};
+use ottla_model::{DirectoryId, IncarnationId, LeaderEpoch, NodeId, TopicIdPartition};
 use ottla_proto::convert::topic_id_partition;
 use ottla_proto::handlers::ReplicaService;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
-use ottla_shell::Peer;
-use ottla_shell::tasks::Task;
-use tokio::sync::mpsc;
-use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::call::{answer, caller};
 use super::held_body::Encoded;
-use super::{named, peer_calls};
-
-/// How many messages are prepared before the connection needs them.
-const MESSAGES_AHEAD: usize = 4;
-
-/// How long the first message may take.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+use super::{named, peer_calls, replicate};
 
 /// The answer to a probe. It is known before the broker has recovered.
 #[derive(Debug, Clone)]
@@ -91,30 +71,9 @@ impl ReplicaService for ReplicaRpc {
         &self,
         request: Request<Streaming<v1::ReplicateRequest>>,
     ) -> Result<Response<Self::ReplicateStream>, Status> {
-        let broker = self.cell.get().map_err(|error| to_status(&error))?.clone();
-        let number = StreamNumber::next();
-        let peer = Peer::of(&request);
-        let mut requests = request.into_inner();
-        let first = timeout(HELLO_TIMEOUT, requests.message()).await;
-        let first = first.map_err(|_| {
-            Status::deadline_exceeded("timed out waiting for the follower's hello")
-        })??;
-        let mut first = first.unwrap_or_default();
-        let greeted = greet(&broker, first.hello.take());
-        let (follower, epoch) = greeted.map_err(|error| to_status(&error))?;
-        peer.check(follower)?;
-        let link = Arc::new(FollowerLink::new(
-            follower,
-            number,
-            Arc::clone(&broker.measures),
-        ));
-        let (sender, receiver) = mpsc::channel(MESSAGES_AHEAD);
-        Task::request(push(Arc::clone(&broker), Arc::clone(&link), sender.clone())).start();
-        // The other fields of the first message are processed like those of later ones.
-        let said = futures::stream::iter([Ok(first)]).chain(requests);
-        Task::request(take_in(broker, link, epoch, said, sender)).start();
+        let pieces = replicate::over_grpc(&self.cell, request).await?;
         let mut response = Response::new(tokio_stream::empty());
-        Encoded::instead_of(&mut response, in_pieces(receiver));
+        Encoded::instead_of(&mut response, pieces);
         Ok(response)
     }
 
@@ -267,217 +226,5 @@ impl ReplicaService for ReplicaRpc {
             }
             .to_owned(),
         }))
-    }
-}
-
-fn greet(
-    broker: &Broker,
-    hello: Option<v1::ReplicateHello>,
-) -> Result<(NodeId, BrokerEpoch), ApiError> {
-    let refuse = |code, message: String| Err(ApiError::new(code, message));
-    let Some(hello) = hello else {
-        return refuse(
-            ErrorCode::InvalidRequest,
-            "the first message of a replication stream must have a hello".to_owned(),
-        );
-    };
-    let image = broker.image.current();
-    let here = image
-        .cluster_id
-        .map(|id| id.to_string())
-        .unwrap_or_default();
-    if hello.cluster_id != here {
-        return refuse(
-            ErrorCode::InconsistentClusterId,
-            format!(
-                "this broker belongs to cluster {here}, not to {}",
-                hello.cluster_id
-            ),
-        );
-    }
-    if hello.leader_id != broker.config.node_id.0 {
-        return refuse(
-            ErrorCode::InvalidRequest,
-            format!(
-                "this is broker {}, not {}",
-                broker.config.node_id, hello.leader_id
-            ),
-        );
-    }
-    let follower = NodeId(hello.broker_id);
-    if follower == broker.config.node_id || !image.brokers.contains_key(&follower) {
-        return refuse(
-            ErrorCode::BrokerIdNotRegistered,
-            format!("broker {follower} is not registered as another broker of this cluster"),
-        );
-    }
-    let known = image.brokers.get(&follower).map(|broker| broker.epoch);
-    let epoch = BrokerEpoch(hello.broker_epoch);
-    // A newer registration will be in this broker's metadata in a moment, and the follower retries.
-    // To accept an unknown epoch would let any client displace the real follower.
-    if known != Some(epoch) {
-        return refuse(
-            ErrorCode::StaleBrokerEpoch,
-            format!("this broker does not know broker {follower} with broker epoch {epoch}"),
-        );
-    }
-    Ok((follower, epoch))
-}
-
-/// A message to a follower, in pieces, or what ends its stream.
-type Outgoing = Result<Vec<Bytes>, Status>;
-
-fn in_pieces(messages: mpsc::Receiver<Outgoing>) -> impl Stream<Item = Result<Bytes, Status>> {
-    let pieces = |message: Outgoing| match message {
-        Ok(pieces) => pieces.into_iter().map(Ok).collect(),
-        Err(status) => vec![Err(status)],
-    };
-    let messages = ReceiverStream::new(messages);
-    messages.flat_map(move |message| futures::stream::iter(pieces(message)))
-}
-
-/// Sends messages until the follower's stream ends.
-async fn push(broker: Arc<Broker>, link: Arc<FollowerLink>, sender: mpsc::Sender<Outgoing>) {
-    loop {
-        // Reserves a place before it reads, because data that was read must be sent.
-        let place = tokio::select! {
-            place = sender.reserve() => place,
-            () = sender.closed() => return,
-        };
-        let Ok(place) = place else { return };
-        tokio::select! {
-            message = link.next_message(&broker.manager) => place.send(Ok(message)),
-            () = sender.closed() => return,
-        }
-    }
-}
-
-/// Processes a follower's positions and acknowledgements until its stream ends.
-async fn take_in(
-    broker: Arc<Broker>,
-    link: Arc<FollowerLink>,
-    epoch: BrokerEpoch,
-    mut requests: impl Stream<Item = Result<v1::ReplicateRequest, Status>> + Unpin,
-    sender: mpsc::Sender<Outgoing>,
-) {
-    let mut stated = std::collections::BTreeSet::new();
-    let ended = loop {
-        let message = tokio::select! {
-            message = requests.next() => message.transpose(),
-            () = sender.closed() => break None,
-        };
-        match message {
-            Ok(Some(message)) => {
-                match check(&message).and_then(|()| stated_here(&broker, &message)) {
-                    Ok(ids) => stated.extend(ids),
-                    Err(error) => {
-                        // The stream ends with the error, and nothing of the message was applied.
-                        let _ = sender.send(Err(to_status(&error))).await;
-                        break None;
-                    }
-                }
-                hand_over(&broker, &link, epoch, message);
-            }
-            Ok(None) => break None,
-            Err(status) => break Some(status),
-        }
-    };
-    if let Some(status) = ended {
-        tracing::debug!(follower = %link.follower(), error = %status.message(), "a follower's stream ended");
-    }
-    for id in stated {
-        if let Some(replica) = broker.manager.get(id) {
-            replica.follower_gone(&link);
-        }
-    }
-}
-
-/// Refuses a second hello.
-fn check(message: &v1::ReplicateRequest) -> Result<(), ApiError> {
-    match message.hello {
-        None => Ok(()),
-        Some(_) => Err(ApiError::new(
-            ErrorCode::InvalidRequest,
-            "only the first message of a replication stream may have a hello",
-        )
-        .in_field("hello")),
-    }
-}
-
-/// The partitions whose position a message reports and that have a replica here.
-fn stated_here(
-    broker: &Broker,
-    message: &v1::ReplicateRequest,
-) -> Result<Vec<TopicIdPartition>, ApiError> {
-    let mut here = Vec::new();
-    for state in &message.states {
-        let id = topic_id_partition(&state.topic_id, state.partition, "states.topic_id")?;
-        if broker.manager.get(id).is_some() {
-            here.push(id);
-        }
-    }
-    Ok(here)
-}
-
-fn hand_over(
-    broker: &Broker,
-    link: &Arc<FollowerLink>,
-    broker_epoch: BrokerEpoch,
-    message: v1::ReplicateRequest,
-) {
-    let follower = link.follower();
-    link.received(message.received_bytes);
-    for stop in message.stops {
-        if let Ok(id) = topic_id_partition(&stop.topic_id, stop.partition, "stops") {
-            link.stop(id);
-            if let Some(replica) = broker.manager.get(id) {
-                replica.follower_gone(link);
-            }
-        }
-    }
-    for state in message.states {
-        let Ok(id) = topic_id_partition(&state.topic_id, state.partition, "states") else {
-            continue;
-        };
-        let leader_epoch = LeaderEpoch(state.leader_epoch);
-        let Some(replica) = broker.manager.get(id) else {
-            link.refused(id, leader_epoch, ErrorCode::UnknownTopicOrPartition);
-            continue;
-        };
-        // A stream replaces the follower's current one only if its leader epoch is the current one.
-        // Otherwise it gets an error, and the current stream continues.
-        if let Err(error) = replica.fetch_bounds(Some(leader_epoch)) {
-            link.refused(id, replica.with_core(Partition::leader_epoch), error);
-            continue;
-        }
-        replica.follower_state(
-            link,
-            FollowerState {
-                follower,
-                broker_epoch,
-                leader_epoch,
-                log_end: Offset(state.log_end),
-                durable_end: Offset(state.durable_end),
-                last_epoch: LeaderEpoch(state.last_epoch),
-                log_start: Offset(state.log_start_offset),
-            },
-        );
-    }
-    for ack in message.acks {
-        let Ok(id) = topic_id_partition(&ack.topic_id, ack.partition, "acks") else {
-            continue;
-        };
-        let producers = &broker.manager.producer_latency;
-        link.synced(id, Offset(ack.durable_end), producers);
-        if let Some(replica) = broker.manager.get(id) {
-            replica.step(Input::FollowerAck(FollowerAck {
-                follower,
-                broker_epoch,
-                leader_epoch: LeaderEpoch(ack.leader_epoch),
-                durable_end: Offset(ack.durable_end),
-                log_start: Offset(ack.log_start_offset),
-                compacted_to: Offset(ack.compacted_offset),
-            }));
-        }
     }
 }

@@ -18,16 +18,16 @@ use ottla_kafka::messages::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest}
 use ottla_kafka::messages::share_groups::{ShareAcknowledgeRequest, ShareFetchRequest};
 use ottla_kafka::{DecodeError, Message as _, RequestHeader};
 use ottla_model::error::ApiError;
-use ottla_shell::Connection;
 use ottla_shell::listener::Accepted;
 use ottla_shell::metrics::Counter;
+use ottla_shell::{Connection, write_pieces};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::api::{Api, ApiTable};
 use super::call::{Answer, Answering, Call, PROTOCOL};
-use super::frames::{FrameError, FrameReader, LoginLimits, write_pieces};
+use super::frames::{FrameError, FrameReader, LoginLimits};
 use super::login::raw_token;
 use super::pause::{Pause, Toll};
 use super::sessions::FetchSession;
@@ -188,7 +188,7 @@ async fn answer_all(
                         Some(unread) => unread.took(bytes),
                         None => connection.took(bytes),
                     };
-                    let written = write_pieces(stream, pieces, progressed).await;
+                    let written = write_pieces(stream, &pieces, progressed).await;
                     written.map_err(FrameError::from)?;
                     drop(trace);
                 }

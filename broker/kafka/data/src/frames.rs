@@ -1,8 +1,7 @@
 //! Frames on a connection: a length of four bytes, then the request or response.
 
-use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::io::{self, IoSlice};
+use std::io;
 use std::mem::MaybeUninit;
 use std::pin::Pin;
 
@@ -12,10 +11,8 @@ use ottla_kafka::Message as _;
 use ottla_kafka::messages::produce::ProduceRequest;
 use ottla_model::error::ApiError;
 use ottla_model::limits::CLIENT_MESSAGE_BYTES_MAX;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
 
-/// The most pieces that one call to the kernel writes.
-const PIECES_AT_ONCE: usize = 64;
 /// The size of the first read of a request.
 const READ_BYTES: usize = 16 * 1024;
 
@@ -149,43 +146,13 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-/// Writes the pieces of a frame, without a copy. Calls `progressed` with the bytes of each step.
-pub async fn write_pieces(
-    stream: &mut (impl AsyncWrite + Unpin),
-    pieces: Vec<Bytes>,
-    progressed: impl Fn(usize),
-) -> io::Result<()> {
-    let mut pieces = VecDeque::from(pieces);
-    while !pieces.is_empty() {
-        let slices: Vec<_> = pieces
-            .iter()
-            .take(PIECES_AT_ONCE)
-            .map(|piece| IoSlice::new(piece))
-            .collect();
-        let written = stream.write_vectored(&slices).await?;
-        if written == 0 {
-            return Err(io::ErrorKind::WriteZero.into());
-        }
-        progressed(written);
-        let mut left = written;
-        while let Some(first) = pieces.front_mut() {
-            if left < first.len() {
-                first.advance(left);
-                break;
-            }
-            left -= first.len();
-            pieces.pop_front();
-        }
-    }
-    // TLS buffers what a full socket does not take, and sends it only on a write or a flush.
-    stream.flush().await
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
     use ottla_broker_base::memory::UnreadRoom;
+
+    use ottla_shell::write_pieces;
 
     use super::*;
 
@@ -200,7 +167,7 @@ mod tests {
         };
         let write = async {
             for _ in 0..3 {
-                write_pieces(&mut client, pieces(), |_| {}).await.unwrap();
+                write_pieces(&mut client, &pieces(), |_| {}).await.unwrap();
             }
             drop(client);
         };
@@ -245,7 +212,7 @@ mod tests {
     async fn a_response_does_not_stay_in_the_buffer_of_its_stream() {
         let mut stream = tokio::io::BufWriter::new(Vec::new());
         let pieces = vec![Bytes::from_static(b"ab"), Bytes::from_static(b"c")];
-        write_pieces(&mut stream, pieces, |_| {}).await.unwrap();
+        write_pieces(&mut stream, &pieces, |_| {}).await.unwrap();
         assert_eq!(stream.get_ref(), b"abc");
     }
 }

@@ -21,6 +21,7 @@ pub enum FollowerRead {
         next: Offset,
         high_watermark: Offset,
         log_start: Offset,
+        log_end: Offset,
     },
     /// The batches are on disk and must be read where blocking is allowed.
     OnDisk,
@@ -69,6 +70,7 @@ impl Replica {
                 next: from,
                 high_watermark,
                 log_start,
+                log_end: limit,
             });
         }
         if !blocking {
@@ -82,6 +84,7 @@ impl Replica {
                         next,
                         high_watermark,
                         log_start,
+                        log_end: limit,
                     })
                 }
                 ReadOutcome::OnDisk => Ok(FollowerRead::OnDisk),
@@ -100,6 +103,7 @@ impl Replica {
             next,
             high_watermark,
             log_start,
+            log_end: limit,
         })
     }
 }

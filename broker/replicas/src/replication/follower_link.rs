@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::manager::ReplicaManager;
 use crate::replica::{FollowerRead, Replica};
-use crate::replication::message::{pieces, portions};
+use crate::replication::message::{Part, pieces};
 use crate::replication::producer_latency::ProducerLatency;
 use crate::replication::refill::RefillPace;
 
@@ -63,7 +63,7 @@ struct State {
     /// When they get a message of their own. Set by the task that sends.
     lingers_until: Option<Instant>,
     /// Divergences and refusals that wait to be sent.
-    notices: Vec<v1::ReplicaData>,
+    notices: Vec<Part>,
     refill: RefillPace,
     /// The append whose replication is being timed.
     timed: Option<Timed>,
@@ -186,7 +186,10 @@ impl FollowerLink {
     fn notice(&self, id: TopicIdPartition, notice: v1::ReplicaData) {
         let mut state = self.state.lock();
         state.remove(id);
-        state.notices.push(notice);
+        state.notices.push(Part {
+            data: notice,
+            batches: Vec::new(),
+        });
         drop(state);
         self.wake.notify_one();
     }
@@ -297,7 +300,7 @@ impl FollowerLink {
         &self,
         manager: &Arc<ReplicaManager>,
         due: BTreeSet<TopicIdPartition>,
-        message: &mut Vec<v1::ReplicaData>,
+        message: &mut Vec<Part>,
     ) -> Option<Instant> {
         let mut room = REPLICATION_MESSAGE_BYTES;
         let mut refills = Vec::new();
@@ -368,10 +371,10 @@ impl FollowerLink {
         replica: &Arc<Replica>,
         cursor: Cursor,
         max_bytes: usize,
-        message: &mut Vec<v1::ReplicaData>,
+        message: &mut Vec<Part>,
     ) -> Sent {
         let id = replica.id;
-        let (batches, from, next, high_watermark, log_start) =
+        let (batches, from, next, high_watermark, log_start, log_end) =
             match read(replica, cursor, max_bytes).await {
                 Ok(FollowerRead::Data {
                     batches,
@@ -379,7 +382,8 @@ impl FollowerLink {
                     next,
                     high_watermark,
                     log_start,
-                }) => (batches, from, next, high_watermark, log_start),
+                    log_end,
+                }) => (batches, from, next, high_watermark, log_start, log_end),
                 // The follower learns of the new leader epoch and reports its position in it.
                 Ok(FollowerRead::Stale | FollowerRead::OnDisk) => {
                     self.drop_cursor(id, &cursor);
@@ -394,8 +398,8 @@ impl FollowerLink {
                 }
             };
         let bytes: usize = batches.iter().map(Bytes::len).sum();
+        let has_more = next < log_end;
         // A read may pass offsets and return no batch, if compaction has removed their records.
-        let has_more = max_bytes == 0 || bytes > 0 || next != cursor.next;
         let is_news = bytes > 0
             || next != cursor.next
             || high_watermark != cursor.sent_high_watermark
@@ -408,22 +412,17 @@ impl FollowerLink {
         }
         self.sent_bytes.fetch_add(bytes as u64, Ordering::AcqRel);
         self.measures.replicated_out.inc_by(bytes as u64);
-        let compacted_offset = replica.all_compacted_to().0;
-        let mut room = 0;
-        for portion in portions(&batches, from, next) {
-            room += portion.batches.len() + ITEM_OVERHEAD;
-            message.push(v1::ReplicaData {
-                high_watermark: high_watermark.0,
-                log_start_offset: log_start.0,
-                from_offset: Some(portion.from.0),
-                to_offset: Some(portion.to.0),
-                compacted_offset,
-                batches: portion.batches,
-                ..item(id, cursor.epoch)
-            });
-        }
+        let data = v1::ReplicaData {
+            high_watermark: high_watermark.0,
+            log_start_offset: log_start.0,
+            from_offset: Some(from.0),
+            to_offset: Some(next.0),
+            compacted_offset: replica.all_compacted_to().0,
+            ..item(id, cursor.epoch)
+        };
+        message.push(Part { data, batches });
         Sent {
-            room,
+            room: bytes + ITEM_OVERHEAD,
             bytes,
             next: Some(next),
         }

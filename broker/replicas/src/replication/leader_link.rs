@@ -7,29 +7,37 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_broker_base::net::data_channel;
+use futures::{StreamExt as _, stream};
+use ottla_broker_base::net::{connect, data_channel};
 use ottla_broker_cluster::image::ImageStore;
 use ottla_broker_cluster::registration::Registration;
 use ottla_broker_core::partition::{FollowerPosition, Input, LeaderData};
+use ottla_metadata::LEVEL_0_4;
 use ottla_model::Backoff;
 use ottla_model::batch::{BatchError, BatchHeader, next_batch, validate_stored_batch};
 use ottla_model::limits::{REPLICA_MESSAGE_BYTES_MAX, REPLICATION_WINDOW_BYTES};
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use ottla_proto::convert::topic_id_partition;
-use ottla_proto::messages::{MessageLimits, Messages, REPLICATE_PATH, open_stream};
+use ottla_proto::messages::{MessageLimits, Messages, REPLICATE_PATH, encoded, open_stream};
 use ottla_proto::v1;
-use ottla_shell::Dialer;
+use ottla_shell::transport::Transport;
+use ottla_shell::{Dialer, REPLICATION_PREFACE, write_pieces};
 use parking_lot::Mutex;
+use tokio::io::ReadHalf;
 use tokio::sync::Notify;
 use tonic::Status;
 
+use super::frames::{self, FrameReader};
 use crate::manager::ReplicaManager;
 use crate::replica::Replica;
+use crate::shared_frame::SharedFrame;
 
 const RECONNECT_PAUSE_MIN: Duration = Duration::from_millis(20);
 const RECONNECT_PAUSE_MAX: Duration = Duration::from_millis(500);
 /// How long the opening of a stream may take.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a leader may send nothing, not even a heartbeat.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Received bytes are reported to the leader after this many at the latest.
 const REPORT_BYTES: u64 = (REPLICATION_WINDOW_BYTES / 8) as u64;
 
@@ -65,6 +73,26 @@ struct Outbox {
     /// The number of the stream that may take messages from here. The previous stream may still be
     /// closing.
     stream: u64,
+}
+
+/// Where the leader's messages come from.
+enum Incoming {
+    Frames(FrameReader<ReadHalf<Transport>>),
+    /// Before feature level 4.
+    Grpc(Messages<v1::ReplicateResponse>),
+}
+
+impl Incoming {
+    /// The next message, and the size of the frame that its batches share. Cancel safe.
+    async fn next(&mut self) -> Result<(v1::ReplicateResponse, usize), Status> {
+        match self {
+            Incoming::Frames(frames) => frames.next(REPLICA_MESSAGE_BYTES_MAX).await,
+            Incoming::Grpc(messages) => match messages.next().await? {
+                Some(message) => Ok((message, 0)),
+                None => Err(Status::unavailable("the leader ended the stream")),
+            },
+        }
+    }
 }
 
 /// The parts of the broker that a link needs.
@@ -214,7 +242,10 @@ impl LeaderLink {
             broker_epoch: epoch.0,
             leader_id: self.leader.0,
         };
-        let channel = data_channel(self.leader, &broker.internal_endpoint, &context.dialer);
+        let hello = v1::ReplicateRequest {
+            hello: Some(hello),
+            ..Default::default()
+        };
         let number = {
             let mut outbox = self.outbox.lock();
             let stream = outbox.stream + 1;
@@ -225,37 +256,59 @@ impl LeaderLink {
             stream
         };
         self.received.store(0, Ordering::Release);
-        let requests = self.outgoing(hello, number);
-        let open = open_stream(
-            channel,
-            REPLICATE_PATH,
-            requests,
-            MessageLimits::of_bytes(REPLICA_MESSAGE_BYTES_MAX),
-        );
-        let mut incoming: Messages<v1::ReplicateResponse> =
-            tokio::time::timeout(OPEN_TIMEOUT, open)
-                .await
-                .map_err(|_| Status::deadline_exceeded("the leader did not answer"))??;
+        let (requests, endpoint) = (self.outgoing(number), broker.internal_endpoint.clone());
+        let has_frames = image.level() >= LEVEL_0_4;
+        drop(image);
+        if !has_frames {
+            let channel = data_channel(self.leader, &endpoint, &context.dialer);
+            let limits = MessageLimits::of_bytes(REPLICA_MESSAGE_BYTES_MAX);
+            let requests = stream::iter([hello]).chain(requests);
+            let incoming = opened(open_stream(channel, REPLICATE_PATH, requests, limits)).await?;
+            return self.receive(context, epoch, Incoming::Grpc(incoming)).await;
+        }
+        let (incoming, write) = opened(async {
+            let (read, mut write) =
+                tokio::io::split(connect(self.leader, &endpoint, &context.dialer).await?);
+            let opening = [Bytes::from_static(REPLICATION_PREFACE), encoded(&hello)];
+            write_pieces(&mut write, &opening, |_| {}).await?;
+            let mut incoming = Incoming::Frames(FrameReader::new(read, SILENCE_TIMEOUT));
+            incoming.next().await?;
+            Ok((incoming, write))
+        })
+        .await?;
+        let sending = frames::send_all(write, requests.map(|it| vec![encoded(&it)]));
+        frames::exchange(self.receive(context, epoch, incoming), sending).await
+    }
+
+    /// Appends what the leader sends on an open stream.
+    async fn receive(
+        &self,
+        context: &LinkContext,
+        epoch: BrokerEpoch,
+        mut incoming: Incoming,
+    ) -> Result<(), Status> {
         self.connected.store(true, Ordering::Release);
         self.for_each_replica(context, |replica| replica.leader_found(self.leader));
         let mut standing = context.registration.standing();
         while !self.is_stopped() {
             // After a new registration, the stream must be opened under the new broker epoch.
             if context.broker_epoch() != Some(epoch) {
-                return Err(unavailable("this broker has a new broker epoch"));
+                return Err(Status::unavailable("this broker has a new broker epoch"));
             }
-            let message = tokio::select! {
+            if matches!(incoming, Incoming::Grpc(_)) && context.image.current().level() >= LEVEL_0_4
+            {
+                return Err(Status::unavailable(
+                    "the feature level allows plain frames now",
+                ));
+            }
+            let (message, frame_bytes) = tokio::select! {
+                biased;
                 message = incoming.next() => message?,
                 () = self.poke.notified() => continue,
                 Ok(()) = standing.changed() => continue,
             };
-            let Some(message) = message else {
-                return Ok(());
-            };
             self.wait_for_room(context).await;
-            for data in message.partitions {
-                self.take_in(context, data);
-            }
+            self.take_in(context, message.partitions, frame_bytes);
         }
         Ok(())
     }
@@ -265,27 +318,27 @@ impl LeaderLink {
     async fn wait_for_room(&self, context: &LinkContext) {
         while !self.is_stopped() {
             tokio::select! {
+                biased;
                 () = context.manager.dirs().wait_for_space() => break,
                 () = self.poke.notified() => {}
             }
         }
         while !self.is_stopped() {
             tokio::select! {
+                biased;
                 () = context.manager.dirs().wait_for_journals() => return,
                 () = self.poke.notified() => {}
             }
         }
     }
 
-    /// The messages to the leader: first the hello, then the contents of the outbox.
+    /// The messages to the leader after the hello: the contents of the outbox.
     fn outgoing(
         self: &Arc<Self>,
-        hello: v1::ReplicateHello,
         number: u64,
     ) -> impl tokio_stream::Stream<Item = v1::ReplicateRequest> + Send + 'static {
         let link = Arc::clone(self);
         async_stream::stream! {
-            yield v1::ReplicateRequest { hello: Some(hello), ..Default::default() };
             while !link.is_stopped() && link.outbox.lock().stream == number {
                 match link.next_request(number) {
                     Some(request) => yield request,
@@ -330,28 +383,39 @@ impl LeaderLink {
         })
     }
 
-    /// Passes one partition's part of a message to its core.
-    fn take_in(&self, context: &LinkContext, data: v1::ReplicaData) {
-        let size = data.batches.len() as u64;
-        self.hand_over(context, data);
+    /// Passes each partition's part of a message to its core.
+    fn take_in(&self, context: &LinkContext, parts: Vec<v1::ReplicaData>, frame_bytes: usize) {
+        let size: u64 = parts.iter().map(|it| it.batches.len() as u64).sum();
+        let replicas = Vec::from_iter(parts.iter().map(|it| self.replica_of(context, it)));
+        let batches = replicas
+            .iter()
+            .zip(&parts)
+            .filter_map(|(replica, it)| Some((&**replica.as_ref()?, it.batches.len())));
+        let frame = SharedFrame::new(frame_bytes, batches);
+        for (replica, mut data) in replicas.into_iter().zip(parts) {
+            let Some(replica) = replica else { continue };
+            if !frame.may_be_kept_by(&replica) {
+                data.batches = Bytes::copy_from_slice(&data.batches);
+            }
+            self.hand_over(&replica, data);
+        }
         let received = self.received.fetch_add(size, Ordering::AcqRel) + size;
         if received >= self.outbox.lock().reported + REPORT_BYTES {
             self.wake.notify_one();
         }
     }
 
-    fn hand_over(&self, context: &LinkContext, data: v1::ReplicaData) {
+    fn replica_of(&self, context: &LinkContext, data: &v1::ReplicaData) -> Option<Arc<Replica>> {
         let Ok(id) = topic_id_partition(&data.topic_id, data.partition, "partition") else {
             tracing::warn!(leader = %self.leader, "the leader sent a malformed partition id");
-            return;
+            return None;
         };
-        if !self.partitions.lock().contains(&id) {
-            return;
-        }
-        let Some(replica) = context.manager.get(id) else {
-            return;
-        };
-        let leader_epoch = LeaderEpoch(data.leader_epoch);
+        let is_followed = self.partitions.lock().contains(&id);
+        context.manager.get(id).filter(|_| is_followed)
+    }
+
+    fn hand_over(&self, replica: &Replica, data: v1::ReplicaData) {
+        let (id, leader_epoch) = (replica.id, LeaderEpoch(data.leader_epoch));
         if let Some(divergence) = data.divergence {
             replica.step(Input::LeaderDiverged {
                 leader_epoch,
@@ -401,6 +465,13 @@ impl LeaderLink {
             }
         }
     }
+}
+
+async fn opened<T>(opening: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    let late = |_| Status::deadline_exceeded("the leader did not answer");
+    tokio::time::timeout(OPEN_TIMEOUT, opening)
+        .await
+        .map_err(late)?
 }
 
 fn headers_of(batches: &Bytes) -> Result<Vec<BatchHeader>, BatchError> {

@@ -4,6 +4,7 @@
 //! What may be sent, and what an acknowledgement means, is decided in the partition's core.
 
 mod follower_link;
+pub mod frames;
 mod leader_link;
 mod leader_links;
 mod message;
@@ -13,5 +14,6 @@ mod refill;
 pub use follower_link::{FollowerLink, StreamNumber};
 pub use leader_link::Durable;
 pub use leader_links::{LeaderLinkContext, LeaderLinks};
+pub use message::join_small_pieces;
 pub use producer_latency::ProducerLatency;
 pub use refill::RefillLimit;

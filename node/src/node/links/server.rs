@@ -70,7 +70,7 @@ impl LinkServer for Gate {
         Box::pin(async move {
             let peer = stream.peer_addr().ok()?.ip().to_canonical();
             let admitted = match door {
-                Door::Grpc => self.without_handshake(stream, peer).map(Some),
+                Door::Grpc | Door::Replication => self.without_handshake(stream, peer).map(Some),
                 Door::Kafka | Door::Tls => self.serve_tool(stream, door, peer).await.map(|()| None),
                 Door::Http1 | Door::Unknown => {
                     timeout(HANDSHAKE_TIMEOUT, self.handshake(stream, peer))
