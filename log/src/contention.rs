@@ -39,6 +39,10 @@ impl CommitTimes {
         self.last_at = Some(now);
     }
 
+    pub fn recent(&self) -> Duration {
+        Duration::from_secs_f64(self.recent.unwrap_or(0.0))
+    }
+
     /// How long readers should leave the disk alone after a read that took this long. The pause
     /// grows with the slowdown of commits. It is zero while commits are fast enough or there are
     /// none.

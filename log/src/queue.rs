@@ -46,18 +46,21 @@ impl<T> Queue<T> {
 
     /// Adds an item. Returns it if the queue is closed.
     pub fn push(&self, item: T, bytes: usize) -> Result<(), T> {
+        if self.push_quietly(item, bytes)? {
+            self.consumer.set();
+        }
+        Ok(())
+    }
+
+    /// Like [`Queue::push`], but returns whether the consumer has to be signalled.
+    pub fn push_quietly(&self, item: T, bytes: usize) -> Result<bool, T> {
         let mut inner = self.inner.lock();
         if inner.closed {
             return Err(item);
         }
         inner.items.push_back((item, bytes));
         inner.bytes += bytes;
-        let is_first = inner.items.len() == 1;
-        drop(inner);
-        if is_first {
-            self.consumer.set();
-        }
-        Ok(())
+        Ok(inner.items.len() == 1)
     }
 
     /// Takes the queued items: at least one, and about `bytes_max` at most.

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use ottla_model::latency::CommitTotals;
@@ -22,6 +22,7 @@ use crate::lanes::Lanes;
 use crate::partition::PartitionLog;
 use crate::queue::Queue;
 use crate::store::StoreConfig;
+use crate::store::inline::SharedJournal;
 use crate::syncs::Syncs;
 use crate::unit::{Scheduler, Signal};
 use crate::wal::WalPosition;
@@ -166,6 +167,8 @@ pub(crate) struct Shared {
     pub dirs: Dirs,
     pub config: StoreConfig,
     pub journal: Queue<Queued>,
+    /// Set once the journal runs.
+    pub inline_journal: OnceLock<Weak<SharedJournal>>,
     pub lanes: Lanes,
     pub handles: Handles,
     pub syncs: Syncs,
@@ -261,6 +264,7 @@ impl Shared {
             lanes: Lanes::new(config.lanes),
             config,
             journal: Queue::new(),
+            inline_journal: OnceLock::new(),
             handles,
             syncs: Syncs::default(),
             dirty: Mutex::default(),

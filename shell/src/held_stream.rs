@@ -78,6 +78,11 @@ impl<H> HeldStream<H> {
         &self.connection
     }
 
+    /// Moves the connection to the current runtime.
+    pub fn reattach(&mut self) -> io::Result<()> {
+        self.stream.reattach()
+    }
+
     /// Fails once the connection is to be closed. Registers the current task to be woken then.
     fn check(&self, context: &Context<'_>) -> io::Result<()> {
         self.connection.on_close(context.waker());

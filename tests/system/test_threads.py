@@ -30,7 +30,7 @@ def test_replication_has_threads_of_its_own(start_cluster, options):
     before = cpu_by_thread(cluster.nodes[0]["pid"])
     cluster.run("bench", "produce", "t", "--records", "100000", "--keys", "1000")
     used = cpu_by_thread(cluster.nodes[0]["pid"]) - before
-    replication = sorted(it for name, it in used.items() if name.startswith("replication-"))
+    replication = sorted(it for name, it in used.items() if name.startswith("shard-"))
     assert replication[-1] < sum(replication) / 2, dict(used)
     # The streams from followers, which arrive at the internal port, are half of this work.
     assert used["internal"] < sum(replication) / 4, dict(used)

@@ -63,7 +63,7 @@ impl Broker {
             Task::lasting("consumer-lag", LogEnds::run(Arc::clone(&broker))),
             Task::lasting("time-series", timeseries::run(Arc::clone(&broker))),
             broker.shares.task(),
-            broker.mirrors.task(recovered.runtimes.replication.clone()),
+            broker.mirrors.task(recovered.runtimes.shards.clone()),
         ];
         for task in always.into_iter().chain(broker.backups.task()) {
             task.start_in_on(tasks, &recovered.runtimes.background);

@@ -104,8 +104,8 @@ pub struct Runtimes {
     pub control: Handle,
     /// Metadata, coordinators and timers.
     pub background: Handle,
-    /// The streams to leaders; at least one.
-    pub replication: Vec<Handle>,
+    /// Replication, and the connections of Kafka's producers; at least one.
+    pub shards: Vec<Handle>,
     /// The calls of the object store, if there is one.
     pub tiering: Option<Handle>,
 }

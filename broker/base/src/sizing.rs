@@ -15,7 +15,7 @@ impl Machine {
         (self.cores / 2).clamp(2, 256)
     }
 
-    pub fn replication_threads(self) -> usize {
+    pub fn shards(self) -> usize {
         (self.cores / 2).clamp(1, 32)
     }
 
@@ -98,7 +98,7 @@ mod tests {
     fn the_streams_of_three_brokers_reach_every_replication_thread() {
         for cores in 1..=256 {
             let it = machine(cores, 1024);
-            assert!(4 * it.replication_streams() >= it.replication_threads());
+            assert!(4 * it.replication_streams() >= it.shards());
         }
     }
 }

@@ -43,8 +43,8 @@ use ottla_broker_admin::BrokerCell;
 use ottla_shell::listener::ServeKafka;
 
 /// Serves Kafka clients with this broker.
-pub fn serve(cell: BrokerCell) -> ServeKafka {
-    ottla_broker_kafka_data::serve(cell, apis::TABLE)
+pub fn serve(cell: BrokerCell, shards: Vec<tokio::runtime::Handle>) -> ServeKafka {
+    ottla_broker_kafka_data::serve(cell, apis::TABLE, shards)
 }
 
 /// The key, the name and the versions of each API that is advertised.

@@ -59,7 +59,7 @@ impl<B> LoneBroker<B> {
             runtimes: Runtimes {
                 control: Handle::current(),
                 background: Handle::current(),
-                replication: vec![Handle::current()],
+                shards: vec![Handle::current()],
                 tiering: None,
             },
             metrics: Metrics::new(),

@@ -78,7 +78,7 @@ impl Recovery {
         let clean_epoch = take_clean_epoch(&*config.disk, &config.data_dir);
         let registration = Arc::new(Registration::new(config.clone(), clean_epoch));
         let streams = config.machine.replication_streams();
-        let leader_links = Arc::new(LeaderLinks::new(self.runtimes.replication.clone(), streams));
+        let leader_links = Arc::new(LeaderLinks::new(self.runtimes.shards.clone(), streams));
         let clock = Clock::start();
         let measures = self.measures(&dirs, clock);
         let replicas = self.context(clock, &leader_links, &measures, damage);

@@ -28,6 +28,7 @@ use ottla_shell::listener::{ServeFollower, ServeKafka};
 use ottla_shell::metrics::Metrics;
 use ottla_shell::{Connection, error_chain};
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -157,8 +158,8 @@ impl BrokerNode {
     }
 
     /// Serves Kafka clients on the client port.
-    pub fn kafka(&self) -> ServeKafka {
-        ottla_broker_kafka::serve(self.cell.clone())
+    pub fn kafka(&self, shards: Vec<Handle>) -> ServeKafka {
+        ottla_broker_kafka::serve(self.cell.clone(), shards)
     }
 
     /// The cluster to which the broker's directory belonged when it started.

@@ -380,11 +380,19 @@ impl PartitionLog {
             return Err(LogError::Gone { id: self.id });
         };
         let bytes = encoded_bytes(&op);
-        let queued = Queued { log, op, done };
-        self.shared
+        let is_awaited = done.is_some();
+        let pushed = self
+            .shared
             .journal
-            .push(queued, bytes)
-            .map_err(|_| self.shared.why_closed())
+            .push_quietly(Queued { log, op, done }, bytes);
+        let is_first = pushed.map_err(|_| self.shared.why_closed())?;
+        if is_awaited {
+            // The caller is about to block, perhaps with a lock that a loop needs.
+            self.shared.journal.consumer.set();
+        } else if is_first {
+            crate::store::inline::request_commit(&self.shared);
+        }
+        Ok(())
     }
 
     fn uncache(&self, bytes: u64) {

@@ -36,6 +36,8 @@ pub(super) struct Journal {
     bell: Arc<Bell>,
     observers: Arc<Observers>,
     phase: Phase,
+    /// Whether the unit will step again without a signal.
+    has_timer: bool,
 }
 
 /// The logs with placed appends in a group, each with the first offset of them.
@@ -46,8 +48,19 @@ enum Phase {
     /// Writes a group, if there is one. The time is that of the last group.
     Write(Instant),
     Sync(Unsynced),
+    /// Tells the observer of a durable group.
+    Report(Vec<(WalPosition, Queued)>, Placed),
     /// Hands each lane its part of a durable group that ends here, once they have capacity.
     HandOver(Vec<Group>, WalPosition),
+}
+
+/// A [`Phase`] without its data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    Write,
+    Sync,
+    Report,
+    HandOver,
 }
 
 /// A group that is written.
@@ -61,26 +74,58 @@ struct Unsynced {
 
 impl Unit for Journal {
     fn step(&mut self) -> Next {
+        let mut next = self.advance();
+        if self.stage() == Stage::Report {
+            next = self.advance();
+        }
+        if self.shared.failure().is_some() {
+            self.phase = Phase::Write(self.shared.config.scheduler.now());
+            return self.tell_failure();
+        }
+        self.has_timer = matches!(next, Next::OnSignal(Some(_)));
+        next
+    }
+}
+
+impl Journal {
+    pub fn stage(&self) -> Stage {
+        match self.phase {
+            Phase::Write(_) => Stage::Write,
+            Phase::Sync(_) => Stage::Sync,
+            Phase::Report(..) => Stage::Report,
+            Phase::HandOver(..) => Stage::HandOver,
+        }
+    }
+
+    /// Whether work is left after an inline step.
+    pub fn needs_unit(&self) -> bool {
+        self.stage() != Stage::Write
+            || !self.shared.journal.is_empty()
+            || !self.has_timer && self.wal.lock().has_memory_to_give()
+    }
+
+    /// Takes one step, on the unit's thread or inline. Only the unit reports a failure, which always
+    /// signals the unit.
+    pub fn advance(&mut self) -> Next {
         let now = self.shared.config.scheduler.now();
         let phase = std::mem::replace(&mut self.phase, Phase::Write(now));
         if self.shared.failure().is_some() {
-            return self.tell_failure();
+            return Next::Now;
         }
         let wal = Arc::clone(&self.wal);
         let wal = &mut *wal.lock();
         let next = match phase {
             Phase::Write(last) => self.take(wal, last, now),
             Phase::Sync(group) => self.sync(wal, group),
+            Phase::Report(ops, placed) => Ok(self.report(ops, placed, wal.end())),
             Phase::HandOver(groups, end) => Ok(self.hand_over(groups, end)),
         };
         next.unwrap_or_else(|error| {
             self.shared.fail(error);
-            self.tell_failure()
+            Next::Now
         })
     }
-}
 
-impl Journal {
     pub fn new(
         shared: Arc<Shared>,
         wal: SharedWal,
@@ -89,6 +134,7 @@ impl Journal {
     ) -> Journal {
         Journal {
             phase: Phase::Write(shared.config.scheduler.now()),
+            has_timer: false,
             shared,
             wal,
             bell,
@@ -194,9 +240,18 @@ impl Journal {
             reads,
         } = group;
         let took = self.note_commit_time(began, reads);
-        let end = wal.end();
-        self.shared.journal_end.store(end.0, Ordering::Release);
         self.count(&ops, took);
+        self.phase = Phase::Report(ops, placed);
+        Ok(Next::Now)
+    }
+
+    fn report(
+        &mut self,
+        ops: Vec<(WalPosition, Queued)>,
+        placed: Placed,
+        end: WalPosition,
+    ) -> Next {
+        self.shared.journal_end.store(end.0, Ordering::Release);
         // A log's tickets are reported in order, so small appends behind a placed one wait for it.
         let is_later = |it: &Ticket| placed.contains_key(&it.log.id()) || it.log.awaits_lane();
         let (later, now): (Vec<Ticket>, Vec<Ticket>) = tickets(&ops).partition(is_later);
@@ -204,7 +259,7 @@ impl Journal {
         if self.shared.failure().is_none() {
             self.observers.tell_flushed(&flushed(&now));
         }
-        Ok(self.hand_over(self.by_lane(ops, placed, later), end))
+        self.hand_over(self.by_lane(ops, placed, later), end)
     }
 
     fn by_lane(

@@ -7,6 +7,7 @@
 
 mod config;
 mod eviction;
+pub mod inline;
 mod journal;
 mod lane;
 mod maintenance;
@@ -119,6 +120,7 @@ impl LogStore {
         let bell = Arc::new(Bell::default());
         let observers = Arc::new(Observers::new(flushed, fatal));
         let journal = Journal::new(shared.clone(), wal.clone(), bell.clone(), observers.clone());
+        let journal = inline::SharedJournal::new(&shared, journal);
         let eviction = Arc::new(Eviction::default());
         let lanes = shared.lanes.backlogs.iter().enumerate();
         let lanes = lanes.map(|(number, backlog)| {

@@ -61,7 +61,7 @@ impl Node {
         }
         let workers = |runtimes: &[_]| Workers::start(runtimes, &routes, limits, &stop);
         if let Some(broker) = &self.threads.broker {
-            port.purpose.replication = workers(&broker.replication);
+            port.purpose.replication = workers(&broker.shards);
         }
         let internal = &self.threads.internal;
         let workers = workers(std::slice::from_ref(internal));
@@ -79,10 +79,10 @@ impl Node {
             connections: self.files.clients,
             streams_per_connection: config.limits.streams_per_connection,
         };
-        let Some(broker) = self.broker.clone() else {
+        let (Some(broker), Some(threads)) = (&self.broker, &self.threads.broker) else {
             return;
         };
-        let (routes, kafka) = (broker.client_routes(), broker.kafka());
+        let (routes, kafka) = (broker.client_routes(), broker.kafka(threads.shards.clone()));
         for (port, listener) in ports.into_iter().zip(&config.listeners) {
             let site = site::of_clients(Arc::clone(state), config, listener, &self.hooks);
             let site = Arc::new(site.with_connect(routes.clone()));

@@ -23,6 +23,16 @@ pub struct Threads {
 impl Threads {
     pub fn start(config: &NodeConfig, has_object_store: bool) -> Result<Threads, NodeError> {
         let mut all = Vec::new();
+        let count = if config.roles.broker {
+            config.machine.shards()
+        } else {
+            0
+        };
+        for number in 0..count {
+            let failed = |error| NodeError(format!("cannot start shard {number}: {error}"));
+            all.push(env::start_shard(&format!("shard-{number}")).map_err(failed)?);
+        }
+        let shards = all.iter().map(|it| it.handle().clone()).collect();
         let mut start = |name: String| {
             let runtime = start_thread(&name).map_err(NodeError)?;
             let handle = runtime.handle().clone();
@@ -38,16 +48,16 @@ impl Threads {
             let tiering = has_object_store
                 .then(|| start("tiered-storage".into()))
                 .transpose()?;
-            let mut several = |name: &str, count: usize| -> Result<Vec<Handle>, NodeError> {
-                (0..count).map(|it| start(format!("{name}-{it}"))).collect()
-            };
+
             broker = Some(Runtimes {
                 control: internal.clone(),
                 background,
                 tiering,
-                replication: several("replication", config.machine.replication_threads())?,
+                shards,
             });
-            clients = several("client", config.broker.threads.max(1))?;
+            clients = (0..config.broker.threads.max(1))
+                .map(|it| start(format!("client-{it}")))
+                .collect::<Result<_, _>>()?;
         }
         Ok(Threads {
             internal,

@@ -7,6 +7,7 @@
 mod delay_line;
 mod network;
 mod object_store;
+mod shard;
 mod silence;
 mod slow_disk;
 mod spawner;
@@ -32,7 +33,7 @@ pub use silence::{Links, Silencer};
 pub use slow_disk::SlowDisk;
 pub use spawner::{
     Blocking, BlockingError, Runtime, Spawner, scheduler, spawn_blocking, spawn_compute,
-    start_runtime,
+    start_runtime, start_shard,
 };
 
 /// Everything through which a node reaches the world.

@@ -24,6 +24,9 @@ pub type Blocking = Box<dyn FnOnce() -> Box<dyn FnOnce() + Send> + Send>;
 pub trait Spawner: Debug + Send + Sync + 'static {
     /// A runtime whose tasks run in `env`.
     fn runtime(&self, name: &str, env: Arc<Env>) -> io::Result<Runtime>;
+    /// A runtime that also commits what its tasks append to logs.
+    fn shard(&self, name: &str, env: Arc<Env>) -> io::Result<Runtime>;
+
     /// Runs a call that may block, or drops it if the node ends first. Called from a task.
     fn blocking(&self, call: Blocking);
 
@@ -52,6 +55,28 @@ impl Runtime {
         }
     }
 
+    fn driven_by(
+        name: &str,
+        start: impl FnOnce(
+            tokio::runtime::Runtime,
+            oneshot::Receiver<()>,
+            oneshot::Sender<()>,
+        ) -> io::Result<()>,
+    ) -> io::Result<Runtime> {
+        let runtime = Builder::new_current_thread()
+            .enable_all()
+            .max_blocking_threads(BLOCKING_THREADS_MAX)
+            .thread_name(format!("{name}-blocking"))
+            .build()?;
+        let handle = runtime.handle().clone();
+        let ((stop, stopped), (ending, ended)) = (oneshot::channel(), oneshot::channel());
+        start(runtime, stopped, ending)?;
+        Ok(Runtime {
+            handle,
+            thread: Some((stop, ended)),
+        })
+    }
+
     pub fn handle(&self) -> &Handle {
         &self.handle
     }
@@ -69,23 +94,20 @@ impl Spawner for System {
     /// A thread with a single-threaded runtime. One busy connection has twice the throughput on it
     /// as on a work-stealing one, and the tasks of other runtimes cannot delay its own.
     fn runtime(&self, name: &str, env: Arc<Env>) -> io::Result<Runtime> {
-        let runtime = Builder::new_current_thread()
-            .enable_all()
-            .max_blocking_threads(BLOCKING_THREADS_MAX)
-            .thread_name(format!("{name}-blocking"))
-            .build()?;
-        let handle = runtime.handle().clone();
-        let ((stop, stopped), (ending, ended)) = (oneshot::channel(), oneshot::channel());
-        let run = move || {
-            let _ = runtime.block_on(stopped);
-            runtime.shutdown_background();
-            drop(ending);
-        };
-        let thread = std::thread::Builder::new().name(name.to_owned());
-        thread.spawn(move || env.enter(run))?;
-        Ok(Runtime {
-            handle,
-            thread: Some((stop, ended)),
+        Runtime::driven_by(name, |runtime, stopped, ending| {
+            let run = move || {
+                let _ = runtime.block_on(stopped);
+                runtime.shutdown_background();
+                drop(ending);
+            };
+            let thread = std::thread::Builder::new().name(name.to_owned());
+            thread.spawn(move || env.enter(run)).map(drop)
+        })
+    }
+
+    fn shard(&self, name: &str, env: Arc<Env>) -> io::Result<Runtime> {
+        Runtime::driven_by(name, |runtime, stopped, ending| {
+            super::shard::start(name, env, runtime, stopped, ending)
         })
     }
 
@@ -113,6 +135,12 @@ impl Spawner for System {
 pub fn start_runtime(name: &str) -> io::Result<Runtime> {
     let env = current();
     env.spawner.runtime(name, Arc::clone(&env))
+}
+
+/// Starts a shard in the current environment.
+pub fn start_shard(name: &str) -> io::Result<Runtime> {
+    let env = current();
+    env.spawner.shard(name, Arc::clone(&env))
 }
 
 /// Why a blocking call has no result.

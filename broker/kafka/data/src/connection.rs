@@ -25,12 +25,14 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
+use super::affinity::Affinity;
 use super::api::{Api, ApiTable};
 use super::call::{Answer, Answering, Call, PROTOCOL};
 use super::frames::{FrameError, FrameReader, LoginLimits};
 use super::login::raw_token;
 use super::pause::{Pause, Toll};
 use super::sessions::FetchSession;
+use super::socket::SharedSocket;
 
 /// The most requests of one connection that are served at once. Further requests wait.
 const IN_FLIGHT_MAX: usize = 16;
@@ -69,6 +71,7 @@ pub async fn serve(
     cell: BrokerCell,
     table: ApiTable,
     login_memory: Arc<UnreadRoom>,
+    affinity: Arc<Affinity>,
     stream: Accepted,
 ) {
     let connection = stream.connection().clone();
@@ -84,7 +87,7 @@ pub async fn serve(
             return;
         }
     };
-    match converse(broker, table, &login_memory, connection, stream).await {
+    match converse(broker, table, &login_memory, &affinity, connection, stream).await {
         Ok(()) => {}
         Err(
             fault @ (Fault::Frame(FrameError::Broken(_))
@@ -104,10 +107,12 @@ async fn converse(
     broker: Arc<Broker>,
     table: ApiTable,
     login_memory: &Arc<UnreadRoom>,
+    affinity: &Affinity,
     connection: Connection,
     stream: Accepted,
 ) -> Result<(), Fault> {
-    let (read, mut write) = tokio::io::split(stream);
+    let socket = SharedSocket(stream.into());
+    let (read, mut write) = (&socket, &socket);
     let room = CallBudget::of_call(&broker.incoming, Some(&connection));
     let mut frames = FrameReader::new(read, room);
     let login = LoginLimits {
@@ -127,12 +132,17 @@ async fn converse(
         loop {
             let bytes_max = || image.current().cluster_config().request_bytes_max;
             let idle_timeout = image.current().cluster_config().idle_timeout;
-            let next = frames.next(bytes_max, client.must_log_in().then_some(&login));
+            let must_log_in = client.must_log_in();
+            let next = frames.next(bytes_max, must_log_in.then_some(&login));
             let next = timeout(idle_timeout, next).await.map_err(|_| Fault::Idle)?;
             let Some((frame, room)) = next? else { break };
             // The response to a consumer that has to pause left after this wait for a request
             // began.
             client.pause.over().await;
+            if !must_log_in && affinity.move_for(&frame).await {
+                // Without a free descriptor, the client thread goes on watching the socket.
+                let _ = socket.0.lock().reattach();
+            }
             cancellable.store(false, Ordering::Relaxed);
             let has_left = async {
                 sleep(ABANDON_CHECK_DELAY).await;

@@ -1,6 +1,7 @@
 //! The connections of Kafka's clients, and the APIs that carry records. Responses leave in the
 //! order of the requests, as in Kafka. `ottla-broker-kafka` has the other APIs.
 
+mod affinity;
 pub mod api;
 pub mod call;
 mod connection;
@@ -15,5 +16,6 @@ pub mod produce;
 pub mod retriable;
 pub mod sessions;
 mod share_fetch;
+mod socket;
 
 pub use listener::serve;

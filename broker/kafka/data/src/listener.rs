@@ -6,19 +6,29 @@ use std::time::Duration;
 use ottla_broker_admin::BrokerCell;
 use ottla_broker_base::memory::UnreadRoom;
 use ottla_shell::listener::{Accepted, ConnectionLimits, ServeKafka};
-use ottla_shell::tasks::Task;
+use tokio::runtime::Handle;
 
+use super::affinity::{Affinity, Shards};
 use super::api::ApiTable;
 use super::connection;
 
 /// Serves Kafka clients with this broker.
-pub fn serve(cell: BrokerCell, table: ApiTable) -> ServeKafka {
+pub fn serve(cell: BrokerCell, table: ApiTable, shards: Vec<Handle>) -> ServeKafka {
+    let shards = Arc::new(Shards::new(shards));
     let (known, limited) = (cell.clone(), cell.clone());
     let login_memory = Arc::new(UnreadRoom::of_requests());
     ServeKafka {
         serve: Arc::new(move |stream: Accepted| {
             let login_memory = Arc::clone(&login_memory);
-            Task::request(connection::serve(cell.clone(), table, login_memory, stream)).start();
+            let affinity = Affinity::new(&shards);
+            let serving = connection::serve(
+                cell.clone(),
+                table,
+                login_memory,
+                Arc::clone(&affinity),
+                stream,
+            );
+            affinity.run(Box::pin(serving));
         }),
         pause: Arc::new(move |address| {
             let broker = known.ready();

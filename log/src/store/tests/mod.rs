@@ -5,6 +5,7 @@ mod compaction;
 mod damage;
 mod failures;
 mod index_files;
+mod inline;
 mod lanes;
 mod placing;
 mod producers;

@@ -40,6 +40,10 @@ impl Spawner for Planter {
         System.runtime(name, env)
     }
 
+    fn shard(&self, name: &str, env: Arc<Env>) -> io::Result<Runtime> {
+        System.shard(name, env)
+    }
+
     fn blocking(&self, call: Blocking) {
         System.blocking(call);
     }

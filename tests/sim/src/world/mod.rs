@@ -5,6 +5,7 @@ pub mod machine;
 pub mod net;
 pub mod os;
 pub mod process;
+mod shard;
 pub mod socket;
 pub mod store;
 mod thread;

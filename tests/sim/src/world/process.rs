@@ -18,6 +18,7 @@ use tokio::sync::{Notify, oneshot};
 use super::dice::{self, Delay};
 use super::net::Interface;
 use super::os;
+use super::shard::run_shard;
 use super::store::Store;
 use super::thread::Thread;
 use super::units::{Needs, Units};
@@ -139,8 +140,11 @@ impl Process {
         let is_alive = || !self.disk.is_without_power() && !has_crashed();
         self.threads.node_env.get().unwrap_or(&self.env).enter(|| {
             self.units.run(is_alive);
-            for thread in self.threads.due().iter().filter(|_| is_alive()) {
-                thread.run();
+            for (thread, is_shard) in self.threads.due().iter().filter(|_| is_alive()) {
+                match is_shard {
+                    true => run_shard(thread, &self.units),
+                    false => thread.run(),
+                }
             }
         });
         let crash = has_crashed().then_some(Exit::CrashedByDrill);
@@ -213,6 +217,7 @@ struct Scheduled {
     thread: Arc<Thread>,
     delay: Delay,
     next_at: u64,
+    is_shard: bool,
 }
 
 impl Threads {
@@ -223,19 +228,20 @@ impl Threads {
             thread,
             delay,
             next_at: 0,
+            is_shard: false,
         });
         handle
     }
 
-    /// The threads that get the CPU now, in their order.
-    fn due(&self) -> Vec<Arc<Thread>> {
+    /// The threads that get the CPU now, in their order, and whether each is a shard.
+    fn due(&self) -> Vec<(Arc<Thread>, bool)> {
         let mut all = self.all.lock();
         let due = all
             .iter_mut()
             .filter(|it| it.next_at <= os::now())
             .map(|it| {
                 it.next_at = os::now() + 1 + it.delay.draw();
-                Arc::clone(&it.thread)
+                (Arc::clone(&it.thread), it.is_shard)
             });
         dice::shuffled(due.collect())
     }
@@ -249,6 +255,12 @@ impl Spawner for Threads {
             false => self.timing.thread,
         };
         Ok(Runtime::borrowed(self.add(delay)))
+    }
+
+    fn shard(&self, name: &str, env: Arc<Env>) -> io::Result<Runtime> {
+        let runtime = self.runtime(name, env)?;
+        self.all.lock().last_mut().expect("the new thread").is_shard = true;
+        Ok(runtime)
     }
 
     fn blocking(&self, call: Blocking) {

@@ -1,0 +1,139 @@
+//! Which thread serves a connection. `Produce` is served on a shard, beside replication and the
+//! journal. Requests that may take long are served on a client thread, where they delay neither.
+
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
+
+use futures::future::BoxFuture;
+use ottla_kafka::Message as _;
+use ottla_kafka::messages::produce::ProduceRequest;
+use ottla_kafka::messages::transactions::EndTxnRequest;
+use ottla_shell::tasks::Task;
+use tokio::runtime::Handle;
+
+/// A larger request takes milliseconds to decode and to validate.
+const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// The shards, which take the connections of producers in turn.
+pub struct Shards {
+    all: Vec<Handle>,
+    turn: AtomicUsize,
+}
+
+impl Shards {
+    pub fn new(all: Vec<Handle>) -> Shards {
+        Shards {
+            all,
+            turn: AtomicUsize::new(0),
+        }
+    }
+
+    fn next(&self) -> Handle {
+        self.all[self.turn.fetch_add(1, Relaxed) % self.all.len()].clone()
+    }
+}
+
+/// The two threads of a connection. Only the connection's task uses it.
+pub struct Affinity {
+    shards: Arc<Shards>,
+    client_thread: Handle,
+    shard: OnceLock<Handle>,
+    is_on_shard: AtomicBool,
+    is_moving: AtomicBool,
+}
+
+impl Affinity {
+    /// For a connection that begins on the current thread.
+    pub fn new(shards: &Arc<Shards>) -> Arc<Affinity> {
+        Arc::new(Affinity {
+            shards: Arc::clone(shards),
+            client_thread: Handle::current(),
+            shard: OnceLock::new(),
+            is_on_shard: AtomicBool::new(false),
+            is_moving: AtomicBool::new(false),
+        })
+    }
+
+    /// Runs the connection's future, and moves it whenever it asks for that.
+    pub fn run(self: Arc<Self>, mut connection: BoxFuture<'static, ()>) {
+        let thread = match self.is_on_shard.load(Relaxed) {
+            true => self.shard.get_or_init(|| self.shards.next()).clone(),
+            false => self.client_thread.clone(),
+        };
+        Task::request(async move {
+            let moves = poll_fn(|context| match connection.as_mut().poll(context) {
+                Poll::Pending if self.is_moving.swap(false, Relaxed) => Poll::Ready(true),
+                polled => polled.map(|()| false),
+            });
+            if moves.await {
+                self.run(connection);
+            }
+        })
+        .start_on(&thread);
+    }
+
+    /// Continues on the thread for this request. Returns true at the first arrival on the shard.
+    pub async fn move_for(&self, request: &[u8]) -> bool {
+        let needs_shard = match request.first_chunk().copied().map(i16::from_be_bytes) {
+            _ if request.len() > REQUEST_BYTES_MAX => false,
+            Some(ProduceRequest::KEY) => true,
+            Some(EndTxnRequest::KEY) => return false,
+            _ => false,
+        };
+        if self.is_on_shard.swap(needs_shard, Relaxed) == needs_shard {
+            return false;
+        }
+        let is_first = self.shard.get().is_none();
+        self.is_moving.store(true, Relaxed);
+        // Needs no waker: the task on the other thread begins with a poll.
+        poll_fn(|_| {
+            if self.is_moving.load(Relaxed) {
+                Poll::Pending
+            } else {
+                Poll::Ready(())
+            }
+        })
+        .await;
+        is_first
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_shell::env::{start_runtime, start_shard};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_producer_is_served_on_a_shard_and_its_metadata_requests_are_not() {
+        let (client, shard) = (
+            start_runtime("client").unwrap(),
+            start_shard("shard").unwrap(),
+        );
+        let shards = Arc::new(Shards::new(vec![shard.handle().clone()]));
+        let affinity = client
+            .handle()
+            .spawn(async move { Affinity::new(&shards) })
+            .await
+            .unwrap();
+        let (sender, served) = tokio::sync::oneshot::channel();
+        Arc::clone(&affinity).run(Box::pin(async move {
+            let mut threads = Vec::new();
+            for key in [3, 0, 26, 3, 0] {
+                let mark = if affinity.move_for(&[0, key]).await {
+                    "!"
+                } else {
+                    ""
+                };
+                threads.push(format!("{}{mark}", std::thread::current().name().unwrap()));
+            }
+            sender.send(threads).unwrap();
+        }));
+        assert_eq!(
+            served.await.unwrap(),
+            ["client", "shard!", "shard", "client", "shard"]
+        );
+    }
+}
