@@ -4,12 +4,19 @@
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::{IoContext as _, LogError};
-use crate::segment::SparseIndex;
+use crate::segment::{SegmentFile, SparseIndex};
+
+/// What was verified is forgotten this often. Only another program can load an evicted page
+/// unnoticed, and this bounds how long such a page is trusted.
+const VERIFIED_TIMEOUT: Duration = Duration::from_secs(60);
+/// It is also forgotten at this many spans: about 8 GiB of batches, in 5 MiB of memory.
+const VERIFIED_SPANS_MAX: usize = 65_536;
 
 /// Values by key, each with a weight. When the sum of the weights exceeds the limit, the least
 /// recently used eighth is removed.
@@ -69,7 +76,11 @@ impl<T: Clone> Bounded<T> {
 #[derive(Debug)]
 pub(crate) struct Handles {
     disk: Arc<dyn Disk>,
-    files: Mutex<Bounded<Arc<dyn DiskFile>>>,
+    files: Mutex<Bounded<Arc<SegmentFile>>>,
+    /// Since when the files remember verified spans, and how many.
+    verified: Mutex<Option<(Instant, usize)>>,
+    /// Cloned for each range that waits for `sendfile`, and so keeps its file open.
+    pub lent: Arc<()>,
     indexes: Mutex<Bounded<Arc<SparseIndex>>>,
 }
 
@@ -77,6 +88,8 @@ impl Handles {
     pub fn new(disk: Arc<dyn Disk>, files_max: usize, index_bytes_max: usize) -> Handles {
         Handles {
             disk,
+            verified: Mutex::default(),
+            lent: Arc::default(),
             files: Mutex::new(Bounded::new(files_max)),
             indexes: Mutex::new(Bounded::new(index_bytes_max)),
         }
@@ -98,6 +111,7 @@ impl Handles {
         // Without read-ahead: reads are large already, and the journal's writes would wait behind
         // the megabytes that the system reads ahead of a cold reader.
         file.no_read_ahead();
+        let file = Arc::new(SegmentFile::new(file));
         let gone = self.files.lock().put(serial, file.clone(), 1);
         drop(gone);
         Ok(file)
@@ -105,6 +119,25 @@ impl Handles {
 
     /// The file of a segment, if it is open.
     pub fn open_file(&self, serial: u64) -> Option<Arc<dyn DiskFile>> {
+        Some(self.open_segment(serial)?)
+    }
+
+    /// Counts newly verified spans. Forgets all spans if they are too many or too old.
+    pub fn limit_verified(&self, added: usize, now: Instant) {
+        let mut verified = self.verified.lock();
+        let (since, spans) = verified.get_or_insert((now, 0));
+        *spans += added;
+        if *spans > VERIFIED_SPANS_MAX || now > *since + VERIFIED_TIMEOUT {
+            self.files
+                .lock()
+                .values
+                .values()
+                .for_each(|it| it.0.forget_all());
+            *verified = Some((now, 0));
+        }
+    }
+
+    pub fn open_segment(&self, serial: u64) -> Option<Arc<SegmentFile>> {
         self.files.lock().get(serial)
     }
 

@@ -38,7 +38,7 @@ pub use compaction::{Cleaner, Compacted, CompactionNeed, Compactor, Fate, KnownP
 pub use damage::Damage;
 pub use disk::{Disk, RealDisk, SimDisk};
 pub use error::{LogError, ReadError};
-pub use partition::{LogMoment, PartitionLog, ReadOutcome, SavedProducers};
+pub use partition::{FileBatches, LogMoment, PartitionLog, ReadOutcome, SavedProducers};
 pub use store::{
     CompactionSettings, FatalObserver, FlushObserver, Flushed, LogSettings, LogStore,
     PLACE_FROM_BYTES, PendingDeletion, StoreConfig, StoreStats,

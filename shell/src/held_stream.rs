@@ -2,9 +2,11 @@
 //! open connections. The handlers of its calls can close it.
 
 use std::io;
+use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use ottla_log::disk::DiskFile;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
@@ -81,6 +83,24 @@ impl<H> HeldStream<H> {
     /// Moves the connection to the current runtime.
     pub fn reattach(&mut self) -> io::Result<()> {
         self.stream.reattach()
+    }
+
+    /// Writes from a file by `sendfile`. Fails with `Unsupported` under TLS.
+    pub fn poll_send_file(
+        &mut self,
+        context: &mut Context<'_>,
+        file: &dyn DiskFile,
+        range: Range<u64>,
+    ) -> Poll<io::Result<usize>> {
+        self.check(context)?;
+        let Transport::Plain(socket) = &mut self.stream else {
+            return Poll::Ready(Err(io::ErrorKind::Unsupported.into()));
+        };
+        let written = self
+            .connection
+            .usage()
+            .timed(|| socket.poll_send_file(context, file, range));
+        self.sent(written)
     }
 
     /// Fails once the connection is to be closed. Registers the current task to be woken then.

@@ -91,6 +91,12 @@ impl Traffic {
         }
     }
 
+    /// Such a request was answered from a file.
+    pub fn sent_file(&self, records: u64, bytes: usize) {
+        add(&self.records_out, records);
+        add(&self.bytes_out, bytes as u64);
+    }
+
     pub fn read_failed(&self) {
         add(&self.reads, 1);
         add(&self.failed_reads, 1);

@@ -247,6 +247,7 @@ fn unknown_api_versions(correlation_id: i32) -> Answer {
         pieces: writer.frame(),
         unread: None,
         trace: None,
+        files: Vec::new(),
     }
 }
 

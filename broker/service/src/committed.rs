@@ -23,12 +23,24 @@ pub fn aborted_in(
         Isolation::Committed => end_of(batches),
         Isolation::Uncommitted => None,
     };
-    let aborted = replica.with_core(|core| match end {
+    Some(with_records_in(
+        aborted_until(replica, bounds, from, end)?,
+        batches,
+    ))
+}
+
+/// The same by offsets alone. `end` is `None` for a consumer that skips nothing.
+pub fn aborted_until(
+    replica: &Replica,
+    bounds: &FetchBounds,
+    from: Offset,
+    end: Option<Offset>,
+) -> Option<Vec<Aborted>> {
+    replica.with_core(|core| match end {
         _ if !core.is_read_valid(bounds, from) => None,
         Some(end) => Some(core.producers()?.aborted_in(from, end)),
         None => Some(Vec::new()),
-    })?;
-    Some(with_records_in(aborted, batches))
+    })
 }
 
 /// Those of the aborted transactions that a consumer of these batches must know.

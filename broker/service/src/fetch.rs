@@ -2,6 +2,7 @@
 
 mod reading;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use ottla_broker_base::memory::{CallBudget, Unread};
 use ottla_broker_base::{Caller, Isolation, TraceContext};
 use ottla_broker_core::producers::Aborted;
 use ottla_broker_replicas::replica::Waiter;
+pub use ottla_log::FileBatches;
 use ottla_model::error::ApiError;
 use ottla_model::limits::{FETCH_BYTES_MAX, FETCH_BYTES_PER_STREAM};
 use ottla_model::{LeaderEpoch, NodeId, Offset};
@@ -58,6 +60,8 @@ pub struct FetchPart<'a> {
 pub struct Fetched {
     /// In the order of the request.
     pub parts: Vec<FetchedPart>,
+    /// The batches of some parts, by their index. Empty except for [`fetch_with_files`].
+    pub files: BTreeMap<usize, FileBatches>,
     pub unread: Unread,
     /// How long the client has to pause before its next request, because of its quota.
     pub pause: Duration,
@@ -95,6 +99,32 @@ pub async fn fetch(
     request: &Fetch<'_>,
     budget: &CallBudget,
 ) -> Result<Fetched, ApiError> {
+    read_and_wait(broker, caller, request, budget, false).await
+}
+
+/// Like [`fetch`], for a connection that can use `sendfile` unless it is encrypted.
+pub async fn fetch_with_files(
+    broker: &DataPlane,
+    caller: &Caller,
+    request: &Fetch<'_>,
+    budget: &CallBudget,
+) -> Result<Fetched, ApiError> {
+    let is_plain = caller
+        .connection
+        .as_ref()
+        .is_some_and(|it| !it.is_encrypted());
+    // Traces are linked to the headers of records.
+    let sends_files = is_plain && broker.config.traces.is_none();
+    read_and_wait(broker, caller, request, budget, sends_files).await
+}
+
+async fn read_and_wait(
+    broker: &DataPlane,
+    caller: &Caller,
+    request: &Fetch<'_>,
+    budget: &CallBudget,
+    sends_files: bool,
+) -> Result<Fetched, ApiError> {
     let mut began = Instant::now();
     let deadline = began + request.max_wait.min(WAIT_MAX);
     let mut remote_deadline = None;
@@ -103,6 +133,7 @@ pub async fn fetch(
     let max_bytes = request.max_bytes.min(allowed).max(1);
     let min_bytes = request.min_bytes.clamp(1, max_bytes);
     let mut reading = Reading::new(broker, caller, request, began.into_std());
+    reading.sends_files = sends_files;
     let mut oversized = None;
     loop {
         let mut unread = match oversized.take() {
@@ -114,6 +145,7 @@ pub async fn fetch(
             bytes,
             must_tell,
             awaits_store,
+            catch_up_bytes,
         } = reading.pass(room).await;
         // Records at hand never wait longer for the object store than the request allows.
         let deadline = match awaits_store && bytes == 0 {
@@ -133,8 +165,17 @@ pub async fn fetch(
         // Waiting adds nothing to a response that a limit has cut.
         let is_enough = bytes >= min_bytes || bytes > 0 && !awaits_store && reading.is_cut();
         if must_tell || is_enough || Instant::now() >= deadline {
-            unread.answer(bytes);
             broker.measures.fetch.observe(began.elapsed());
+            if catch_up_bytes > 0
+                && !must_tell
+                && let Some(until) = broker
+                    .manager
+                    .producer_latency
+                    .pause_catch_up(catch_up_bytes, Instant::now())
+            {
+                tokio::time::sleep_until(until.min(deadline)).await;
+            }
+            unread.answer(bytes);
             return Ok(reading.respond(unread, bytes));
         }
         reading.forget_batches();

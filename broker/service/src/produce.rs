@@ -152,6 +152,7 @@ async fn admit_and_append(
         trace.admitted(admitted.as_ref().err());
     }
     let (granted, accepted) = admitted?;
+    broker.manager.producer_latency.note_produced(bytes);
     let pause = broker.count_use(caller, LimitKey::ProducerByteRate, bytes as f64);
 
     let (pending, results) = PendingAppends::new(request.parts.len(), granted);

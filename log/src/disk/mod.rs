@@ -15,6 +15,7 @@ mod whole;
 use std::ffi::OsString;
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -121,9 +122,27 @@ pub trait DiskFile: Send + Sync + Debug {
     fn set_modified(&self, time: TimestampMs) -> io::Result<()>;
     /// Reads from `offset` until `buffer` is full or the file ends; returns how many bytes.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
-    /// Fills `buffer` from the page cache. Fails if it would have to wait for the disk.
-    fn read_cached(&self, _buffer: &mut [u8], _offset: u64) -> io::Result<()> {
+    /// Like [`DiskFile::read_at`], into new memory that need not be zeroed first.
+    fn read_to_vec(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        let mut buffer = vec![0; bytes];
+        let read = self.read_at(&mut buffer, offset)?;
+        buffer.truncate(read);
+        Ok(buffer)
+    }
+
+    /// Reads all these bytes from the page cache. Fails if it would have to wait for the disk.
+    fn read_cached(&self, _offset: u64, _bytes: usize) -> io::Result<Vec<u8>> {
         Err(io::ErrorKind::WouldBlock.into())
+    }
+
+    /// Whether the page cache has all of a range.
+    fn is_cached(&self, _range: Range<u64>) -> bool {
+        false
+    }
+
+    /// The operating system's file, for `sendfile`.
+    fn native(&self) -> Option<&std::fs::File> {
+        None
     }
     /// Starts to read a range into the page cache. Only a hint.
     fn read_ahead(&self, _offset: u64, _bytes: u64) {}

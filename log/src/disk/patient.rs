@@ -5,6 +5,7 @@
 //! A failed sync is never repeated, because its data may be lost (see the contract of [`Disk`]).
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -176,8 +177,20 @@ impl DiskFile for PatientFile {
         self.file.read_at(buffer, offset)
     }
 
-    fn read_cached(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        self.file.read_cached(buffer, offset)
+    fn read_to_vec(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        self.file.read_to_vec(offset, bytes)
+    }
+
+    fn read_cached(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        self.file.read_cached(offset, bytes)
+    }
+
+    fn is_cached(&self, range: Range<u64>) -> bool {
+        self.file.is_cached(range)
+    }
+
+    fn native(&self) -> Option<&std::fs::File> {
+        self.file.native()
     }
 
     fn read_ahead(&self, offset: u64, bytes: u64) {

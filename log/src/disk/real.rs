@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
@@ -200,11 +201,34 @@ impl DiskFile for RealFile {
         })
     }
 
-    fn read_cached(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        match platform().read_cached(&self.file, buffer, offset)? == buffer.len() {
-            true => Ok(()),
+    fn read_to_vec(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        let mut buffer = Vec::with_capacity(bytes);
+        while buffer.len() < bytes {
+            let at = offset + buffer.len() as u64;
+            match rustix::io::pread(&self.file, rustix::buffer::spare_capacity(&mut buffer), at) {
+                Ok(0) => break,
+                Ok(_) | Err(rustix::io::Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        buffer.truncate(bytes);
+        Ok(buffer)
+    }
+
+    fn read_cached(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        let read = platform().read_cached(&self.file, offset, bytes)?;
+        match read.len() == bytes {
+            true => Ok(read),
             false => Err(io::ErrorKind::WouldBlock.into()),
         }
+    }
+
+    fn is_cached(&self, range: Range<u64>) -> bool {
+        platform().is_cached(&self.file, range)
+    }
+
+    fn native(&self) -> Option<&File> {
+        Some(&self.file)
     }
 
     fn read_ahead(&self, offset: u64, bytes: u64) {

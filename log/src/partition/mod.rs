@@ -5,6 +5,7 @@
 mod apply;
 mod cut;
 mod epochs;
+mod file_batches;
 mod index_files;
 mod lookup;
 mod placed;
@@ -31,6 +32,7 @@ use crate::segment::{BatchMeta, split_batches};
 use crate::shared::{Done, Queued, Shared};
 use crate::store::LogSettings;
 pub(crate) use epochs::Epochs;
+pub use file_batches::FileBatches;
 pub(crate) use placed::NamedFile;
 pub use producers::{LogMoment, SavedProducers};
 pub use read::ReadOutcome;

@@ -19,7 +19,9 @@ use super::PartitionLog;
 use super::state::State;
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::{LogError, ReadError};
-use crate::segment::{Floor, Scanner, SegmentIndex, Source, SparseIndex, log_path, read_batches};
+use crate::segment::{
+    Floor, Scanner, SegmentFile, SegmentIndex, Source, SparseIndex, log_path, read_batches,
+};
 
 /// The number of headers that are read between two checks of the generation.
 const HEADERS_AT_A_TIME: usize = 1024;
@@ -86,6 +88,25 @@ impl PartitionLog {
     /// Like [`PartitionLog::read_blocking`] for batches that are in segments, but never blocks.
     /// `None` unless the page cache has them and they are as written; the blocking read says why.
     pub fn read_page_cache(&self, from: Offset, limit: Offset, max_bytes: usize) -> Option<Bytes> {
+        let (place, file, floor) = self.open_place_at(from, limit)?;
+        let (source, path) = (Source::page_cache(&*file), log_path(&self.dir, place.base));
+        let mut scanner = Scanner::new(source, &path, floor.at, place.bytes, floor.base);
+        if !floor.holds(&mut scanner).ok()? {
+            return None;
+        }
+        let read = self.remembering(&place, || {
+            self.read_scanning(source, &path, scanner, &place, from, max_bytes)
+        });
+        let (_, bytes) = read.ok()??;
+        self.is_current(&place).ok()?.then_some(bytes)
+    }
+
+    /// The place of `from` in a segment whose file is open and whose index is in memory.
+    pub(super) fn open_place_at(
+        &self,
+        from: Offset,
+        limit: Offset,
+    ) -> Option<(Place, Arc<SegmentFile>, Floor)> {
         let place = {
             let state = self.state.lock();
             check_range(&state, from).ok()?;
@@ -93,17 +114,15 @@ impl PartitionLog {
             (from < limit.min(state.tail_start())).then(|| place(&state, index, from, limit))?
         };
         let handles = &self.shared.handles;
-        let file = handles.open_file(place.serial)?;
+        let file = handles.open_segment(place.serial)?;
         let of_cached_index = || Some(handles.index(place.serial)?.floor(from));
         let floor = place.floor.or_else(of_cached_index)?;
-        let (source, path) = (Source::page_cache(&*file), log_path(&self.dir, place.base));
-        let mut scanner = Scanner::new(source, &path, floor.at, place.bytes, floor.base);
-        if !floor.holds(&mut scanner).ok()? {
-            return None;
-        }
-        let read = self.read_scanning(source, &path, scanner, &place, from, max_bytes);
-        let (_, bytes) = read.ok()??;
-        self.is_current(&place).ok()?.then_some(bytes)
+        Some((place, file, floor))
+    }
+
+    /// Whether a reader at this offset is behind the tail cache, and reads from segments.
+    pub fn is_behind_cache(&self, from: Offset) -> bool {
+        from < self.state.lock().tail_start()
     }
 
     /// Like [`PartitionLog::read`], but reads from disk what is not in memory, and verifies the
@@ -162,7 +181,9 @@ impl PartitionLog {
     ) -> Result<Option<Bytes>, ReadError> {
         let (file, path) = self.open_place(place)?;
         let scanner = self.scan_from(&*file, &path, place, from)?;
-        let read = self.read_scanning((&*file).into(), &path, scanner, place, from, max_bytes)?;
+        let read = self.remembering(place, || {
+            self.read_scanning((&*file).into(), &path, scanner, place, from, max_bytes)
+        })?;
         Ok(read.map(|(at, bytes)| {
             // A reader that gets a large portion is likely to come for the next.
             let (length, end) = (bytes.len() as u64, at + bytes.len() as u64);
@@ -216,7 +237,7 @@ impl PartitionLog {
     }
 
     /// Checks the headers of the batches that begin at `at`.
-    fn check_headers(
+    pub(super) fn check_headers(
         &self,
         place: &Place,
         path: &std::path::Path,

@@ -2,16 +2,20 @@
 //! format and is named by the offset of its first batch. Sparse indexes beside it can always be
 //! rebuilt from it.
 
+mod file;
 mod index;
 mod scan;
+mod verified;
 
 use std::path::{Path, PathBuf};
 
 use ottla_model::batch::{BatchError, BatchHeader, HEADER_BYTES, next_batch};
 use ottla_model::{LeaderEpoch, Offset, TimestampMs};
 
+pub(crate) use file::SegmentFile;
 pub(crate) use index::{Floor, SparseIndex, TimeFloor};
 pub(crate) use scan::{Scanner, Source, check_batch, read_batches};
+pub(crate) use verified::Boundary;
 
 /// What the log remembers of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -34,10 +34,10 @@ impl<'a> Source<'a> {
         Source { file, may_block }
     }
 
-    fn read_at(self, buffer: &mut [u8], offset: u64) -> std::io::Result<usize> {
+    fn read(self, offset: u64, bytes: usize) -> std::io::Result<Vec<u8>> {
         match self.may_block {
-            true => self.file.read_at(buffer, offset),
-            false => self.file.read_cached(buffer, offset).map(|()| buffer.len()),
+            true => self.file.read_to_vec(offset, bytes),
+            false => self.file.read_cached(offset, bytes),
         }
     }
 }
@@ -138,12 +138,10 @@ impl<'a> Scanner<'a> {
             false => BLOCK_BYTES,
         };
         let bytes = (self.end - self.position).min(self.block_bytes as u64) as usize;
-        self.block.resize(bytes, 0);
-        let read = self
+        self.block = self
             .file
-            .read_at(&mut self.block, self.position)
+            .read(self.position, bytes)
             .or_read("read", self.path)?;
-        self.block.truncate(read);
         self.block_at = self.position;
         BatchHeader::decode(&self.block)
             .ok_or_else(|| ReadError::damaged(self.path, self.position, "no header of a batch"))
@@ -187,13 +185,13 @@ pub(crate) fn read_batches<'a>(
         return Ok(Bytes::new());
     };
     let want = max_bytes.max(first.size) as u64;
-    let mut bytes = vec![0; want.min(end - position) as usize];
-    let read = file.read_at(&mut bytes, position).or_read("read", path)?;
-    if read < first.size {
+    let mut bytes = file
+        .read(position, want.min(end - position) as usize)
+        .or_read("read", path)?;
+    if bytes.len() < first.size {
         let what = "the file ends within a batch";
         return Err(ReadError::damaged(path, position, what));
     }
-    bytes.truncate(read);
     let mut whole = 0;
     let mut lowest = first.base_offset;
     // The last batch may be incomplete, because the read asked for a number of bytes.

@@ -74,6 +74,7 @@ pub const LEVELS: &[Level] = &[
             "a clone of the cluster and a copy of its bucket are recognised",
             "settings of a single broker, and the follower's replication throttle",
             "the balancer leaves partitions alone that are assigned by hand",
+            "replication without HTTP/2, which takes less CPU time",
         ],
     },
 ];

@@ -33,22 +33,38 @@ impl Wire for Id {
 
 /// Record batches of a response, as the pieces that they were read in.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Records(pub Vec<Bytes>);
+pub struct Records {
+    pub pieces: Vec<Bytes>,
+    /// So many bytes follow that the sender takes from a file. The frame has an empty piece there.
+    pub file_bytes: usize,
+}
+
+impl From<Vec<Bytes>> for Records {
+    fn from(pieces: Vec<Bytes>) -> Records {
+        Records {
+            pieces,
+            file_bytes: 0,
+        }
+    }
+}
 
 impl Wire for Records {
     fn read(reader: &mut Reader, version: Version) -> Result<Self, DecodeError> {
         let bytes = Bytes::read(reader, version)?;
         Ok(match bytes.is_empty() {
             true => Records::default(),
-            false => Records(vec![bytes]),
+            false => Records::from(vec![bytes]),
         })
     }
 
     fn write(&self, writer: &mut Writer, version: Version) {
-        let length = self.0.iter().map(Bytes::len).sum();
+        let length = self.pieces.iter().map(Bytes::len).sum::<usize>() + self.file_bytes;
         put_count(writer, version, Some(length));
-        for piece in &self.0 {
+        for piece in &self.pieces {
             writer.put_piece(piece);
+        }
+        if self.file_bytes > 0 {
+            writer.put_placeholder(self.file_bytes);
         }
     }
 }

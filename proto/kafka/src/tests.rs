@@ -153,7 +153,10 @@ fn a_message_survives_every_version_that_has_its_fields() {
             partitions: vec![FetchPartitionResponse {
                 partition_index: 2,
                 high_watermark: 9,
-                records: Records(vec![Bytes::from(vec![1; 5_000]), Bytes::from_static(b"23")]),
+                records: Records::from(vec![
+                    Bytes::from(vec![1; 5_000]),
+                    Bytes::from_static(b"23"),
+                ]),
                 ..FetchPartitionResponse::default()
             }],
             ..FetchTopicResponse::default()
@@ -164,8 +167,12 @@ fn a_message_survives_every_version_that_has_its_fields() {
         let read: FetchResponse = read(&bytes_of(&response, version), version).unwrap();
         let partition = &read.topics[0].partitions[0];
         assert_eq!(partition.high_watermark, 9);
-        let records = response.topics[0].partitions[0].records.0.concat();
-        assert_eq!(partition.records.0.concat(), records, "version {version}");
+        let records = response.topics[0].partitions[0].records.pieces.concat();
+        assert_eq!(
+            partition.records.pieces.concat(),
+            records,
+            "version {version}"
+        );
     }
 }
 

@@ -41,6 +41,14 @@ impl Writer {
         self.pieces.push(piece.clone());
     }
 
+    /// Adds an empty piece, in whose place the sender writes so many bytes. No other piece is empty.
+    pub(crate) fn put_placeholder(&mut self, bytes: usize) {
+        self.pieces
+            .extend((!self.last.is_empty()).then(|| self.last.split().freeze()));
+        self.pieces.push(Bytes::new());
+        self.bytes += bytes;
+    }
+
     pub(crate) fn put_uvarint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.put(&[(value & 0x7f) as u8 | 0x80]);

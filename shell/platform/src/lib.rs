@@ -11,6 +11,8 @@ mod portable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::ops::Range;
+use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -59,7 +61,22 @@ pub trait Platform: Sync {
     /// Starts to read a range into the page cache. Only a hint.
     fn read_ahead(&self, file: &File, offset: u64, bytes: u64);
     /// Reads as far as the page cache has the bytes. Fails if it has none, or cannot tell.
-    fn read_cached(&self, file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
+    fn read_cached(&self, file: &File, offset: u64, bytes: usize) -> io::Result<Vec<u8>>;
+
+    /// Whether the page cache has all of a range. False if the system does not tell.
+    fn is_cached(&self, _file: &File, _range: Range<u64>) -> bool {
+        false
+    }
+
+    /// Sends as much of a range as the socket takes, without a copy in user space.
+    fn send_file(
+        &self,
+        _socket: BorrowedFd<'_>,
+        _file: &File,
+        _range: Range<u64>,
+    ) -> io::Result<usize> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Whether [`Platform::sync_file_system`] waits for all writes, and reports every loss since
     /// the file was opened.
     fn can_sync_file_system(&self, file: &File) -> io::Result<bool>;

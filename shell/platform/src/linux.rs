@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, IoSliceMut};
+use std::io;
 use std::num::NonZeroU64;
-use std::os::fd::AsRawFd as _;
+use std::ops::Range;
+use std::os::fd::{AsRawFd as _, BorrowedFd};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Advice, FallocateFlags, OFlags};
-use rustix::io::{ReadWriteFlags, preadv2};
 use rustix::process::Signal;
 
 use crate::{Platform, Usage};
@@ -62,9 +62,76 @@ impl Platform for Linux {
         }
     }
 
-    fn read_cached(&self, file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let buffers = &mut [IoSliceMut::new(buffer)];
-        Ok(preadv2(file, buffers, offset, ReadWriteFlags::NOWAIT)?)
+    #[allow(unsafe_code)]
+    fn read_cached(&self, file: &File, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        let mut buffer = Vec::<u8>::with_capacity(bytes);
+        let part = libc::iovec {
+            iov_base: buffer.as_mut_ptr().cast(),
+            iov_len: bytes,
+        };
+        let (fd, flags) = (file.as_raw_fd(), libc::RWF_NOWAIT);
+        // The offset has a low and a high word. A kernel of 64 bits ignores the high word.
+        let (low, high) = (offset as usize, (offset >> 32) as usize);
+        // SAFETY: the kernel writes at most `bytes` bytes, for which the buffer has room.
+        let read = unsafe {
+            libc::syscall(
+                libc::SYS_preadv2,
+                fd,
+                &raw const part,
+                1_usize,
+                low,
+                high,
+                flags,
+            )
+        };
+        let read = usize::try_from(read).map_err(|_| io::Error::last_os_error())?;
+        // SAFETY: the kernel has initialised so many bytes.
+        unsafe { buffer.set_len(read) };
+        Ok(buffer)
+    }
+
+    #[allow(unsafe_code)]
+    fn is_cached(&self, file: &File, range: Range<u64>) -> bool {
+        // SAFETY: the call takes no memory.
+        let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
+        let start = range.start - range.start % page as u64;
+        let bytes = range.end.saturating_sub(start) as usize;
+        let mut pages = vec![0_u8; bytes.div_ceil(page)];
+        let (anywhere, fd, offset) = (std::ptr::null_mut(), file.as_raw_fd(), start as libc::off_t);
+        // SAFETY: the mapping is new, is never accessed, and ends here. `pages` has one byte for
+        // each of its pages.
+        let is_known = unsafe {
+            let map = libc::mmap(
+                anywhere,
+                bytes,
+                libc::PROT_NONE,
+                libc::MAP_SHARED,
+                fd,
+                offset,
+            );
+            if map == libc::MAP_FAILED {
+                return false;
+            }
+            let is_known = libc::mincore(map, bytes, pages.as_mut_ptr()) == 0;
+            libc::munmap(map, bytes);
+            is_known
+        };
+        is_known && pages.iter().all(|it| it & 1 == 1)
+    }
+
+    fn send_file(
+        &self,
+        socket: BorrowedFd<'_>,
+        file: &File,
+        mut range: Range<u64>,
+    ) -> io::Result<usize> {
+        let bytes = (range.end - range.start) as usize;
+        Ok(rustix::fs::sendfile(
+            socket,
+            file,
+            Some(&mut range.start),
+            bytes,
+        )?)
     }
 
     fn memory_limit_bytes(&self) -> Option<u64> {

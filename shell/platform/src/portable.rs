@@ -67,7 +67,7 @@ impl Platform for Portable {
 
     fn read_ahead(&self, _: &File, _: u64, _: u64) {}
 
-    fn read_cached(&self, _: &File, _: &mut [u8], _: u64) -> io::Result<usize> {
+    fn read_cached(&self, _: &File, _: u64, _: usize) -> io::Result<Vec<u8>> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

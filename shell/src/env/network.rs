@@ -4,11 +4,14 @@ use std::fmt::Debug;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::os::fd::AsFd as _;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use futures::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use ottla_log::disk::DiskFile;
+use ottla_platform::platform;
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
 /// The number of connections that may wait to be accepted.
@@ -59,6 +62,16 @@ pub trait Socket: AsyncRead + AsyncWrite + Debug + Unpin + Send + Sync + 'static
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<usize>>;
     fn peer_addr(&self) -> io::Result<SocketAddr>;
+    /// Writes from a file by `sendfile`. Fails with `Unsupported` if that is not possible.
+    fn poll_send_file(
+        &mut self,
+        _context: &mut Context<'_>,
+        _file: &dyn DiskFile,
+        _range: Range<u64>,
+    ) -> Poll<io::Result<usize>> {
+        Poll::Ready(Err(io::ErrorKind::Unsupported.into()))
+    }
+
     /// Takes it from its runtime, so that another can serve it.
     fn detach(self: Box<Self>) -> io::Result<Detached<dyn Socket>>;
     /// Moves it to the current runtime, also while something else owns it.
@@ -127,6 +140,24 @@ impl Acceptor for TcpListener {
 }
 
 impl Socket for TcpStream {
+    fn poll_send_file(
+        &mut self,
+        context: &mut Context<'_>,
+        file: &dyn DiskFile,
+        range: Range<u64>,
+    ) -> Poll<io::Result<usize>> {
+        let file = file.native().ok_or(io::ErrorKind::Unsupported)?;
+        loop {
+            ready!(self.poll_write_ready(context))?;
+            match self.try_io(Interest::WRITABLE, || {
+                platform().send_file(self.as_fd(), file, range.clone())
+            }) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                sent => return Poll::Ready(sent),
+            }
+        }
+    }
+
     fn poll_peek(
         &self,
         context: &mut Context<'_>,

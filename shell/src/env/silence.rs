@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,6 +13,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use ottla_log::disk::DiskFile;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -203,6 +205,16 @@ impl Socket for Gated<dyn Socket> {
     fn detach(self: Box<Self>) -> io::Result<Detached<dyn Socket>> {
         let Gated { pass, inner } = *self;
         Ok(gated(inner.detach()?, pass))
+    }
+
+    fn poll_send_file(
+        &mut self,
+        context: &mut Context<'_>,
+        file: &dyn DiskFile,
+        range: Range<u64>,
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.pass.poll_open(Direction::Write, context));
+        self.inner.poll_send_file(context, file, range)
     }
 
     fn reattach(&mut self) -> io::Result<()> {

@@ -1,6 +1,7 @@
 //! A disk whose syncs can be delayed for a drill. Nothing fails, and nothing is lost.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -135,8 +136,20 @@ impl DiskFile for SlowDisk<dyn DiskFile> {
         self.inner.read_at(buffer, offset)
     }
 
-    fn read_cached(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        self.inner.read_cached(buffer, offset)
+    fn read_to_vec(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        self.inner.read_to_vec(offset, bytes)
+    }
+
+    fn read_cached(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        self.inner.read_cached(offset, bytes)
+    }
+
+    fn is_cached(&self, range: Range<u64>) -> bool {
+        self.inner.is_cached(range)
+    }
+
+    fn native(&self) -> Option<&std::fs::File> {
+        self.inner.native()
     }
 
     fn read_ahead(&self, offset: u64, bytes: u64) {

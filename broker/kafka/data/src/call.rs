@@ -8,6 +8,7 @@ use ottla_broker_admin::Broker;
 use ottla_broker_admin::login::Login;
 use ottla_broker_base::Caller;
 use ottla_broker_base::memory::{CallBudget, Unread};
+use ottla_broker_service::fetch::FileBatches;
 use ottla_broker_service::traced::ProduceTrace;
 use ottla_kafka::messages::api_versions::ApiVersionsRequest;
 use ottla_kafka::{Id, Message, Topic, response_header};
@@ -58,6 +59,7 @@ impl Call {
             pieces: writer.frame(),
             unread: None,
             trace: None,
+            files: Vec::new(),
         }
     }
 
@@ -92,6 +94,8 @@ fn topic_name<'a>(image: &'a MetadataImage, topic: Option<Topic<'a>>) -> &'a str
 pub enum Answer {
     Send {
         pieces: Vec<Bytes>,
+        /// What is sent in place of each empty piece.
+        files: Vec<FileBatches>,
         /// The reservation of the response's memory, held until it is sent.
         unread: Option<Unread>,
         /// The trace of a produce request, which ends when the response is sent.

@@ -18,10 +18,10 @@ use ottla_kafka::messages::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest}
 use ottla_kafka::messages::share_groups::{ShareAcknowledgeRequest, ShareFetchRequest};
 use ottla_kafka::{DecodeError, Message as _, RequestHeader};
 use ottla_model::error::ApiError;
+use ottla_shell::Connection;
 use ottla_shell::listener::Accepted;
 use ottla_shell::metrics::Counter;
-use ottla_shell::{Connection, write_pieces};
-use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
@@ -162,7 +162,7 @@ async fn converse(
         client.end_share_sessions();
         Ok(())
     };
-    let writing = answer_all(&mut write, waiting, &connection);
+    let writing = answer_all(&socket, waiting, &connection);
     let is_guarded =
         broker.config.is_secured() || broker.config.login_at(Some(&connection)).checks_credentials;
     let revoked = broker.wait_until_revoked(|| authenticated.check_not_revoked(&broker));
@@ -178,7 +178,7 @@ async fn converse(
 
 /// Sends the answers in the order of their requests.
 async fn answer_all(
-    stream: &mut (impl AsyncWrite + Unpin),
+    socket: &SharedSocket,
     mut waiting: mpsc::Receiver<Answering>,
     connection: &Connection,
 ) -> Result<(), Fault> {
@@ -193,12 +193,12 @@ async fn answer_all(
             Some(answer) = answers.next(), if !answers.is_empty() => match answer {
                 Answer::Nothing => {}
                 Answer::Close(why) => return Err(Fault::Failed(why)),
-                Answer::Send { pieces, unread, trace } => {
+                Answer::Send { pieces, files, unread, trace } => {
                     let progressed = |bytes| match &unread {
                         Some(unread) => unread.took(bytes),
                         None => connection.took(bytes),
                     };
-                    let written = write_pieces(stream, &pieces, progressed).await;
+                    let written = socket.send(&pieces, files, progressed).await;
                     written.map_err(FrameError::from)?;
                     drop(trace);
                 }

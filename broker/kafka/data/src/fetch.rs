@@ -1,10 +1,11 @@
 //! `Fetch`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_broker_base::Isolation;
-use ottla_broker_service::fetch::{Fetch, FetchPart, FetchedPart, fetch};
+use ottla_broker_service::fetch::{Fetch, FetchPart, FetchedPart, FileBatches, fetch_with_files};
 use ottla_broker_service::offsets::end_of_epoch;
 use ottla_kafka::Records;
 use ottla_kafka::messages::fetch::{
@@ -56,20 +57,22 @@ pub async fn answer(call: Call, request: FetchRequest) -> Answer {
         parts: parts.collect(),
         trace: None,
     };
-    let fetched = match fetch(&call.broker, &call.caller, &wanted, &call.budget).await {
+    let fetched = match fetch_with_files(&call.broker, &call.caller, &wanted, &call.budget).await {
         Ok(fetched) => fetched,
         Err(error) => return refused(&call, &plan, &error),
     };
     call.toll.pause(fetched.pause);
-    let response = respond(
+    let (response, files) = respond(
         &call,
         &plan,
         wanted.isolation,
         fetched.parts.into_iter().zip(diverged),
+        fetched.files,
     );
     match call.answer(&response) {
         Answer::Send { pieces, .. } => Answer::Send {
             pieces,
+            files,
             unread: Some(fetched.unread),
             trace: None,
         },
@@ -132,11 +135,14 @@ fn respond(
     plan: &Plan,
     isolation: Isolation,
     parts: impl Iterator<Item = (FetchedPart, Option<FetchPartitionResponse>)>,
-) -> FetchResponse {
+    mut files: BTreeMap<usize, FileBatches>,
+) -> (FetchResponse, Vec<FileBatches>) {
+    let mut sent = Vec::new();
     let mut leaders = Leaders::for_client(&call.caller);
     let mut topics: Vec<FetchTopicResponse> = Vec::new();
-    for ((key, _), (part, diverged)) in plan.parts.iter().zip(parts) {
-        let is_news = is_news(call, key, &part);
+    for (index, ((key, _), (part, diverged))) in plan.parts.iter().zip(parts).enumerate() {
+        let file = files.remove(&index);
+        let is_news = is_news(call, key, &part, file.is_some());
         let response = match (diverged, &part.readable) {
             (Some(diverged), Some(readable)) if diverged.error_code == errors::NONE => {
                 FetchPartitionResponse {
@@ -148,7 +154,12 @@ fn respond(
             }
             (Some(diverged), Some(_)) => diverged,
             _ if !is_news && plan.is_incremental => continue,
-            _ => partition(key, part, isolation, &mut leaders),
+            _ => {
+                let mut response = partition(key, part, isolation, &mut leaders);
+                response.records.file_bytes = file.as_ref().map_or(0, FileBatches::bytes);
+                sent.extend(file);
+                response
+            }
         };
         match topics.last_mut() {
             Some(last) if last.topic == key.topic && last.topic_id == key.id => {
@@ -161,19 +172,20 @@ fn respond(
             }),
         }
     }
-    FetchResponse {
+    let response = FetchResponse {
         session_id: plan.session_id,
         topics,
         node_endpoints: leaders.endpoints(),
         ..FetchResponse::default()
-    }
+    };
+    (response, sent)
 }
 
 /// Whether the client does not know yet what a result says.
-fn is_news(call: &Call, key: &Key, part: &FetchedPart) -> bool {
+fn is_news(call: &Call, key: &Key, part: &FetchedPart, has_file: bool) -> bool {
     match (&part.error, &part.readable) {
         (None, Some(readable)) if part.nearer.is_none() => {
-            let has_records = !part.batches.is_empty();
+            let has_records = has_file || !part.batches.is_empty();
             call.session
                 .tell(key, readable.start, readable.end, has_records)
         }
@@ -223,7 +235,7 @@ fn partition(
         log_start_offset: start,
         current_leader: error.map(|refused| leaders.of(refused)).unwrap_or_default(),
         preferred_read_replica: part.nearer.map_or(-1, |nearer| nearer.0),
-        records: Records(without_empty_batches(part.batches)),
+        records: Records::from(without_empty_batches(part.batches)),
         ..FetchPartitionResponse::default()
     }
 }

@@ -72,6 +72,7 @@ pub async fn raw_token(
                 pieces: vec![[&length, &answered.message[..]].concat().into()],
                 unread: None,
                 trace: None,
+                files: Vec::new(),
             }
         }
         Err(error) => Answer::Close(error.message),

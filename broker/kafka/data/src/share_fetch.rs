@@ -198,7 +198,7 @@ fn fetched(call: &Call, response: Response) -> Answer {
             acknowledge_error_message: acknowledge_error.and_then(|it| message(&it.error)),
             current_leader: leader(&mut leaders, error),
             acquired_records: acquired.collect(),
-            records: Records(part.batches),
+            records: Records::from(part.batches),
         }
     });
     let responses = topics
@@ -218,6 +218,7 @@ fn fetched(call: &Call, response: Response) -> Answer {
             pieces,
             unread: response.unread,
             trace: None,
+            files: Vec::new(),
         },
         other => other,
     }

@@ -271,7 +271,8 @@ async fn fetch(
     let version = response.map(|(response, version)| {
         for topic in response.topics {
             for it in topic.partitions {
-                link.limit.sent(it.records.0.iter().map(Bytes::len).sum());
+                link.limit
+                    .sent(it.records.pieces.iter().map(Bytes::len).sum());
                 results.insert(
                     (topic.topic.clone(), topic.topic_id, it.partition_index),
                     it,
@@ -322,7 +323,7 @@ async fn take(
     result: FetchPartitionResponse,
 ) -> bool {
     let (copy, clock) = (&part.copy, link.context.clock);
-    let records = joined(result.records.0);
+    let records = joined(result.records.pieces);
     let marker_check = check_markers(source, part, Offset(result.log_start_offset), &records).await;
     let checked = overlap(link, copy)
         .await

@@ -60,11 +60,13 @@ impl Source {
                 .flat_map(|it| it.partitions)
                 .next();
             match result.map(|it| (it.error_code, it)) {
-                Some((0, it)) if !it.records.0.is_empty() || response.throttle_time_ms == 0 => {
+                Some((0, it))
+                    if !it.records.pieces.is_empty() || response.throttle_time_ms == 0 =>
+                {
                     let aborted = it.aborted_transactions.iter().flatten();
                     let aborted =
                         aborted.map(|it| (ProducerId(it.producer_id), Offset(it.first_offset)));
-                    return Ok((joined(it.records.0), aborted.collect()));
+                    return Ok((joined(it.records.pieces), aborted.collect()));
                 }
                 // The source holds its next response back until the quota allows it.
                 Some((0, _)) | None if response.throttle_time_ms > 0 => {}

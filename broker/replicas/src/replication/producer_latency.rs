@@ -1,11 +1,13 @@
 //! Whether the appends of a broker's producers take longer than usual, from samples of all its
-//! replication streams. Refills slow down while they do.
+//! replication streams. Refills and consumers that catch up slow down while they do.
 
 use std::mem::take;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
+
+use super::catch_up::{CatchUpPace, Writes};
 
 /// How long after an append producers still count as writing.
 pub(super) const QUIET: Duration = Duration::from_millis(100);
@@ -34,6 +36,7 @@ struct State {
     is_delayed: bool,
     last_sample: Option<Instant>,
     window: Window,
+    catch_up: CatchUpPace,
 }
 
 #[derive(Debug, Default)]
@@ -41,6 +44,7 @@ struct Window {
     began: Option<Instant>,
     sum: Duration,
     count: u32,
+    bytes: usize,
     has_fast_refill: bool,
 }
 
@@ -60,11 +64,31 @@ impl ProducerLatency {
         let usual = state.usual.unwrap_or(mean);
         let weight = match () {
             () if mean < usual => FALLING_WEIGHT,
-            () if window.has_fast_refill => 0.0,
+            () if window.has_fast_refill || state.catch_up.is_fast() => 0.0,
             () => RISING_WEIGHT,
         };
         state.usual = Some(usual + (mean - usual) * weight);
         state.is_delayed = mean > usual * DELAYED;
+        state.catch_up.end_window(&Writes {
+            period: window.began.map_or(WINDOW, |it| now - it),
+            bytes: window.bytes,
+            samples: window.count,
+            slowdown: mean / usual,
+        });
+    }
+
+    /// Producers have sent so many bytes.
+    pub fn note_produced(&self, bytes: usize) {
+        let window = &mut self.0.lock().window;
+        window.bytes = window.bytes.saturating_add(bytes);
+    }
+
+    /// Until when a response with so many bytes from segments waits, for the sake of producers.
+    pub fn pause_catch_up(&self, bytes: usize, now: Instant) -> Option<Instant> {
+        if self.producers(now) == Producers::Quiet {
+            return None;
+        }
+        Some(now + self.0.lock().catch_up.pause(bytes)?)
     }
 
     /// A refill runs faster than it has to, so a delay is not usual. One that lasts at the slowest

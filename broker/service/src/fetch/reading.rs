@@ -1,6 +1,6 @@
 //! Reads the partitions of a fetch. After a wait, only those that have changed are looked at again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
@@ -17,9 +17,9 @@ use ottla_metadata::MetadataImage;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
-use super::{Fetch, FetchPart, Fetched, FetchedPart, WAIT_MAX};
+use super::{Fetch, FetchPart, Fetched, FetchedPart, FileBatches, WAIT_MAX};
 use crate::DataPlane;
-use crate::committed::{aborted_in, with_records_in};
+use crate::committed::{aborted_in, aborted_until, with_records_in};
 use crate::lookup::{PartitionError, not_leader, shown};
 use crate::traced::{FetchTimes, fetched};
 
@@ -38,6 +38,8 @@ pub(super) struct Reading<'a> {
     due: BTreeSet<usize>,
     pub waiter: Arc<Waiter>,
     times: FetchTimes,
+    pub sends_files: bool,
+    files: BTreeMap<usize, FileBatches>,
 }
 
 /// A partition that has records for the consumer.
@@ -46,17 +48,22 @@ struct Ready {
     replica: Arc<Replica>,
     bounds: FetchBounds,
     limit: Offset,
+    /// Whether the consumer is behind the tail cache.
+    is_behind: bool,
 }
 
 enum Read {
     Local(Vec<Bytes>),
     Remote(RemoteRead),
+    File(FileBatches),
 }
 
 /// The outcome of one pass over the partitions.
 #[derive(Default)]
 pub(super) struct Pass {
     pub bytes: usize,
+    /// Those of the bytes that come from segments.
+    pub catch_up_bytes: usize,
     /// Whether the client must learn at once of an error or of a nearer replica.
     pub must_tell: bool,
     /// Whether a partition has records that the object store has not delivered.
@@ -80,6 +87,8 @@ impl<'a> Reading<'a> {
             replicas: vec![None; count],
             due: (0..count).collect(),
             waiter: Arc::default(),
+            sends_files: false,
+            files: BTreeMap::new(),
             times: FetchTimes::new(came, broker.config.traces.is_some()),
         }
     }
@@ -99,7 +108,11 @@ impl<'a> Reading<'a> {
             let reads = join_all(reads.map(|(it, share)| self.read(it, *share))).await;
             for ((it, share), (read, during)) in some.iter().zip(shares).zip(reads) {
                 self.times.read(it.index, during);
+                let before = pass.bytes;
                 self.take(it, read, share, room, &mut pass);
+                if it.is_behind {
+                    pass.catch_up_bytes += pass.bytes - before;
+                }
             }
             rest = later;
         }
@@ -115,6 +128,7 @@ impl<'a> Reading<'a> {
                 .last()
                 .and_then(|it| ottla_model::batch::each_batch(it).last());
             let next = last.map_or(self.request.parts[*index].offset, |it| it.0.next_offset());
+            let next = self.files.get(index).map_or(next, |it| it.offsets().end);
             let limit = match self.request.isolation {
                 Isolation::Committed => found.stable,
                 Isolation::Uncommitted => found.readable.as_ref().map(|it| it.end),
@@ -125,6 +139,7 @@ impl<'a> Reading<'a> {
 
     /// Drops the batches, which are not kept during a wait. The next pass reads them again.
     pub fn forget_batches(&mut self) {
+        self.files.clear();
         for index in &self.due {
             self.parts[*index].batches.clear();
         }
@@ -145,6 +160,7 @@ impl<'a> Reading<'a> {
             image,
             times,
             parts,
+            files,
             ..
         } = self;
         let traces = broker.config.traces.as_ref();
@@ -154,6 +170,7 @@ impl<'a> Reading<'a> {
         let pause = broker.count_use(caller, LimitKey::ConsumerByteRate, bytes as f64);
         Fetched {
             parts,
+            files,
             unread,
             pause,
         }
@@ -161,6 +178,11 @@ impl<'a> Reading<'a> {
 
     /// Adds the response to the traffic of the topics.
     fn count(&self) {
+        for (index, file) in &self.files {
+            if let Some(replica) = &self.replicas[*index] {
+                replica.traffic.sent_file(file.records(), file.bytes());
+            }
+        }
         for (replica, part) in self.replicas.iter().zip(&self.parts) {
             match (replica, &part.error) {
                 (Some(replica), None) => replica.traffic.read(&part.batches),
@@ -194,6 +216,7 @@ impl<'a> Reading<'a> {
             self.parts[index] = found;
             if let (Ok(replica), Some((bounds, limit))) = (replica, readable) {
                 ready.push(Ready {
+                    is_behind: replica.log().is_behind_cache(part.offset),
                     index,
                     replica,
                     bounds,
@@ -242,9 +265,27 @@ impl<'a> Reading<'a> {
                 .and_then(|it| it.read(&ready.replica, offsets, max_bytes));
             return (read.map(Read::Remote), began..Instant::now());
         }
+        if let Some(file) = self.file(ready, from, max_bytes) {
+            return (Ok(Read::File(file)), began..Instant::now());
+        }
         let reads = &self.broker.disk_reads;
         let read = reads.read_records(&ready.replica, from, ready.limit, max_bytes);
         (read.await.map(Read::Local), began..Instant::now())
+    }
+
+    /// The batches for `sendfile`, if nobody has to look at their headers.
+    fn file(&self, ready: &Ready, from: Offset, max_bytes: usize) -> Option<FileBatches> {
+        if !self.sends_files || !ready.is_behind {
+            return None;
+        }
+        let file = ready
+            .replica
+            .log()
+            .verified_batches(from, ready.limit, max_bytes)?;
+        let end = (self.request.isolation == Isolation::Committed).then_some(file.offsets().end);
+        aborted_until(&ready.replica, &ready.bounds, from, end)?
+            .is_empty()
+            .then_some(file)
     }
 
     /// Puts what was read into the response, if it still has room for it.
@@ -265,6 +306,13 @@ impl<'a> Reading<'a> {
         let was_uploaded =
             |core: &Partition| (core.earliest_offset()..core.log_start()).contains(&part.offset);
         let (batches, remote_aborted) = match read {
+            Ok(Read::File(file)) => {
+                if pass.bytes + file.bytes() <= room {
+                    pass.bytes += file.bytes();
+                    self.files.insert(ready.index, file);
+                }
+                return;
+            }
             Ok(Read::Local(batches)) => (batches, None),
             Ok(Read::Remote(read)) => (read.batches, Some(read.aborted)),
             // The records left the disk during the read. The next pass asks the object store.

@@ -440,9 +440,14 @@ impl DiskFile for SimFile {
     }
 
     /// The page cache has the files of even length.
-    fn read_cached(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        match self.size()?.is_multiple_of(2) && self.read_at(buffer, offset)? == buffer.len() {
-            true => Ok(()),
+    fn is_cached(&self, range: std::ops::Range<u64>) -> bool {
+        self.size()
+            .is_ok_and(|it| it.is_multiple_of(2) && range.end <= it)
+    }
+
+    fn read_cached(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        match self.is_cached(offset..offset + bytes as u64) {
+            true => self.read_to_vec(offset, bytes),
             false => Err(io::ErrorKind::WouldBlock.into()),
         }
     }

@@ -4,6 +4,7 @@ mod basics;
 mod compaction;
 mod damage;
 mod failures;
+mod file_batches;
 mod index_files;
 mod inline;
 mod lanes;

@@ -156,7 +156,7 @@ impl Cursor {
 
     /// Leaves out aborted transactions as Kafka's consumers do.
     fn consume(&mut self, history: &mut Records, found: &FetchPartitionResponse) {
-        let (partition, bytes) = (self.partition, Bytes::from(found.records.0.concat()));
+        let (partition, bytes) = (self.partition, Bytes::from(found.records.pieces.concat()));
         let limit = if self.is_committed {
             found.last_stable_offset
         } else {

@@ -44,7 +44,7 @@ impl Consumer {
         let response = self.link.call(12, &request, code).await;
         let response = response.map_err(|code| anyhow::anyhow!("Kafka's Fetch: {code}"))?;
         let results = response.topics.iter().flat_map(|it| &it.partitions);
-        let bytes = Bytes::from_iter(results.flat_map(|it| it.records.0.concat()));
+        let bytes = Bytes::from_iter(results.flat_map(|it| it.records.pieces.concat()));
         let (mut records, mut rest) = (Vec::new(), &bytes[..]);
         while let Ok((_, batch, behind)) = next_batch(rest) {
             records.extend(decode_records(&bytes.slice_ref(batch), BATCH_BYTES_MAX)?);

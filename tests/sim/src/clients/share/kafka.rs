@@ -301,7 +301,7 @@ impl Worker {
         } else {
             None
         };
-        let records = records_of(&found.records.0);
+        let records = records_of(&found.records.pieces);
         for acquired in &found.acquired_records {
             for offset in acquired.first_offset..=acquired.last_offset {
                 let record = records.iter().find(|it| it.offset.0 == offset);

@@ -312,7 +312,7 @@ async fn read_dead_letters(client: &mut Client) -> Check {
             .and_then(|mut it| it.topics.pop()?.partitions.pop())
             .filter(|it| it.error_code == 0);
         let found = found.ok_or("the dead letters cannot be read")?;
-        let bytes = Bytes::from(found.records.0.concat());
+        let bytes = Bytes::from(found.records.pieces.concat());
         for (header, batch) in each_batch(&bytes) {
             for record in records_of(&[bytes.slice_ref(batch)]) {
                 let mut shares = client.run.shares.borrow_mut();

@@ -1,0 +1,162 @@
+//! Batches that need not be read again, because an earlier read has verified their cached pages.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_model::Offset;
+
+use super::PartitionLog;
+use super::read::Place;
+use crate::disk::DiskFile;
+use crate::error::ReadError;
+use crate::segment::{Boundary, Scanner, SegmentFile, Source, log_path, read_batches};
+
+/// Fewer bytes are cheaper to read again.
+const BYTES_MIN: usize = 4096;
+/// The most [`FileBatches`] of a store at once. Each may keep a file descriptor.
+const LENT_MAX: usize = 128;
+
+/// A range of a segment for `sendfile`: whole batches, with a record at each offset.
+#[derive(Debug)]
+pub struct FileBatches {
+    log: Arc<PartitionLog>,
+    file: Arc<SegmentFile>,
+    place: Place,
+    span: Range<Boundary>,
+    truncations: u64,
+    _lent: Arc<()>,
+}
+
+impl PartitionLog {
+    /// Like [`PartitionLog::read_page_cache`], but reads only headers. `None` unless at least half
+    /// of what that read would return was verified lately.
+    pub fn verified_batches(
+        self: &Arc<Self>,
+        from: Offset,
+        limit: Offset,
+        max_bytes: usize,
+    ) -> Option<FileBatches> {
+        let (handles, truncations) = (&self.shared.handles, self.truncations());
+        let (place, file, floor) = self.open_place_at(from, limit)?;
+        handles.limit_verified(0, self.shared.config.scheduler.now());
+        if !file.has_verified() || Arc::strong_count(&handles.lent) > LENT_MAX {
+            return None;
+        }
+        let path = log_path(&self.dir, place.base);
+        let mut scanner = Scanner::new(
+            Source::page_cache(&*file),
+            &path,
+            floor.at,
+            place.bytes,
+            floor.base,
+        );
+        floor.holds(&mut scanner).ok()?.then_some(())?;
+        let (at, first) =
+            std::iter::from_fn(|| scanner.next().ok()?).find(|it| it.1.next_offset() > from)?;
+        let most = (place.bytes - at).min(max_bytes as u64);
+        let end = file.verified_end(at, |it| it.at - at <= most && it.offset <= place.limit)?;
+        let is_enough = end.at - at >= (most / 2).max(BYTES_MIN as u64);
+        // Only a read tells a gap of compaction from a corrupt header before it.
+        (is_enough && first.base_offset <= from && self.is_current(&place).ok()?).then(|| {
+            FileBatches {
+                log: Arc::clone(self),
+                file,
+                place,
+                span: Boundary {
+                    at,
+                    offset: first.base_offset,
+                }..end,
+                truncations,
+                _lent: Arc::clone(&handles.lent),
+            }
+        })
+    }
+
+    /// Makes a read that verifies batches, and remembers its outcome.
+    pub(super) fn remembering(
+        &self,
+        place: &Place,
+        read: impl FnOnce() -> Result<Option<(u64, Bytes)>, ReadError>,
+    ) -> Result<Option<(u64, Bytes)>, ReadError> {
+        let handles = &self.shared.handles;
+        let Some(file) = handles.open_segment(place.serial) else {
+            return read();
+        };
+        let (modified, read) = (file.modified(), read());
+        match (modified, &read) {
+            (Ok(modified), Ok(Some((at, batches)))) if batches.len() >= BYTES_MIN => {
+                handles.limit_verified(
+                    file.remember(modified, *at, batches),
+                    self.shared.config.scheduler.now(),
+                );
+            }
+            (_, Err(error)) if error.is_damage() => file.forget_all(),
+            _ => {}
+        }
+        read
+    }
+}
+
+impl FileBatches {
+    pub fn offsets(&self) -> Range<Offset> {
+        self.span.start.offset..self.span.end.offset
+    }
+
+    pub fn records(&self) -> u64 {
+        self.span.end.offset.0.abs_diff(self.span.start.offset.0)
+    }
+
+    pub fn positions(&self) -> Range<u64> {
+        self.span.start.at..self.span.end.at
+    }
+
+    pub fn bytes(&self) -> usize {
+        (self.span.end.at - self.span.start.at) as usize
+    }
+
+    /// The file, if the batches are still verified and cached. To be asked before each `sendfile`.
+    pub fn sendable(&self) -> Option<&dyn DiskFile> {
+        let Range { start, end } = self.span;
+        let is_verified = self.file.verified_end(start.at, |it| it.at <= end.at) == Some(end);
+        (is_verified && self.log.truncations() == self.truncations)
+            .then_some(&*self.file as &dyn DiskFile)
+    }
+
+    /// Reads and verifies the same bytes, also after retention or compaction. Blocks.
+    ///
+    /// # Errors
+    /// [`ReadError::Gone`] if the log was truncated meanwhile.
+    pub fn read_blocking(&self) -> Result<Bytes, ReadError> {
+        let (file, path): (&dyn DiskFile, _) =
+            (&*self.file, log_path(&self.log.dir, self.place.base));
+        let Range { start, end } = self.span;
+        let read = read_batches(
+            file,
+            &path,
+            self.positions(),
+            start.offset,
+            end.offset,
+            self.bytes(),
+        );
+        if self.log.truncations() != self.truncations {
+            return Err(ReadError::Gone);
+        }
+        let checked = read.and_then(|batches| {
+            self.log
+                .check_headers(&self.place, &path, start.at, &batches)?;
+            let last = ottla_model::batch::each_batch(&batches)
+                .last()
+                .map(|it| it.0.next_offset());
+            match (batches.len(), last) == (self.bytes(), Some(end.offset)) {
+                true => Ok(batches),
+                false => Err(ReadError::damaged(
+                    &path,
+                    start.at,
+                    "verified batches have changed",
+                )),
+            }
+        });
+        checked.inspect_err(|_| self.file.forget_all())
+    }
+}
