@@ -349,18 +349,20 @@ impl<M: Machine> Shard<M> {
         let permit = permit.unwrap_or_else(|_| spare_permit());
         let (pending, mut appended) = PendingAppends::new(1, permit);
         match BatchHeader::decode(&batch) {
-            Some(header) => self.replica.produce(
-                ProduceInput {
-                    acks: Acks::All,
-                    deadline: self.clock.now() + WRITE_PATIENCE,
-                    expected_leader_epoch: epoch,
-                    writer,
-                    header,
-                    batch,
-                },
-                &pending,
-                0,
-            ),
+            Some(header) => {
+                _ = self.replica.produce(
+                    ProduceInput {
+                        acks: Acks::All,
+                        deadline: self.clock.now() + WRITE_PATIENCE,
+                        expected_leader_epoch: epoch,
+                        writer,
+                        header,
+                        batch: batch.into(),
+                    },
+                    &pending,
+                    0,
+                )
+            }
             None => pending.fail(0, ErrorCode::CorruptMessage, "the batch has no header"),
         }
         match appended.try_recv() {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_broker_base::blocking::{read_blocking, read_failed};
 use ottla_broker_base::traffic::records_in;
+pub use ottla_log::FileBatches;
 use ottla_log::{PartitionLog, ReadOutcome};
 use ottla_model::batch::{BatchHeader, find_record};
 use ottla_model::error::ApiError;

@@ -131,7 +131,7 @@ impl<B> LoneBroker<B> {
             expected_leader_epoch: None,
             writer: Writer::Producer { confirmed: None },
             header: BatchHeader::decode(&batch).expect("a header"),
-            batch,
+            batch: batch.into(),
         };
         self.replica().produce(input, &pending, 0);
         let results = appended.await.expect("a result");

@@ -44,6 +44,7 @@ pub struct DataPlane {
     /// Bytes that producers may still have in flight.
     pub produce_bytes: Arc<Semaphore>,
     pub(crate) validators: Validators,
+    pub(crate) refused_bytes: crate::in_place::RefusedBytes,
 }
 
 impl Deref for DataPlane {
@@ -139,6 +140,7 @@ impl DataPlane {
             answers: Arc::new(UnreadRoom::of_answers()),
             produce_bytes: Arc::new(Semaphore::new(BYTES_IN_FLIGHT)),
             validators: Validators::default(),
+            refused_bytes: Default::default(),
         }
     }
 }

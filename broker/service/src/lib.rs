@@ -14,6 +14,7 @@ pub mod fetch;
 pub mod fixture;
 mod group_limit;
 pub mod groups;
+mod in_place;
 pub mod joining;
 pub mod level;
 pub mod lookup;

@@ -284,7 +284,7 @@ fn append(broker: &DataPlane, (id, epoch): At, ended: &Ended) -> Result<AllAppen
             transaction: ended.transaction,
         },
         header,
-        batch,
+        batch: batch.into(),
     };
     replica.produce(input, &pending, 0);
     Ok(appended)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use ottla_access::{LimitKey, Operation};
 use ottla_broker_base::traffic::Traffic;
@@ -11,15 +11,17 @@ use ottla_broker_base::{Caller, TraceContext};
 use ottla_broker_core::partition::{Acks, ProduceAck};
 use ottla_broker_replicas::pending::{AllAppended, PendingAppends};
 use ottla_broker_replicas::replica::{ProduceInput, Replica};
+use ottla_broker_replicas::shared_frame::SharedFrame;
 use ottla_metadata::MetadataImage;
 use ottla_model::backup::RESTORING;
 use ottla_model::batch::BatchHeader;
 use ottla_model::config::TopicConfig;
 use ottla_model::error::ApiError;
 use ottla_model::limits::REFUSED_RECORDS_MAX;
-use ottla_model::{ErrorCode, LeaderEpoch, TopicIdPartition};
+use ottla_model::{ErrorCode, LeaderEpoch, TopicId, TopicIdPartition};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::in_place;
 use super::joining::{InTransaction, join};
 use super::lookup::{PartitionError, PartitionRef};
 use super::records::RefusedRecord;
@@ -82,6 +84,34 @@ struct SubmittedPart {
     is_malformed: bool,
 }
 
+impl SubmittedPart {
+    fn accepted(replica: &Replica, last_topic: &mut Option<TopicId>) -> SubmittedPart {
+        let is_new_topic = last_topic.replace(replica.id.topic) != Some(replica.id.topic);
+        SubmittedPart {
+            id: Some(replica.id),
+            traffic: is_new_topic.then(|| Arc::clone(&replica.traffic)),
+            ..SubmittedPart::default()
+        }
+    }
+
+    /// Names at most `left` more of the refused records.
+    fn refused(
+        id: Option<TopicIdPartition>,
+        batch: &[u8],
+        refusal: &mut PartitionError,
+        left: &mut usize,
+    ) -> SubmittedPart {
+        refusal.records.truncate(*left);
+        *left -= refusal.records.len();
+        SubmittedPart {
+            id,
+            is_malformed: !is_whole(batch),
+            refused: std::mem::take(&mut refusal.records),
+            traffic: None,
+        }
+    }
+}
+
 impl Submitted {
     /// Waits until all batches are acknowledged or have failed. The results are in the order of the
     /// request.
@@ -134,13 +164,25 @@ pub fn submit<'a>(
     caller: &'a Caller,
     request: Produce<'a>,
 ) -> BoxFuture<'a, Result<Submitted, ApiError>> {
-    Box::pin(admit_and_append(broker, caller, request))
+    submit_frame(broker, caller, request, Bytes::new())
+}
+
+/// Like [`submit`], for batches that are slices of `frame`, in its order. They are not copied if
+/// the caller keeps no part of the frame.
+pub fn submit_frame<'a>(
+    broker: &'a Arc<DataPlane>,
+    caller: &'a Caller,
+    request: Produce<'a>,
+    frame: Bytes,
+) -> BoxFuture<'a, Result<Submitted, ApiError>> {
+    Box::pin(admit_and_append(broker, caller, request, frame))
 }
 
 async fn admit_and_append(
     broker: &Arc<DataPlane>,
     caller: &Caller,
     mut request: Produce<'_>,
+    frame: Bytes,
 ) -> Result<Submitted, ApiError> {
     let began = Instant::now();
     let traces = broker.config.traces.as_ref();
@@ -160,21 +202,20 @@ async fn admit_and_append(
         trace.appends(&pending);
     }
     let mut parts = Vec::with_capacity(request.parts.len());
-    let mut names_left = REFUSED_RECORDS_MAX;
-    let mut last_topic = None;
+    let (mut left, mut last_topic) = (REFUSED_RECORDS_MAX, None);
     let deadline = broker.clock.now() + request.timeout.min(TIMEOUT_MAX);
     let mut accepted = Vec::from_iter(request.parts.into_iter().zip(accepted).map(with_room));
     let transactions = &broker.transactions;
     let writers = join(transactions, caller, request.transaction, &mut accepted).await;
-    for (index, ((part, accepted), writer)) in accepted.into_iter().zip(writers).enumerate() {
+    let in_place = broker.refused_bytes.allows_in_place();
+    let batches = take_batches(&mut accepted, frame, in_place);
+    let (mut appended, mut refused) = (0, 0);
+    for (index, (((part, accepted), writer), batch)) in
+        accepted.into_iter().zip(writers).zip(batches).enumerate()
+    {
         match accepted {
             Ok((replica, header)) => {
-                let is_new_topic = last_topic.replace(replica.id.topic) != Some(replica.id.topic);
-                parts.push(SubmittedPart {
-                    id: Some(replica.id),
-                    traffic: is_new_topic.then(|| Arc::clone(&replica.traffic)),
-                    ..SubmittedPart::default()
-                });
+                parts.push(SubmittedPart::accepted(&replica, &mut last_topic));
                 replica.traffic.write_began();
                 let input = ProduceInput {
                     acks: request.acks,
@@ -182,25 +223,23 @@ async fn admit_and_append(
                     expected_leader_epoch: part.leader_epoch,
                     writer,
                     header,
-                    batch: part.batch,
+                    batch,
                 };
-                replica.produce(input, &pending, index);
+                match replica.produce(input, &pending, index) {
+                    true => appended += header.size,
+                    false => refused += header.size,
+                }
             }
             Err(mut refusal) => {
-                refusal.records.truncate(names_left);
-                names_left -= refusal.records.len();
-                parts.push(SubmittedPart {
-                    id: super::lookup::find(&image, part.at).ok(),
-                    is_malformed: !is_whole(&part.batch),
-                    refused: refusal.records,
-                    traffic: None,
-                });
+                let id = super::lookup::find(&image, part.at).ok();
+                parts.push(SubmittedPart::refused(id, &batch, &mut refusal, &mut left));
                 let error = refusal.error;
                 tracing::debug!(%caller, %error, "refused a write");
                 pending.fail(index, error.code, &error.message);
             }
         }
     }
+    broker.refused_bytes.note(in_place, appended, refused);
     if let Some(trace) = &mut trace {
         trace.appended();
     }
@@ -216,6 +255,29 @@ async fn admit_and_append(
 
 /// The replica and the header of a valid batch.
 type Accepted = Result<(Arc<Replica>, BatchHeader), PartitionError>;
+
+/// Takes the batches out of their parts, as buffers that can be stamped.
+fn take_batches(
+    parts: &mut [(ProducePart<'_>, Accepted)],
+    frame: Bytes,
+    in_place: bool,
+) -> Vec<BytesMut> {
+    let in_frame = parts.iter().filter_map(|(part, accepted)| {
+        Some((
+            &*accepted.as_ref().ok()?.0,
+            in_place::range_in(&frame, &part.batch)?.len(),
+        ))
+    });
+    let shared = SharedFrame::new(frame.len(), in_frame);
+    let batches = parts.iter_mut().map(|(part, accepted)| {
+        // A refused batch is dropped at once, so it needs no copy.
+        let may_keep = accepted
+            .as_ref()
+            .map_or(true, |it| in_place && shared.may_be_kept_by(&it.0));
+        (std::mem::take(&mut part.batch), may_keep)
+    });
+    in_place::writable(frame, batches.collect())
+}
 
 /// Refuses a batch for which the directory of its replica has no space.
 fn with_room((part, accepted): (ProducePart<'_>, Accepted)) -> (ProducePart<'_>, Accepted) {

@@ -29,6 +29,11 @@ pub struct Reader {
 }
 
 impl Reader {
+    /// What is left to read. The fields of the message will be slices of it.
+    pub fn unread(&self) -> Bytes {
+        self.rest.clone()
+    }
+
     pub fn new(frame: Bytes) -> Reader {
         let memory = 4 * frame.len().min(COUNTED_BYTES_MAX) + MEMORY_MIN;
         Reader {

@@ -86,7 +86,10 @@ where
 // in this crate, which is fully optimised.
 
 pub fn produce(call: Call, reader: Reader) -> Beginning {
-    in_order(call, reader, produce::begin)
+    let frame = reader.unread();
+    in_order(call, reader, |call, request| {
+        produce::begin(call, request, frame)
+    })
 }
 
 pub fn fetch(call: Call, reader: Reader) -> Beginning {

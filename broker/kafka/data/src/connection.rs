@@ -342,6 +342,8 @@ impl Client {
                 connection.usage().name(client_id);
             }
         }
+        // It is a slice of the frame, of which `Produce` must be the only owner.
+        drop(header.client_id);
         let toll = Arc::new(Toll::new(&self.broker, &self.caller, &self.pause));
         let call = Call {
             broker: Arc::clone(&self.broker),

@@ -3,12 +3,13 @@
 use std::future::ready;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::FutureExt as _;
 use ottla_broker_core::partition::{Acks, ProduceAck};
 use ottla_broker_core::transactions::Version;
 use ottla_broker_service::joining::InTransaction;
 use ottla_broker_service::lookup::PartitionError;
-use ottla_broker_service::produce::{Produce, ProducePart, submit};
+use ottla_broker_service::produce::{Produce, ProducePart, submit_frame};
 use ottla_broker_service::records::RefusedRecord;
 use ottla_kafka::Text;
 use ottla_kafka::messages::produce::{
@@ -33,7 +34,7 @@ pub fn patience(timeout_ms: i32) -> Duration {
 }
 
 /// Hands the batches to their partitions. The answer follows when they are acknowledged.
-pub async fn begin(call: Call, request: ProduceRequest) -> Answering {
+pub async fn begin(call: Call, mut request: ProduceRequest, frame: Bytes) -> Answering {
     let acks = match request.acks {
         0 => Acks::None,
         1 => Acks::Leader,
@@ -44,14 +45,18 @@ pub async fn begin(call: Call, request: ProduceRequest) -> Answering {
             return ready(refused(&call, &request, &error)).boxed();
         }
     };
-    let parts = request.topics.iter().flat_map(|topic| {
+    let batches = take_records(&mut request);
+    let places = request.topics.iter().flat_map(|topic| {
         let named = topic_ref(topic.topic_id, &topic.name);
-        let partitions = topic.partitions.iter();
-        partitions.map(move |partition| ProducePart {
-            at: partition_ref(named, partition.index),
-            leader_epoch: None,
-            batch: partition.records.clone(),
-        })
+        topic
+            .partitions
+            .iter()
+            .map(move |it| partition_ref(named, it.index))
+    });
+    let parts = places.zip(batches).map(|(at, batch)| ProducePart {
+        at,
+        leader_epoch: None,
+        batch,
     });
     let produce = Produce {
         acks,
@@ -71,13 +76,12 @@ pub async fn begin(call: Call, request: ProduceRequest) -> Answering {
     }
     // A producer with acks=0 may leave at once, and still expects its records to be appended.
     (call.is_cancellable).store(request.acks != 0, std::sync::atomic::Ordering::Relaxed);
-    let mut submitted = match submit(&call.broker.data, &call.caller, produce).await {
+    let mut submitted = match submit_frame(&call.broker.data, &call.caller, produce, frame).await {
         Ok(submitted) => submitted,
         Err(error) => return ready(refused(&call, &request, &error)).boxed(),
     };
     call.toll.pause(submitted.pause);
-    // The records are handed over, and the names are all that the response needs.
-    let request = without_records(request);
+
     async move {
         let mut answer = match submitted.outcome().await {
             Ok(outcome) => respond(&call, &request, outcome),
@@ -91,11 +95,20 @@ pub async fn begin(call: Call, request: ProduceRequest) -> Answering {
     .boxed()
 }
 
-fn without_records(mut request: ProduceRequest) -> ProduceRequest {
-    for partition in request.topics.iter_mut().flat_map(|it| &mut it.partitions) {
-        partition.records = bytes::Bytes::new();
+/// Takes the records out of a request, and leaves no slice of the frame in the request.
+fn take_records(request: &mut ProduceRequest) -> Vec<Bytes> {
+    for name in request
+        .topics
+        .iter_mut()
+        .map(|it| &mut it.name)
+        .chain(&mut request.transactional_id)
+    {
+        *name = Text::from(&**name);
     }
-    request
+    let partitions = request.topics.iter_mut().flat_map(|it| &mut it.partitions);
+    partitions
+        .map(|it| std::mem::take(&mut it.records))
+        .collect()
 }
 
 /// The answer if the whole request was refused.

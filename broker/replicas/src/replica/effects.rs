@@ -26,7 +26,12 @@ pub(super) struct DueReply {
 
 impl Replica {
     /// Runs the effects whose order matters, while the core is held.
-    pub(super) fn run_ordered(&self, inner: &mut Inner, effects: &mut [Effect]) {
+    pub(super) fn run_ordered(
+        &self,
+        inner: &mut Inner,
+        effects: &mut [Effect],
+        produced: &mut Option<BytesMut>,
+    ) {
         let mut reload = false;
         for effect in effects.iter_mut() {
             let done = match effect {
@@ -37,18 +42,7 @@ impl Replica {
                 } => {
                     let bytes = std::mem::take(batches);
                     inner.durability.issued = *ticket;
-                    match stamp {
-                        Some(stamp) => {
-                            self.traffic.appended(&bytes);
-                            let bytes = stamped(bytes, stamp);
-                            self.change(inner, |log| log.append(*ticket, bytes.clone()))
-                        }
-                        None => {
-                            let replicated = &self.context.measures.replicated_in;
-                            replicated.inc_by(bytes.len() as u64);
-                            self.change(inner, |log| log.append_replicated(*ticket, bytes.clone()))
-                        }
-                    }
+                    self.append(inner, *ticket, bytes, stamp.as_ref(), produced)
                 }
                 Effect::Truncate { to } => {
                     tracing::info!(partition = %self.id, offset = to.0,
@@ -98,6 +92,27 @@ impl Replica {
         if reload {
             self.reload_producers(inner);
         }
+    }
+
+    fn append(
+        &self,
+        inner: &mut Inner,
+        ticket: u64,
+        bytes: Bytes,
+        stamp: Option<&Stamp>,
+        produced: &mut Option<BytesMut>,
+    ) -> Result<(), LogError> {
+        let Some(stamp) = stamp else {
+            self.context
+                .measures
+                .replicated_in
+                .inc_by(bytes.len() as u64);
+            return self.change(inner, |log| log.append_replicated(ticket, bytes.clone()));
+        };
+        let own = produced.take_if(|_| bytes.is_empty());
+        let bytes = stamped(own.unwrap_or_else(|| bytes.into()), stamp);
+        self.traffic.appended(&bytes);
+        self.change(inner, |log| log.append(ticket, bytes.clone()))
     }
 
     /// Changes the log, and its mirror during a move.
@@ -274,12 +289,8 @@ impl Replica {
     }
 }
 
-/// The batch with the leader's stamp. This copies the batch if its bytes are shared with the
-/// connection's buffer.
-fn stamped(batch: Bytes, place: &Stamp) -> Bytes {
-    let mut bytes = batch
-        .try_into_mut()
-        .unwrap_or_else(|shared| BytesMut::from(&shared[..]));
+/// The batch with the leader's stamp.
+fn stamped(mut bytes: BytesMut, place: &Stamp) -> Bytes {
     stamp(
         &mut bytes,
         place.base_offset,

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use ottla_broker_core::partition::{
     Acks, Assignment, Effect, FetchBounds, FollowerState, Input, Mirrored, Partition, Produce,
     ProduceFault, ReplyId, Trim, Writer,
@@ -107,7 +107,8 @@ pub struct ProduceInput {
     pub expected_leader_epoch: Option<LeaderEpoch>,
     pub writer: Writer,
     pub header: BatchHeader,
-    pub batch: Bytes,
+    /// It is stamped in place.
+    pub batch: BytesMut,
 }
 
 impl Replica {
@@ -152,6 +153,16 @@ impl Replica {
         input: impl FnOnce(&mut Inner, Instant) -> Option<Input>,
         now: Instant,
     ) -> bool {
+        self.step_producing(&mut None, input, now)
+    }
+
+    /// The core decides by a batch's header alone. `produced` is the batch for its empty append.
+    fn step_producing(
+        &self,
+        produced: &mut Option<BytesMut>,
+        input: impl FnOnce(&mut Inner, Instant) -> Option<Input>,
+        now: Instant,
+    ) -> bool {
         let mut inner = self.inner.lock();
         if inner.broken {
             return false;
@@ -162,7 +173,7 @@ impl Replica {
         let mut effects = EFFECTS.take();
         let stepped = catch_unwind(AssertUnwindSafe(|| {
             inner.core.step(now, input, &mut effects);
-            self.run_ordered(&mut inner, &mut effects);
+            self.run_ordered(&mut inner, &mut effects, produced);
         }));
         if let Err(panic) = stepped {
             self.abandon(inner, panic_message(&*panic));
@@ -197,8 +208,13 @@ impl Replica {
         ));
     }
 
-    /// Appends a batch as the leader. The result goes to `pending`.
-    pub fn produce(&self, input: ProduceInput, pending: &Arc<PendingAppends>, index: usize) {
+    /// Appends a batch as the leader. The result goes to `pending`. Returns whether the log took it.
+    pub fn produce(
+        &self,
+        input: ProduceInput,
+        pending: &Arc<PendingAppends>,
+        index: usize,
+    ) -> bool {
         if !self.writable.load(Ordering::Acquire) {
             let error = ErrorCode::NotLeaderOrFollower;
             pending.fail(
@@ -206,11 +222,13 @@ impl Replica {
                 error,
                 "this broker is not registered with the controllers yet",
             );
-            return;
+            return false;
         }
         let now = self.context.clock.now();
         let wall_ms = self.context.clock.wall();
-        let stepped = self.step_with(
+        let mut produced = Some(input.batch);
+        let stepped = self.step_producing(
+            &mut produced,
             |inner, _| {
                 let reply = ReplyId(inner.next_reply);
                 inner.next_reply += 1;
@@ -223,7 +241,7 @@ impl Replica {
                     expected_leader_epoch: input.expected_leader_epoch,
                     writer: input.writer,
                     header: input.header,
-                    batch: input.batch,
+                    batch: Bytes::new(),
                 }))
             },
             now,
@@ -233,6 +251,7 @@ impl Replica {
             let message = "the replica on this broker is corrupt or was removed";
             pending.fail(index, error, message);
         }
+        produced.is_none()
     }
 
     /// Appends batches of a mirror's source as the leader.
