@@ -32,6 +32,12 @@ def thread_seconds(pid: int) -> dict[str, float]:
     return seconds
 
 
+def disk_bytes(pids: list[int]) -> tuple[int, int]:
+    """What these processes have read from disks, and written for them, so far."""
+    counts = [dict(line.split(": ") for line in Path(f"/proc/{pid}/io").read_text().splitlines()) for pid in pids]
+    return sum(int(it["read_bytes"]) for it in counts), sum(int(it["write_bytes"]) for it in counts)
+
+
 def write_speed(folder: Path) -> float:
     """How many MB the disk takes in a second from one writer, with the sync."""
     path, block, blocks = folder / "probe", os.urandom(2**20), 512

@@ -6,6 +6,9 @@ from dataclasses import dataclass
 from profiles import KINDS
 from rows import Row, Turn
 
+LABELS = {"kafka": "Kafka", "kafka-flush": "Kafka, syncing", "floor": "floor", "floor-twice": "floor, twice",
+          "ottla": "Ottla"}
+
 
 @dataclass(frozen=True)
 class Result:
@@ -20,9 +23,9 @@ class Result:
         values = [float(getattr(turn, figure)) for turn in self.turns.get(system, [])]
         return statistics.median(values) if values else None
 
-    def compared(self, figure: str) -> list[str]:
-        kafka, ottla = self.median("kafka", figure), self.median("ottla", figure)
-        return [number(kafka), number(ottla), f"{ottla / kafka:.2f}" if kafka and ottla else ""]
+    def ratio(self, system: str, figure: str) -> str:
+        other, ottla = self.median(system, figure), self.median("ottla", figure)
+        return f"{ottla / other:.2f}" if other and ottla else ""
 
 
 def number(value: float | None) -> str:
@@ -35,11 +38,28 @@ def markdown(head: list[str], lines: list[list[str]]) -> str:
     return "".join(f"| {' | '.join(line)} |\n" for line in [head, ["---"] * len(head), *lines])
 
 
+def compared(results: list[Result], title: str, figure: str, over: list[str]) -> str:
+    lines = [[it.row.label + (f", {it.row.unit}" if figure == "value" else ""),
+              *(number(it.median(system, figure)) for system in LABELS),
+              *(it.ratio(system, figure) for system in over)] for it in results]
+    return markdown([title, *LABELS.values(), *(f"over {LABELS[it]}" for it in over)], lines)
+
+
+def disk(results: list[Result]) -> str:
+    head = ["disk", "MB/s", "Kafka's backlog, s", "read: Kafka", "floor", "Ottla", "written: Kafka", "floor", "Ottla"]
+    lines = [[it.row.label, number(it.disk_mb_per_second), number(it.median("kafka", "unwritten_seconds")),
+              *(number(it.median(system, figure)) for figure in ("disk_reads", "disk_writes")
+                for system in ("kafka", "floor", "ottla"))] for it in results]
+    return markdown(head, lines)
+
+
 def table(results: list[Result]) -> str:
-    head = ["", "Kafka", "Ottla", "ratio", "CPU µs: Kafka", "Ottla", "ratio", "disk, MB/s", "Kafka's backlog, s"]
-    lines = [[f"{it.row.label}, {it.row.unit}", *it.compared("value"), *it.compared("cpu_us_per_record"),
-              number(it.disk_mb_per_second), number(it.median("kafka", "unwritten_seconds"))] for it in results]
-    text = markdown(head, lines)
+    # A row in percent has two loads, so it has no cost for one record.
+    costs = [it for it in results if it.row.unit != "%"]
+    text = "\n".join([compared(results, "", "value", ["kafka", "kafka-flush"]),
+                      compared(costs, "CPU, µs", "cpu_us_per_record", ["kafka", "floor", "floor-twice"]), disk(costs)])
+    text += "".join(f"\n{it.row.label}: {LABELS[system]}'s consumer read {number(it.median(system, 'mb_per_second'))} MB/s"
+                    for it in results if it.row.unit == "%" for system in it.turns) + "\n"
     if shares := [[it.row.label, *(f"{100 * it.profile[kind]:.1f}" for kind in KINDS)]
                   for it in results if it.profile]:
         text += "\n" + markdown(["% of the machine", *KINDS], shares)

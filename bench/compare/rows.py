@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import floors
 import idle
 import machine
 import profiles
@@ -31,6 +32,8 @@ class Bench:
     franzload: Path
     class_path: str
     certs: Path | None
+    # Whether its topics have flush.messages=1.
+    flushes: bool = False
 
     def franz(self, load: str, topic: str, **options: object) -> Measured:
         flags = [f"-{key.replace('_', '-')}={value}" for key, value in options.items()]
@@ -48,7 +51,7 @@ class Bench:
     @contextlib.contextmanager
     def topic(self, partitions: int) -> Iterator[str]:
         topic = next(TOPICS)
-        self.franz("create", topic, partitions=partitions, replicas=len(self.system.nodes))
+        self.franz("create", topic, partitions=partitions, replicas=len(self.system.nodes), flush=self.flushes)
         yield topic
         self.franz("delete", topic)
 
@@ -60,7 +63,7 @@ Load = Callable[[Bench, str, float], Measured]
 class Row:
     label: str
     load: Load
-    # "MB/s", "records/s" or "ms".
+    # "MB/s", "records/s", "ms" or "%".
     unit: str = "MB/s"
     record_bytes: int = KIB
     partitions: int = 12
@@ -105,6 +108,17 @@ def mixed(bench: Bench, topic: str, seconds: float) -> Measured:
     return {"records": sum(it["records"] for it in written), "seconds": max(it["seconds"] for it in written)}
 
 
+def catch_up(bench: Bench, topic: str, seconds: float) -> Measured:
+    """The rate of four producers beside a consumer of old records, over their rate before and after."""
+    with bench.topic(12) as written, ThreadPoolExecutor(1) as pool:
+        write = franz("single", record_bytes=200, clients=4)
+        before = write(bench, written, seconds / 2)
+        reading = pool.submit(franz("consume"), bench, topic, seconds)
+        beside, read = write(bench, written, seconds), reading.result()
+        after = write(bench, written, seconds / 2)
+    return {**read, "percent": 100 * beside["records"] / (before["records"] + after["records"])}
+
+
 ROWS = {
     # First, because it leaves the JIT compiler the most CPU time.
     "single": Row("one record of 200 B at a time", franz("single", record_bytes=200), "records/s", 200),
@@ -116,6 +130,7 @@ ROWS = {
     "small": Row("records of 100 B, keys", franz("produce", record_bytes=100, keys=True), record_bytes=100),
     "zstd": Row("zstd", franz("produce", zstd=True)),
     "read": Row("four consumers, warm", franz("consume", clients=4), reads=True),
+    "catch-up": Row("what producers keep while a consumer catches up", catch_up, "%", reads=True),
     "java": Row("`kafka-producer-perf-test`", java_produce),
     "java-read": Row("`kafka-consumer-perf-test`", java_consume, reads=True),
     "mixed": Row("mixed load", mixed, partitions=48, reads=True),
@@ -123,11 +138,20 @@ ROWS = {
     "partitions": Row("1,000 partitions, keys", franz("produce", keys=True), partitions=1_000),
     "tls": Row("batches of 128 KiB, TLS", franz("produce"), tls=True),
 }
-ONLY_OTTLA = {"grpc", "mixed"}
+# The rows of each system. The floor serves only franz-go, and only without TLS.
+WRITTEN_TWICE = {"medium", "small", "zstd", "partitions"}
+PLAIN_WRITES = {"single", "singles", "latency", "large", *WRITTEN_TWICE}
+SYSTEMS = {
+    "kafka": ROWS.keys() - {"grpc", "mixed"},
+    "kafka-flush": PLAIN_WRITES,
+    "floor": {*PLAIN_WRITES, "read"},
+    "floor-twice": WRITTEN_TWICE,
+    "ottla": set(ROWS),
+}
 # It is for the shares of threads, and compares nothing.
 ON_REQUEST = {"mixed"}
-# How long the topic of a reader is filled, in seconds.
-FILL_SECONDS = 4
+# The size of the topic of a reader.
+FILL_MEGABYTES = 800
 
 
 @dataclass
@@ -140,6 +164,10 @@ class Turn:
     # How long the disk needed afterwards for what the system had left in the page cache.
     unwritten_seconds: float
     resident_mib: float
+    mb_per_second: float
+    # The servers' bytes from and to the disk, for each byte of the records.
+    disk_reads: float
+    disk_writes: float
     # The share of the servers' CPU time, by the name of a thread.
     threads: dict[str, float] = field(default_factory=dict)
     # The share of the machine's time, by the kind of work. Empty unless the turn was profiled.
@@ -152,30 +180,36 @@ Run = Callable[[float, bool], Turn]
 
 def turn(row: Row, bench: Bench, topic: str, seconds: float, profiled: bool) -> Turn:
     system: System = bench.system
+    if row.reads:
+        bench.franz("produce", topic, megabytes=FILL_MEGABYTES)
     idle.wait()
+    pids = [node.pid for node in system.nodes]
+    disk = machine.disk_bytes(pids)
     before, threads = system.cpu_seconds(), machine.thread_seconds(system.nodes[0].pid)
     with contextlib.ExitStack() as stack:
-        servers = {node.pid for node in system.nodes}
-        profile = stack.enter_context(profiles.recorded(servers)) if profiled else {}
+        profile = stack.enter_context(profiles.recorded(set(pids))) if profiled else {}
         measured = row.load(bench, topic, seconds)
     cpu, began = system.cpu_seconds() - before, time.monotonic()
     after = machine.thread_seconds(system.nodes[0].pid)
     os.sync()
+    read, written = ((new - old) / (measured["records"] * row.record_bytes)
+                     for new, old in zip(machine.disk_bytes(pids), disk))
     used = {name: it - threads.get(name, 0) for name, it in after.items()}
     total = sum(used.values()) or 1
     rate = measured["records"] / measured["seconds"]
-    value = {"MB/s": rate * row.record_bytes / 1e6, "records/s": rate, "ms": measured.get("p99_ms", 0)}
+    value = {"MB/s": rate * row.record_bytes / 1e6, "records/s": rate, "ms": measured.get("p99_ms", 0),
+             "%": measured.get("percent", 0)}
     return Turn(value[row.unit], cpu * 1e6 / measured["records"], time.monotonic() - began,
-                system.resident_mib(), {name: it / total for name, it in used.items()}, profile)
+                system.resident_mib(), value["MB/s"], read, written,
+                {name: it / total for name, it in used.items()}, profile)
 
 
 @contextlib.contextmanager
 def turns(row: Row, bench: Bench) -> Iterator[Run]:
-    """Runs turns of a row. Writers of large amounts get a new topic each time, which frees the space."""
-    if row.reads or row.partitions > 12 or row.unit == "records/s":
+    """Runs turns of a row. Writers of large amounts get a new topic each time, which frees the space.
+    So do readers: a topic that waited for the turns of other systems may have left the page cache."""
+    if row.partitions > 12 or row.unit == "records/s":
         with bench.topic(row.partitions) as topic:
-            if row.reads:
-                bench.franz("produce", topic, seconds=FILL_SECONDS)
             yield lambda seconds, profiled: turn(row, bench, topic, seconds, profiled)
         return
 
@@ -184,3 +218,14 @@ def turns(row: Row, bench: Bench) -> Iterator[Run]:
             return turn(row, bench, topic, seconds, profiled)
 
     yield on_new_topic
+
+
+def floor_turns(row: Row, system: str, data: Path, program: Path, franzload: Path) -> Run:
+    def on_new_floor(seconds: float, profiled: bool) -> Turn:
+        with floors.Floor(data, program, floors.READING if row.reads else floors.WRITING[system]) as floor:
+            bench, topic = Bench(floor, franzload, "", None), f"p{row.partitions}"
+            # The floor creates the files of a topic at its first write.
+            bench.franz("produce", topic, megabytes=1, keys=True)
+            return turn(row, bench, topic, seconds, profiled)
+
+    return on_new_floor

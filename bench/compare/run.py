@@ -1,4 +1,4 @@
-"""Runs the same clients against Ottla and Apache Kafka on this machine, in turns, and prints a table.
+"""Runs the same clients against Ottla, Apache Kafka and the floor on this machine, in turns, and prints a table.
 
     bench/run compare [--data /dev/shm/compare] [--rows large,read] [--rounds 3] [--seconds 20]
 
@@ -13,11 +13,12 @@ from pathlib import Path
 from typing import Any
 
 import encrypted
+import floors
 import idle
 import machine
 import peers
 import report
-from rows import ON_REQUEST, ONLY_OTTLA, ROWS, Bench, Run, Turn, turns
+from rows import ON_REQUEST, ROWS, SYSTEMS, Bench, Run, Turn, floor_turns, turns
 from systems import NODES, Kafka, Ottla
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -39,7 +40,7 @@ def parse() -> argparse.Namespace:
                         help="where the nodes store; on tmpfs, the CPUs are the limit")
     parser.add_argument("--rows", type=names, default=[name for name in ROWS if name not in ON_REQUEST],
                         help=", ".join(ROWS))
-    parser.add_argument("--systems", type=names, default=list(PLAIN), help=", ".join(PLAIN))
+    parser.add_argument("--systems", type=names, default=list(SYSTEMS), help=", ".join(SYSTEMS))
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=20, help="the length of a turn")
     parser.add_argument("--warm-ups", type=int, default=20, help="the most turns of a row that warm Kafka up")
@@ -47,8 +48,10 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--profile", action="store_true", help="add a turn of Ottla under perf to each row")
     parser.add_argument("--json", type=Path, help="a file for the figures of every turn")
     options = parser.parse_args()
-    for name in {*options.rows, *options.systems} - {*ROWS, *PLAIN}:
+    for name in {*options.rows, *options.systems} - {*ROWS, *SYSTEMS}:
         parser.error(f"unknown row or system '{name}'")
+    if "kafka-flush" in options.systems and "kafka" not in options.systems:
+        parser.error("kafka-flush runs on the warm cluster of kafka; name both")
     return options
 
 
@@ -65,13 +68,15 @@ def warm_up(name: str, run: Run, options: argparse.Namespace) -> None:
     print(f"{name}: Kafka may not be warm after {options.warm_ups} turns", file=sys.stderr)
 
 
-def measure(name: str, benches: dict[str, Bench], options: argparse.Namespace) -> report.Result:
+def measure(name: str, benches: dict[str, Bench], tools: dict[str, Any],
+            options: argparse.Namespace) -> report.Result:
     row = ROWS[name]
     idle.wait()
     disk = machine.write_speed(options.data)
     with contextlib.ExitStack() as stack:
-        run = {system: stack.enter_context(turns(row, bench)) for system, bench in benches.items()
-               if system == "ottla" or name not in ONLY_OTTLA}
+        run = {system: stack.enter_context(turns(row, benches[system])) if system in benches
+               else floor_turns(row, system, options.data.resolve(), tools["floor"], tools["franzload"])
+               for system in options.systems if name in SYSTEMS[system]}
         if "kafka" in run:
             warm_up(name, run["kafka"], options)
         done: dict[str, list[Turn]] = {system: [] for system in run}
@@ -93,7 +98,9 @@ def main() -> None:
     needs_java = "kafka" in options.systems or any(name.startswith("java") for name in options.rows)
     tools: dict[str, Any] = {"ottla": str(options.ottla.resolve()), "cores": options.cores,
                              "kafka": f"{peers.server_jars(downloads)}/*" if needs_java else ""}
-    franzload = peers.franzload(downloads)
+    franzload = tools["franzload"] = peers.franzload(downloads)
+    if floors.WRITING.keys() & set(options.systems):
+        tools["floor"] = floors.build(downloads)
     results: list[report.Result] = []
     for kinds in (PLAIN, TLS):
         names = [name for name in options.rows if ROWS[name].tls == (kinds is TLS)]
@@ -106,9 +113,11 @@ def main() -> None:
         with contextlib.ExitStack() as stack:
             benches = {system: Bench(stack.enter_context(kinds[system](data, 24_000 + 100 * number, tools)),
                                      franzload, tools["kafka"], user)
-                       for number, system in enumerate(options.systems)}
+                       for number, system in enumerate(options.systems) if system in kinds}
+            if "kafka" in benches:
+                benches["kafka-flush"] = dataclasses.replace(benches["kafka"], flushes=True)
             for name in names:
-                results.append(measure(name, benches, options))
+                results.append(measure(name, benches, tools, options))
                 print(report.table(results[-1:]), file=sys.stderr)
     print(f"{machine.description()}\n\n{report.table(results)}")
     if options.json:

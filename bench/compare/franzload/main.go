@@ -36,6 +36,8 @@ var (
 	clients     = flag.Int("clients", 1, "producers or consumers, each with its own connections")
 	rate        = flag.Int("rate", 5000, "records per second, for latency")
 	seconds     = flag.Float64("seconds", 10, "how long to write")
+	megabytes   = flag.Int64("megabytes", 0, "how much each producer writes, in place of a time")
+	flush       = flag.Bool("flush", false, "create the topic with flush.messages=1")
 	certs       = flag.String("certs", "", "a directory with ca.crt, client.crt and client.key")
 )
 
@@ -110,6 +112,9 @@ func create() result {
 		"min.insync.replicas":  kadm.StringPtr(fmt.Sprint(min(2, *replicas))),
 		"file.delete.delay.ms": kadm.StringPtr("0"),
 	}
+	if *flush {
+		configs["flush.messages"] = kadm.StringPtr("1")
+	}
 	_, err := admin.CreateTopic(ctx, int32(*partitions), int16(*replicas), configs, *topic)
 	check(err)
 	client := producer(0, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))
@@ -152,7 +157,14 @@ func produce() result {
 	}
 	return together(func(int) (sent int64) {
 		client := producer(5 * time.Millisecond)
-		for end := time.Now().Add(duration()); sent%64 != 0 || time.Now().Before(end); sent++ {
+		end := time.Now().Add(duration())
+		hasMore := func() bool {
+			if *megabytes > 0 {
+				return sent*int64(*recordBytes) < *megabytes*1e6
+			}
+			return sent%64 != 0 || time.Now().Before(end)
+		}
+		for ; hasMore(); sent++ {
 			record := &kgo.Record{Key: names[int(sent)%len(names)], Value: all[int(sent)%len(all)]}
 			client.Produce(ctx, record, acknowledged)
 		}
@@ -238,7 +250,7 @@ func consume() result {
 		}
 		for end := time.Now().Add(duration()); time.Now().Before(end); {
 			client := connect(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{*topic: own}))
-			for goal := read + records; read < goal; {
+			for goal := read + records; read < goal && time.Now().Before(end); {
 				fetches := client.PollFetches(ctx)
 				check(fetches.Err())
 				read += int64(fetches.NumRecords())
