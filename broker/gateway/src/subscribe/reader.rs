@@ -10,6 +10,7 @@ use futures::future::{join_all, try_join_all};
 use ottla_access::{LimitKey, Operation, Resource};
 use ottla_broker_base::OffsetAt;
 use ottla_broker_base::memory::Unread;
+use ottla_broker_cluster::decisions::catch_up;
 use ottla_broker_cluster::peers::{At, FetchedBatches, Peer};
 use ottla_broker_cluster::router::{Place, by_leader};
 use ottla_broker_core::gateway::{Cursor, Position, Start};
@@ -19,7 +20,7 @@ use ottla_metadata::MetadataImage;
 use ottla_model::batch::joined;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicIdPartition};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Subscription;
 use crate::retry::wait_for_metadata;
@@ -29,6 +30,7 @@ pub const READ_BYTES: usize = 1 << 20;
 /// How long a fetch waits for records, and how long fetched records wait for room.
 pub const MAX_WAIT: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 const PARTITIONS_PER_FETCH: usize = 5_000;
 const LOOKUPS_AT_ONCE: usize = 32;
 
@@ -175,8 +177,43 @@ impl Subscription {
         error.code.is_retriable().then_some(()).ok_or(error)
     }
 
-    /// Goes on at the log's start, if retention or a trim has overtaken the cursor.
+    /// A leader that was replaced may not know that yet, and lacks the newest records. So an offset
+    /// is out of range only if the controllers confirm the leader. Otherwise the fetch is repeated.
     async fn recover(&self, partition: PartitionIndex, error: ApiError) -> Result<(), ApiError> {
+        let image = &self.broker.image;
+        let leader_epoch = || {
+            image
+                .current()
+                .partition(self.id(partition))
+                .map(|it| it.leader_epoch)
+        };
+        let asked_in = leader_epoch();
+        match self.skip_deleted(partition, error).await {
+            Err(error)
+                if error.code == ErrorCode::OffsetOutOfRange
+                    && image.current().brokers.len() > 1 =>
+            {
+                let confirmed = catch_up(
+                    &self.broker.controllers,
+                    image,
+                    Instant::now() + CONFIRMATION_TIMEOUT,
+                )
+                .await;
+                match confirmed.is_ok() && leader_epoch() == asked_in {
+                    true => Err(error),
+                    false => Ok(()),
+                }
+            }
+            other => other,
+        }
+    }
+
+    /// Goes on at the log's start, if retention or a trim has overtaken the cursor.
+    async fn skip_deleted(
+        &self,
+        partition: PartitionIndex,
+        error: ApiError,
+    ) -> Result<(), ApiError> {
         let cursor = self.cursor(partition);
         let is_overtaken = error.code == ErrorCode::OffsetOutOfRange && !cursor.is_explicit;
         let Some(next) = cursor.fetch_offset().filter(|_| is_overtaken) else {

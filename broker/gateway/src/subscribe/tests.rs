@@ -1,8 +1,9 @@
 use bytes::Bytes;
+use ottla_broker_cluster::image::ImageChange;
 use ottla_broker_replicas::fixture::{LoneBroker, caller};
 use ottla_model::batch::{BatchBuilder, NewRecord, stamp};
 use ottla_model::compression::Compression;
-use ottla_model::{ErrorCode, LeaderEpoch};
+use ottla_model::{ErrorCode, LeaderEpoch, NodeId};
 
 use super::decode::decode;
 use super::reader::READ_BYTES;
@@ -156,4 +157,22 @@ fn a_record_that_claims_an_offset_of_another_batch_is_not_delivered() {
     let failure = failure.expect("a failure");
     assert!(failure.contains("record 0 has offset 5"), "{failure}");
     assert!(failure.contains("go on at offset 1"), "{failure}");
+}
+
+#[tokio::test]
+async fn a_leader_that_may_have_been_replaced_calls_no_offset_out_of_range() {
+    let lone = LoneBroker::start(DataPlane::start);
+    lone.write(1).await;
+    let mut image = (*lone.recovered.image.current()).clone();
+    image
+        .brokers
+        .insert(NodeId(2), image.brokers[&NodeId(1)].clone());
+    lone.recovered.image.publish(ImageChange {
+        image: Arc::new(image),
+        delta: None,
+    });
+    let mut answers = subscribe_to(&lone, Start::Offset(Offset(2)), false).await;
+    tokio::time::pause();
+    let answer = tokio::time::timeout(std::time::Duration::from_secs(8), answers.recv()).await;
+    assert!(answer.is_err(), "no controller has confirmed this leader");
 }
