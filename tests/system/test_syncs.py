@@ -269,6 +269,8 @@ def check_votes(node):
         if len(vote) < 4 or vote[1] != 1 or vote[3] != 0:
             continue
         written = first(calls, lambda c: c.is_write_to(RAFT_LOG) and VOTE + vote in c.data)
-        if written:
+        # An answer begins with the node's vote. A refusal has another, and needs no write.
+        answer = strace.answer_to(calls, message)
+        if answer and answer.field(15)[:4] == vote:
             answered += check_answer(calls, node, message, written, "a vote")
     return answered
