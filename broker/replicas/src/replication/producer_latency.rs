@@ -64,7 +64,7 @@ impl ProducerLatency {
         let usual = state.usual.unwrap_or(mean);
         let weight = match () {
             () if mean < usual => FALLING_WEIGHT,
-            () if window.has_fast_refill || state.catch_up.is_fast() => 0.0,
+            () if window.has_fast_refill => 0.0,
             () => RISING_WEIGHT,
         };
         state.usual = Some(usual + (mean - usual) * weight);
@@ -73,7 +73,7 @@ impl ProducerLatency {
             period: window.began.map_or(WINDOW, |it| now - it),
             bytes: window.bytes,
             samples: window.count,
-            slowdown: mean / usual,
+            latency: mean,
         });
     }
 
