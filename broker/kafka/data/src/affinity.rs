@@ -1,9 +1,9 @@
 //! Which thread serves a connection. `Produce` is served on a shard, beside replication and the
 //! journal. Requests that may take long are served on a client thread, where they delay neither.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::Poll;
 
 use futures::future::BoxFuture;
@@ -20,14 +20,30 @@ const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub struct Shards {
     all: Vec<Handle>,
     turn: AtomicUsize,
+    /// A task on each shard holds it, until that shard stops.
+    running: Weak<()>,
 }
 
 impl Shards {
     pub fn new(all: Vec<Handle>) -> Shards {
+        let running = Arc::new(());
+        for shard in &all {
+            let running = Arc::clone(&running);
+            Task::request(async {
+                let _running = running;
+                pending::<()>().await
+            })
+            .start_on(shard);
+        }
         Shards {
             all,
             turn: AtomicUsize::new(0),
+            running: Arc::downgrade(&running),
         }
+    }
+
+    fn has_stopped(&self) -> bool {
+        self.running.strong_count() < self.all.len()
     }
 
     fn next(&self) -> Handle {
@@ -63,9 +79,15 @@ impl Affinity {
             false => self.client_thread.clone(),
         };
         Task::request(async move {
-            let moves = poll_fn(|context| match connection.as_mut().poll(context) {
-                Poll::Pending if self.is_moving.swap(false, Relaxed) => Poll::Ready(true),
-                polled => polled.map(|()| false),
+            let moves = poll_fn(|context| {
+                // The connection may have timers of its shard, which panic once that has stopped.
+                if self.shards.has_stopped() {
+                    return Poll::Ready(false);
+                }
+                match connection.as_mut().poll(context) {
+                    Poll::Pending if self.is_moving.swap(false, Relaxed) => Poll::Ready(true),
+                    polled => polled.map(|()| false),
+                }
             });
             if moves.await {
                 self.run(connection);
@@ -135,5 +157,15 @@ mod tests {
             served.await.unwrap(),
             ["client", "shard!", "shard", "client", "shard"]
         );
+    }
+
+    #[tokio::test]
+    async fn a_connection_is_not_polled_after_its_shard_has_stopped() {
+        let shard = start_shard("shard").unwrap();
+        let affinity = Affinity::new(&Arc::new(Shards::new(vec![shard.handle().clone()])));
+        shard.stop().await;
+        let (sender, polled) = tokio::sync::oneshot::channel();
+        affinity.run(Box::pin(async { sender.send(()).unwrap() }));
+        assert!(polled.await.is_err());
     }
 }
