@@ -1,10 +1,11 @@
-"""Records keep off the thread of the heartbeats, and spread over those for replication."""
+"""Records keep off the thread of the heartbeats, and spread over the shards."""
 
 import contextlib
 from collections import Counter
 from pathlib import Path
 
 import pytest
+from confluent_kafka import Producer
 
 
 def cpu_by_thread(pid):
@@ -34,3 +35,17 @@ def test_replication_has_threads_of_its_own(start_cluster, options):
     assert replication[-1] < sum(replication) / 2, dict(used)
     # The streams from followers, which arrive at the internal port, are half of this work.
     assert used["internal"] < sum(replication) / 4, dict(used)
+
+
+def test_a_kafka_producer_is_served_by_a_shard(start_cluster):
+    cluster = start_cluster("--nodes", "1")
+    cluster.run("topic", "create", "t", "--partitions", "1")
+    (node,) = cluster.nodes
+    producer = Producer({"bootstrap.servers": node["client"], "linger.ms": 0, "batch.num.messages": 1})
+    before = cpu_by_thread(node["pid"])
+    for _ in range(5_000):
+        producer.produce("t", b"record")
+    assert producer.flush(120) == 0
+    used = cpu_by_thread(node["pid"]) - before
+    clients, shards = (sum(it for name, it in used.items() if name.startswith(kind)) for kind in ("client", "shard"))
+    assert clients < shards / 2, dict(used)

@@ -16,6 +16,15 @@ const FETCH: Family = Family::histogram(
     "ottla_fetch_seconds",
     "Time to serve a request for records, without the wait for new records.",
 );
+const FETCH_SENDFILE: Family = Family::counter(
+    "ottla_fetch_sendfile_bytes_total",
+    "Bytes of batches that were sent by sendfile, because an earlier fetch had verified them.",
+    &[],
+);
+const FETCH_PAUSE: Family = Family::histogram(
+    "ottla_fetch_catch_up_pause_seconds",
+    "Time that a response with old records waited, because producers were slower than usual.",
+);
 const JOURNAL_SYNC: Family = Family::histogram(
     "ottla_journal_sync_seconds",
     "Time to write a group of changes to the journal and to sync it.",
@@ -55,6 +64,8 @@ pub struct Measures {
     pub clients: Clients,
     pub produce: Histogram,
     pub fetch: Histogram,
+    pub fetch_sendfile: Counter,
+    pub fetch_pause: Histogram,
     pub journal_sync: Histogram,
     pub replication: Histogram,
     pub election: Histogram,
@@ -75,6 +86,8 @@ impl Measures {
             clients: metrics.clients().clone(),
             produce: metrics.histogram(&PRODUCE),
             fetch: metrics.histogram(&FETCH),
+            fetch_sendfile: metrics.counter(&FETCH_SENDFILE),
+            fetch_pause: metrics.histogram(&FETCH_PAUSE),
             journal_sync: metrics.histogram(&JOURNAL_SYNC),
             replication: metrics.histogram(&REPLICATION),
             election: metrics.histogram(&ELECTION),

@@ -173,7 +173,9 @@ async fn read_and_wait(
                     .producer_latency
                     .pause_catch_up(catch_up_bytes, Instant::now())
             {
-                tokio::time::sleep_until(until.min(deadline)).await;
+                let until = until.min(deadline);
+                broker.measures.fetch_pause.observe(until - Instant::now());
+                tokio::time::sleep_until(until).await;
             }
             unread.answer(bytes);
             return Ok(reading.respond(unread, bytes));

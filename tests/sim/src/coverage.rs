@@ -5,7 +5,7 @@ use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 101] = [
+const RARE_PATHS: [&str; 102] = [
     "publisher: repeated",
     "publisher: other content refused",
     "subscriber: acknowledged",
@@ -15,6 +15,7 @@ const RARE_PATHS: [&str; 101] = [
     "access: changed",
     "access: refused after a revocation",
     "access: refused by a stale broker",
+    "inline commit",
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",

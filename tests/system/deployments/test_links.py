@@ -1,6 +1,7 @@
 """Nodes secure their links as Kafka's configuration says."""
 
 import re
+import socket
 import threading
 
 import pytest
@@ -58,6 +59,18 @@ def test_a_stranger_is_refused_and_told_why(nodes, protocol, stranger, cause):
     second.start().logs(cause)
     listed = nodes.tool("kafka-cluster", "list-endpoints", "-b", first.address, "--include-fenced-brokers")
     assert len(listed.splitlines()) == 2, listed
+
+
+@pytest.mark.parametrize("controller", ["PLAINTEXT", "SASL_PLAINTEXT"])
+def test_replication_needs_the_login_of_the_inter_broker_listener(nodes, controller):
+    secure(nodes, "SASL_PLAINTEXT", controller)
+    node = nodes.voters(1)[0].format().start().logs()
+    with socket.create_connection(("127.0.0.1", node.ports["CONTROLLER"]), timeout=30) as follower:
+        follower.sendall(b"OTR1" + bytes(5))
+        if controller == "PLAINTEXT":
+            assert b"does not carry replication" in follower.makefile("rb").read()
+        else:
+            node.logs("has the protocol SASL_PLAINTEXT, not PLAINTEXT")
 
 
 def test_a_node_with_the_data_of_another_cluster_is_refused_despite_the_same_id(nodes):

@@ -111,7 +111,7 @@ async fn converse(
     connection: Connection,
     stream: Accepted,
 ) -> Result<(), Fault> {
-    let socket = SharedSocket(stream.into());
+    let socket = SharedSocket::new(stream, &broker.measures.fetch_sendfile);
     let (read, mut write) = (&socket, &socket);
     let room = CallBudget::of_call(&broker.incoming, Some(&connection));
     let mut frames = FrameReader::new(read, room);
@@ -141,7 +141,7 @@ async fn converse(
             client.pause.over().await;
             if !must_log_in && affinity.move_for(&frame).await {
                 // Without a free descriptor, the client thread goes on watching the socket.
-                let _ = socket.0.lock().reattach();
+                let _ = socket.reattach();
             }
             cancellable.store(false, Ordering::Relaxed);
             let has_left = async {

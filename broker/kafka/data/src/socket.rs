@@ -9,14 +9,30 @@ use bytes::Bytes;
 use ottla_broker_base::blocking::read_blocking;
 use ottla_broker_service::fetch::FileBatches;
 use ottla_shell::listener::Accepted;
+use ottla_shell::metrics::Counter;
 use ottla_shell::write_pieces;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Both halves run in one task, so nobody waits for the lock.
-pub struct SharedSocket(pub Mutex<Accepted>);
+pub struct SharedSocket {
+    /// Both halves run in one task, so nobody waits for the lock.
+    stream: Mutex<Accepted>,
+    sendfile_bytes: Counter,
+}
 
 impl SharedSocket {
+    pub fn new(stream: Accepted, sendfile_bytes: &Counter) -> SharedSocket {
+        SharedSocket {
+            stream: Mutex::new(stream),
+            sendfile_bytes: sendfile_bytes.clone(),
+        }
+    }
+
+    /// Has the current thread watch the socket.
+    pub fn reattach(&self) -> io::Result<()> {
+        self.stream.lock().reattach()
+    }
+
     /// Writes a response, with a file in place of each empty piece.
     pub async fn send(
         mut self: &Self,
@@ -44,7 +60,10 @@ impl SharedSocket {
         let mut rest = batches.positions();
         while !rest.is_empty() {
             let sent = poll_fn(|context| match batches.sendable() {
-                Some(file) => self.0.lock().poll_send_file(context, file, rest.clone()),
+                Some(file) => self
+                    .stream
+                    .lock()
+                    .poll_send_file(context, file, rest.clone()),
                 None => Poll::Ready(Ok(0)),
             });
             let Ok(sent @ 1..) = sent.await else {
@@ -60,6 +79,7 @@ impl SharedSocket {
                 .await;
             };
             progressed(sent);
+            self.sendfile_bytes.inc_by(sent as u64);
             rest.start += sent as u64;
         }
         Ok(())
@@ -72,7 +92,7 @@ impl AsyncRead for &SharedSocket {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0.lock()).poll_read(context, buffer)
+        Pin::new(&mut *self.stream.lock()).poll_read(context, buffer)
     }
 }
 
@@ -82,7 +102,7 @@ impl AsyncWrite for &SharedSocket {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.0.lock()).poll_write(context, bytes)
+        Pin::new(&mut *self.stream.lock()).poll_write(context, bytes)
     }
 
     fn poll_write_vectored(
@@ -90,14 +110,14 @@ impl AsyncWrite for &SharedSocket {
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.0.lock()).poll_write_vectored(context, parts)
+        Pin::new(&mut *self.stream.lock()).poll_write_vectored(context, parts)
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0.lock()).poll_flush(context)
+        Pin::new(&mut *self.stream.lock()).poll_flush(context)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0.lock()).poll_shutdown(context)
+        Pin::new(&mut *self.stream.lock()).poll_shutdown(context)
     }
 }
