@@ -122,8 +122,9 @@ impl Handles {
         Some(self.open_segment(serial)?)
     }
 
-    /// Counts newly verified spans. Forgets all spans if they are too many or too old.
-    pub fn limit_verified(&self, added: usize, now: Instant) {
+    /// Counts newly verified spans. Forgets all spans if they are too many or too old. Returns when
+    /// the remaining spans expire.
+    pub fn limit_verified(&self, added: usize, now: Instant) -> Instant {
         let mut verified = self.verified.lock();
         let (since, spans) = verified.get_or_insert((now, 0));
         *spans += added;
@@ -133,8 +134,9 @@ impl Handles {
                 .values
                 .values()
                 .for_each(|it| it.0.forget_all());
-            *verified = Some((now, 0));
+            (*since, *spans) = (now, 0);
         }
+        *since + VERIFIED_TIMEOUT
     }
 
     pub fn open_segment(&self, serial: u64) -> Option<Arc<SegmentFile>> {

@@ -2,13 +2,20 @@
 //!
 //! Such a batch keeps the whole frame in memory, while a tail cache counts only the batch. Each log
 //! directory has a cache that evicts in the order of arrival. So a directory keeps a frame only if
-//! its batches fill at least half of the frame, and holds at most twice what it counts.
+//! its batches fill at least half of the frame.
+//!
+//! A batch may outlive its neighbours: after compaction, after a deletion, or in an unread
+//! response. So a batch must also be an eighth of the frame, which bounds the memory in those
+//! cases.
 
 use ottla_model::DirectoryId;
 
 use crate::replica::Replica;
 
+const OVERHEAD_MAX: usize = 8;
+
 pub struct SharedFrame {
+    frame_bytes: usize,
     keeper: Option<DirectoryId>,
 }
 
@@ -20,12 +27,13 @@ impl SharedFrame {
     ) -> SharedFrame {
         let batches = batches.map(|(replica, bytes)| (replica.dir().id, bytes));
         SharedFrame {
+            frame_bytes,
             keeper: keeper(frame_bytes, batches),
         }
     }
 
-    pub fn may_be_kept_by(&self, replica: &Replica) -> bool {
-        self.keeper == Some(replica.dir().id)
+    pub fn may_be_kept_by(&self, replica: &Replica, batch_bytes: usize) -> bool {
+        batch_bytes * OVERHEAD_MAX >= self.frame_bytes && self.keeper == Some(replica.dir().id)
     }
 }
 
@@ -50,5 +58,16 @@ mod tests {
         let batches = [("quiet", 10), ("busy", 400), ("busy", 400)];
         assert_eq!(keeper(1_000, batches.into_iter()), Some("busy"));
         assert_eq!(keeper(2_000, batches.into_iter()), None);
+    }
+
+    #[tokio::test]
+    async fn a_small_batch_does_not_keep_the_frame_of_a_large_batch() {
+        let lone = crate::fixture::LoneBroker::with_replicas_only();
+        let (replica, sizes) = (lone.replica(), [200, 500_000]);
+        let frame = SharedFrame::new(501_000, sizes.map(|it| (&*replica, it)).into_iter());
+        assert_eq!(
+            sizes.map(|it| frame.may_be_kept_by(&replica, it)),
+            [false, true]
+        );
     }
 }

@@ -271,9 +271,9 @@ fn take_batches(
     let shared = SharedFrame::new(frame.len(), in_frame);
     let batches = parts.iter_mut().map(|(part, accepted)| {
         // A refused batch is dropped at once, so it needs no copy.
-        let may_keep = accepted
-            .as_ref()
-            .map_or(true, |it| in_place && shared.may_be_kept_by(&it.0));
+        let may_keep = accepted.as_ref().map_or(true, |it| {
+            in_place && shared.may_be_kept_by(&it.0, it.1.size)
+        });
         (std::mem::take(&mut part.batch), may_keep)
     });
     in_place::writable(frame, batches.collect())

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use ottla_model::Offset;
@@ -25,6 +26,7 @@ pub struct FileBatches {
     place: Place,
     span: Range<Boundary>,
     truncations: u64,
+    expires: Instant,
     _lent: Arc<()>,
 }
 
@@ -39,7 +41,7 @@ impl PartitionLog {
     ) -> Option<FileBatches> {
         let (handles, truncations) = (&self.shared.handles, self.truncations());
         let (place, file, floor) = self.open_place_at(from, limit)?;
-        handles.limit_verified(0, self.shared.config.scheduler.now());
+        let expires = handles.limit_verified(0, self.shared.config.scheduler.now());
         if !file.has_verified() || Arc::strong_count(&handles.lent) > LENT_MAX {
             return None;
         }
@@ -68,6 +70,7 @@ impl PartitionLog {
                     offset: first.base_offset,
                 }..end,
                 truncations,
+                expires,
                 _lent: Arc::clone(&handles.lent),
             }
         })
@@ -118,7 +121,8 @@ impl FileBatches {
     /// The file, if the batches are still verified and cached. To be asked before each `sendfile`.
     pub fn sendable(&self) -> Option<&dyn DiskFile> {
         let Range { start, end } = self.span;
-        let is_verified = self.file.verified_end(start.at, |it| it.at <= end.at) == Some(end);
+        let is_verified = self.log.shared.config.scheduler.now() < self.expires
+            && self.file.verified_end(start.at, |it| it.at <= end.at) == Some(end);
         (is_verified && self.log.truncations() == self.truncations)
             .then_some(&*self.file as &dyn DiskFile)
     }

@@ -104,8 +104,8 @@ impl Journal {
             || !self.has_timer && self.wal.lock().has_memory_to_give()
     }
 
-    /// Takes one step, on the unit's thread or inline. Only the unit reports a failure, which always
-    /// signals the unit.
+    /// Takes one step, on the unit's thread or inline. Only the unit reports a failure, which
+    /// always signals the unit.
     pub fn advance(&mut self) -> Next {
         let now = self.shared.config.scheduler.now();
         let phase = std::mem::replace(&mut self.phase, Phase::Write(now));

@@ -41,7 +41,8 @@ impl Writer {
         self.pieces.push(piece.clone());
     }
 
-    /// Adds an empty piece, in whose place the sender writes so many bytes. No other piece is empty.
+    /// Adds an empty piece, in whose place the sender writes so many bytes. No other piece is
+    /// empty.
     pub(crate) fn put_placeholder(&mut self, bytes: usize) {
         self.pieces
             .extend((!self.last.is_empty()).then(|| self.last.split().freeze()));

@@ -92,6 +92,16 @@ impl Platform for Linux {
 
     #[allow(unsafe_code)]
     fn is_cached(&self, file: &File, range: Range<u64>) -> bool {
+        // `mmap` would store the access time, and wait for the disk with a lock of the whole
+        // process.
+        let flags = rustix::fs::fcntl_getfl(file);
+        let without_atime = flags.and_then(|it| match it.contains(OFlags::NOATIME) {
+            true => Ok(()),
+            false => rustix::fs::fcntl_setfl(file, it | OFlags::NOATIME),
+        });
+        if without_atime.is_err() {
+            return false;
+        }
         // SAFETY: the call takes no memory.
         let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
         let start = range.start - range.start % page as u64;

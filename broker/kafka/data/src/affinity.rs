@@ -58,6 +58,10 @@ pub struct Affinity {
     shard: OnceLock<Handle>,
     is_on_shard: AtomicBool,
     is_moving: AtomicBool,
+    /// The requests that are not answered yet. Answers leave in their order.
+    unanswered: AtomicUsize,
+    /// So many answers must leave before no long request is left, and the connection may move.
+    answers_before_shard: AtomicUsize,
 }
 
 impl Affinity {
@@ -69,6 +73,8 @@ impl Affinity {
             shard: OnceLock::new(),
             is_on_shard: AtomicBool::new(false),
             is_moving: AtomicBool::new(false),
+            unanswered: AtomicUsize::new(0),
+            answers_before_shard: AtomicUsize::new(0),
         })
     }
 
@@ -96,14 +102,26 @@ impl Affinity {
         .start_on(&thread);
     }
 
+    /// The oldest request was answered.
+    pub fn answered(&self) {
+        for count in [&self.unanswered, &self.answers_before_shard] {
+            count.store(count.load(Relaxed).saturating_sub(1), Relaxed);
+        }
+    }
+
     /// Continues on the thread for this request. Returns true at the first arrival on the shard.
     pub async fn move_for(&self, request: &[u8]) -> bool {
-        let needs_shard = match request.first_chunk().copied().map(i16::from_be_bytes) {
+        let unanswered = self.unanswered.fetch_add(1, Relaxed) + 1;
+        let is_short = match request.first_chunk().copied().map(i16::from_be_bytes) {
             _ if request.len() > REQUEST_BYTES_MAX => false,
             Some(ProduceRequest::KEY) => true,
             Some(EndTxnRequest::KEY) => return false,
             _ => false,
         };
+        if !is_short {
+            self.answers_before_shard.store(unanswered, Relaxed);
+        }
+        let needs_shard = self.answers_before_shard.load(Relaxed) == 0;
         if self.is_on_shard.swap(needs_shard, Relaxed) == needs_shard {
             return false;
         }
@@ -129,7 +147,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_producer_is_served_on_a_shard_and_its_metadata_requests_are_not() {
+    async fn a_producer_is_served_on_a_shard_and_its_long_requests_are_not() {
         let (client, shard) = (
             start_runtime("client").unwrap(),
             start_shard("shard").unwrap(),
@@ -143,19 +161,21 @@ mod tests {
         let (sender, served) = tokio::sync::oneshot::channel();
         Arc::clone(&affinity).run(Box::pin(async move {
             let mut threads = Vec::new();
-            for key in [3, 0, 26, 3, 0] {
+            // The fetch is still open at the next request.
+            for (key, answers) in [(3, 1), (0, 0), (26, 2), (1, 0), (0, 1), (0, 0)] {
                 let mark = if affinity.move_for(&[0, key]).await {
                     "!"
                 } else {
                     ""
                 };
+                (0..answers).for_each(|_| affinity.answered());
                 threads.push(format!("{}{mark}", std::thread::current().name().unwrap()));
             }
             sender.send(threads).unwrap();
         }));
         assert_eq!(
             served.await.unwrap(),
-            ["client", "shard!", "shard", "client", "shard"]
+            ["client", "shard!", "shard", "client", "client", "shard"]
         );
     }
 

@@ -132,14 +132,14 @@ async fn converse(
         loop {
             let bytes_max = || image.current().cluster_config().request_bytes_max;
             let idle_timeout = image.current().cluster_config().idle_timeout;
-            let must_log_in = client.must_log_in();
-            let next = frames.next(bytes_max, must_log_in.then_some(&login));
+
+            let next = frames.next(bytes_max, client.must_log_in().then_some(&login));
             let next = timeout(idle_timeout, next).await.map_err(|_| Fault::Idle)?;
             let Some((frame, room)) = next? else { break };
             // The response to a consumer that has to pause left after this wait for a request
             // began.
             client.pause.over().await;
-            if !must_log_in && affinity.move_for(&frame).await {
+            if affinity.move_for(&frame).await {
                 // Without a free descriptor, the client thread goes on watching the socket.
                 let _ = socket.reattach();
             }
@@ -162,7 +162,7 @@ async fn converse(
         client.end_share_sessions();
         Ok(())
     };
-    let writing = answer_all(&socket, waiting, &connection);
+    let writing = answer_all(&socket, waiting, &connection, affinity);
     let is_guarded =
         broker.config.is_secured() || broker.config.login_at(Some(&connection)).checks_credentials;
     let revoked = broker.wait_until_revoked(|| authenticated.check_not_revoked(&broker));
@@ -181,6 +181,7 @@ async fn answer_all(
     socket: &SharedSocket,
     mut waiting: mpsc::Receiver<Answering>,
     connection: &Connection,
+    affinity: &Affinity,
 ) -> Result<(), Fault> {
     let mut answers = FuturesOrdered::new();
     let mut has_more = true;
@@ -191,7 +192,7 @@ async fn answer_all(
                 None => has_more = false,
             },
             Some(answer) = answers.next(), if !answers.is_empty() => match answer {
-                Answer::Nothing => {}
+                Answer::Nothing => affinity.answered(),
                 Answer::Close(why) => return Err(Fault::Failed(why)),
                 Answer::Send { pieces, files, unread, trace } => {
                     let progressed = |bytes| match &unread {
@@ -201,6 +202,7 @@ async fn answer_all(
                     let written = socket.send(&pieces, files, progressed).await;
                     written.map_err(FrameError::from)?;
                     drop(trace);
+                    affinity.answered();
                 }
             },
         }

@@ -50,8 +50,8 @@ impl SharedSocket {
         Ok(())
     }
 
-    /// What `sendfile` cannot send is read and verified again. If that fails, the connection ends, and
-    /// the client's next fetch finds the cause.
+    /// What `sendfile` cannot send is read and verified again. If that fails, the connection ends,
+    /// and the client's next fetch finds the cause.
     async fn send_file(
         mut self: &Self,
         batches: FileBatches,

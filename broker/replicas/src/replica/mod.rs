@@ -208,7 +208,8 @@ impl Replica {
         ));
     }
 
-    /// Appends a batch as the leader. The result goes to `pending`. Returns whether the log took it.
+    /// Appends a batch as the leader. The result goes to `pending`. Returns whether the log took
+    /// it.
     pub fn produce(
         &self,
         input: ProduceInput,

@@ -82,7 +82,8 @@ impl CatchUpPace {
 mod tests {
     use super::*;
 
-    /// What a consumer of up to 500 MB/s reads on average in a minute. `latency` depends on that rate.
+    /// What a consumer of up to 500 MB/s reads on average in a minute. `latency` depends on that
+    /// rate.
     fn read_rate(
         pace: &mut CatchUpPace,
         written: usize,

@@ -394,7 +394,7 @@ impl LeaderLink {
         let frame = SharedFrame::new(frame_bytes, batches);
         for (replica, mut data) in replicas.into_iter().zip(parts) {
             let Some(replica) = replica else { continue };
-            if !frame.may_be_kept_by(&replica) {
+            if !frame.may_be_kept_by(&replica, data.batches.len()) {
                 data.batches = Bytes::copy_from_slice(&data.batches);
             }
             self.hand_over(&replica, data);
