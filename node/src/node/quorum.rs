@@ -178,6 +178,27 @@ impl QuorumClient {
         }
     }
 
+    /// Waits until a controller that was added votes.
+    pub async fn await_voter(&self, id: i32, timeout_ms: i32) -> Result<(), ApiError> {
+        let votes = async {
+            let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
+            while !self
+                .describe()
+                .await
+                .is_ok_and(|it| it.voters.iter().any(|it| it.node == id))
+            {
+                sleep(backoff.on_failure()).await;
+            }
+        };
+        let limit = Duration::from_millis(timeout_ms.try_into().unwrap_or(0)).min(CHANGE_TIMEOUT);
+        timeout(limit, votes).await.map_err(|_| {
+            let message = format!(
+                "controller {id} is no voter yet; it becomes one when it runs and has caught up"
+            );
+            ApiError::new(ErrorCode::RequestTimedOut, message)
+        })
+    }
+
     /// Keeps the known controllers up to date, and adds a new controller that is to join by itself.
     /// Never returns.
     pub async fn discover(self: Arc<Self>) {

@@ -39,6 +39,7 @@ def test_a_standalone_quorum_grows_and_shrinks(nodes):
     second.format("--no-initial-controllers")
     for node in (third, fourth):
         node.format("--no-initial-controllers").settings["controller.quorum.auto.join.enable"] = "true"
+    fourth.settings["controller.quorum.bootstrap.servers"] = f":{first.ports['CONTROLLER']}"
     broker = nodes.add("broker")
     nodes.start()
     await_voters(second, [1, 3, 4])

@@ -124,11 +124,14 @@ impl Translation {
                     .take(BOOTSTRAP, "controllers")
                     .unwrap_or_default(),
             ) {
-                let server = server
-                    .rsplit("://")
-                    .next()
-                    .unwrap_or(server)
-                    .parse::<Endpoint>();
+                let server = server.rsplit("://").next().unwrap_or(server);
+                // Java resolves an empty host to loopback.
+                let host = if server.starts_with(':') {
+                    "localhost"
+                } else {
+                    ""
+                };
+                let server = format!("{host}{server}").parse::<Endpoint>();
                 self.servers
                     .push(server.map_err(|it| self.settings.refuse(BOOTSTRAP, it.to_string()))?);
             }

@@ -218,7 +218,16 @@ impl Session<'_> {
                 .await
             }
             AddRaftVoterRequest::KEY => {
-                let (request, quorum) = (decode(header, body)?, quorum(Operation::Alter).await);
+                let request: AddRaftVoterRequest = decode(header, body)?;
+                let (quorum, id, timeout_ms) = (
+                    quorum(Operation::Alter).await,
+                    request.voter_id,
+                    request.timeout_ms,
+                );
+                let change = |it| async move {
+                    change(it).await?;
+                    gate.quorum.await_voter(id, timeout_ms).await
+                };
                 self.answer(
                     header,
                     for_controllers::add_voter(&request, quorum, change).await,
