@@ -58,10 +58,10 @@ pub(super) fn start(
             .name("standby".to_owned())
             .spawn(move || env.enter(|| shard.stand_by(stopped)))?
     };
-    let run = move || env.enter(|| shard.run_loop(stopped, standby.thread()));
+
     thread::Builder::new()
         .name(name.to_owned())
-        .spawn(run)
+        .spawn(move || env.enter(|| shard.run_loop(stopped, standby.thread())))
         .map(drop)
 }
 

@@ -570,7 +570,13 @@ mod tests {
         let link = FollowerLink::new(NodeId(2), StreamNumber::next(), measures);
         let epoch = replica.with_core(|core| core.leader_epoch());
         link.start(replica.id, epoch, Offset::ZERO);
-        link.next_message(&lone.recovered.manager).await;
-        assert!(link.state.lock().due.contains(&replica.id));
+        lone.write(1).await;
+        for (max_bytes, next, stays_due) in [(0, 1, true), (1, 2, false)] {
+            link.state.lock().due.clear();
+            let cursor = link.state.lock().cursors[&replica.id];
+            let sent = link.add(&replica, cursor, max_bytes, &mut Vec::new()).await;
+            assert_eq!(sent.next, Some(Offset(next)));
+            assert_eq!(link.state.lock().due.contains(&replica.id), stays_due);
+        }
     }
 }
