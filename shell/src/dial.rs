@@ -62,6 +62,11 @@ impl Dialer {
         dialer
     }
 
+    /// Whether connections follow Kafka's listeners, whose login takes several round trips.
+    pub fn follows_listeners(&self) -> bool {
+        matches!(self.0, Some(Secured::Links(..)))
+    }
+
     /// Connects to a node's internal port. Each attempt may take `patience`.
     pub async fn dial(
         &self,

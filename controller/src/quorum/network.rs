@@ -1,6 +1,8 @@
 //! Raft calls to other controllers: appends over a pipelined stream, votes, and snapshots in parts.
 //! Every call names its sender and receiver, and has a deadline.
 
+mod keep_connected;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::Arc;

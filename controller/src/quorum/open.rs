@@ -115,6 +115,7 @@ impl Quorum {
         Task::lasting("raft-snapshots", keeper.run()).start_in(&mut tasks);
         Task::lasting("raft-elections", member.clone().run_elections()).start_in(&mut tasks);
         Task::lasting("raft-leader-watch", member.clone().watch_leaders()).start_in(&mut tasks);
+        member.peers.keep_connected(&mut tasks);
         start_membership(&member, &config, &mut tasks);
         Ok(Quorum {
             handler,

@@ -1,5 +1,6 @@
 """Nodes secure their links as Kafka's configuration says."""
 
+import itertools
 import re
 import socket
 import threading
@@ -7,7 +8,7 @@ import threading
 import pytest
 from confluent_kafka import Producer
 from deployments.nodes import AUTHORIZER, certificate, jaas, write_properties
-from harness import wait_for
+from harness import run, wait_for
 from swap import client
 
 LINKS = {"broker": "inter.broker", "controller": "controller"}
@@ -83,6 +84,20 @@ def test_a_node_with_the_data_of_another_cluster_is_refused_despite_the_same_id(
     controller.restart()
     assert broker.start().process.wait(60) != 0
     assert re.search("belongs to cluster|directory .* to ", broker.log())
+
+
+def test_voters_log_in_to_each_other_before_an_election_needs_it(nodes):
+    def connections():
+        return [run("ss", "-Htnp", "dport", f"{to.ports['CONTROLLER']}").count(f"pid={it.process.pid},")
+                for it, to in itertools.permutations(voters, 2)]
+
+    secure(nodes, "SASL_PLAINTEXT", "SASL_PLAINTEXT")
+    voters = nodes.voters(3, "controller")
+    nodes.start()
+    wait_for("an active controller", lambda: any("became active" in it.log() for it in voters))
+    next(it for it in voters if "became active" not in it.log()).restart()
+    # Pre-votes and votes have a connection each.
+    wait_for("two connections to each voter", lambda: min(connections()) >= 2, 20, detail=connections)
 
 
 def test_a_node_is_whoever_has_cluster_action(nodes):
