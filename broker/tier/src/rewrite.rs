@@ -8,9 +8,10 @@ use futures::{StreamExt, TryStreamExt};
 use ottla_broker_base::blocking::read_blocking;
 use ottla_broker_core::tier::{
     Chunk, CleanerSetup, CleanerState, Entry, Rewriter, SegmentBuilder, SegmentMerge, TierEvent,
-    chunk_bytes,
+    chunk_bytes, may_be_retried, partition_changed,
 };
 use ottla_log::{Cleaner, Compacted, Fate};
+use ottla_model::Offset;
 use ottla_model::batch::each_batch;
 use ottla_model::error::ApiError;
 use parking_lot::Mutex;
@@ -58,13 +59,15 @@ impl TierRunner {
         let object_bytes = self.snapshot().log.plan.object_bytes;
         let mut rewriter = Rewriter::new(builder, chunk_bytes(object_bytes));
         let mut is_changed = merge.must_upload;
+        let remembered = self.remembered_batches()?;
         for segment in merge.group {
             let mut chunks = self.chunks(segment);
             while let Some(chunk) = chunks.try_next().await? {
-                let cleaner = self.cleaner.clone();
+                let (cleaner, remembered) = (self.cleaner.clone(), Arc::clone(&remembered));
                 let clean_chunk = move || {
                     let mut cleaner = cleaner.as_ref().map(|cleaner| cleaner.lock());
-                    let has_changed = clean(cleaner.as_deref_mut(), &chunk, &mut rewriter);
+                    let has_changed =
+                        clean(cleaner.as_deref_mut(), &remembered, &chunk, &mut rewriter);
                     (is_changed || has_changed, rewriter)
                 };
                 (is_changed, rewriter) = read_blocking(clean_chunk).await?;
@@ -83,7 +86,21 @@ impl TierRunner {
         Ok(TierEvent::SegmentsMerged { uploaded, cleaner })
     }
 
-    fn chunks(&self, segment: Entry) -> BoxStream<'_, Result<Chunk, ApiError>> {
+    /// The last offsets of the producers' latest batches. Only compaction needs them.
+    fn remembered_batches(&self) -> Result<Arc<[Offset]>, ApiError> {
+        if self.cleaner.is_none() {
+            return Ok(Arc::default());
+        }
+        let producers = self
+            .replica
+            .with_core(|core| core.producers_below(Offset(i64::MAX)));
+        Ok(producers
+            .ok_or_else(partition_changed)?
+            .last_offsets()
+            .into())
+    }
+
+    pub(super) fn chunks(&self, segment: Entry) -> BoxStream<'_, Result<Chunk, ApiError>> {
         let (bucket, id) = (&self.tiering.bucket, self.replica.id);
         let download = move |chunk| async move { bucket.chunk(id, segment.id, &chunk).await };
         let index = futures::stream::once(bucket.index(id, segment));
@@ -119,13 +136,19 @@ fn learn(cleaner: &mut Cleaner, chunk: &Chunk) -> bool {
 }
 
 /// Returns whether a batch has changed.
-fn clean(mut cleaner: Option<&mut Cleaner>, chunk: &Chunk, rewriter: &mut Rewriter) -> bool {
+fn clean(
+    mut cleaner: Option<&mut Cleaner>,
+    remembered: &[Offset],
+    chunk: &Chunk,
+    rewriter: &mut Rewriter,
+) -> bool {
     cleaner.iter_mut().for_each(|it| set_aborted(it, chunk));
     let mut is_changed = false;
     for (header, batch) in each_batch(&chunk.batches) {
         let batch = chunk.batches.slice_ref(batch);
         let fate = cleaner.as_mut().map_or(Fate::Unchanged, |it| {
-            it.fate(&header, &batch, false, &mut Compacted::default())
+            let must_stay = may_be_retried(&header, remembered);
+            it.fate(&header, &batch, must_stay, &mut Compacted::default())
         });
         is_changed |= !matches!(fate, Fate::Unchanged) && !header.is_filler();
         match fate {

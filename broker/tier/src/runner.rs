@@ -6,14 +6,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use ottla_broker_core::partition::{FetchBounds, Input};
 use ottla_broker_core::tier::{
-    Entry, LeaderLog, TierEffect, TierEvent, TierInput, TierPermit, TierRewrite, TierRound,
-    TierView,
+    Entry, LeaderLog, ProducerScan, TierEffect, TierEvent, TierInput, TierPermit, TierRewrite,
+    TierRound, TierView,
 };
 use ottla_broker_replicas::replica::Replica;
 use ottla_log::Cleaner;
+use ottla_model::Offset;
+use ottla_model::batch::each_batch;
 use ottla_model::error::ApiError;
 use ottla_model::tier::TierRequest;
 use ottla_model::{ClusterId, Instant};
@@ -195,6 +198,9 @@ impl TierRunner {
                 self.replica.step(Input::TieredProducers { end, producers });
                 TierEvent::Done
             }
+            TierEffect::RebuildProducers { segments, end } => {
+                Box::pin(self.rebuild_producers(segments, end)).await?
+            }
             TierEffect::LoadManifest(manifest) => {
                 TierEvent::ManifestLoaded(bucket.manifest(id, manifest).await?)
             }
@@ -234,6 +240,23 @@ impl TierRunner {
         }))
     }
 
+    async fn rebuild_producers(
+        &self,
+        segments: Vec<Entry>,
+        end: Offset,
+    ) -> Result<TierEvent, ApiError> {
+        let mut scan = ProducerScan::below(self.replica.with_core(|core| core.log_start()));
+        for segment in scan.select(segments) {
+            let mut chunks = self.chunks(segment);
+            while let Some(chunk) = chunks.try_next().await? {
+                each_batch(&chunk.batches).for_each(|(header, _)| scan.observe(&header));
+            }
+        }
+        let producers = scan.finish();
+        self.replica.step(Input::TieredProducers { end, producers });
+        Ok(TierEvent::Done)
+    }
+
     /// The effects that nothing waits for.
     fn carry_out_at_once(&mut self, effect: TierEffect) {
         let (tiering, partition) = (&self.tiering, self.replica.id);
@@ -247,10 +270,6 @@ impl TierRunner {
                     .lock()
                     .abandon(tiering.clock.now(), partition, &cut)
             }
-            TierEffect::SkipProducers { end } => self.replica.step(Input::TieredProducers {
-                end,
-                producers: Default::default(),
-            }),
             TierEffect::ObjectsRepaired(count) => {
                 tiering.bucket.repairs.fetch_add(count as u64, Relaxed);
                 tracing::warn!(%partition, count, "replaced objects that were missing or corrupt");

@@ -12,6 +12,8 @@ from confluent_kafka.admin import ConfigResource
 from harness import tiers, wait_for
 from harness.s3 import S3, SECRET, request
 from mirror.source import Side
+from mirror.test_mirror import call
+from oracle.codec import write_batch
 from tiered.test_directory import consume, folder, write
 from tiered.test_restore import drill, report, start_empty, wipe
 
@@ -103,6 +105,28 @@ def test_a_lost_manifest_is_rebuilt_without_the_tail_of_a_point(cluster):
     restart(cluster)
     assert consume(cluster, "t", "--read-committed") == [*values, "committed-later"]
     cluster.run("cluster", "backup", "--now")
+
+
+@pytest.mark.parametrize("policy", ["delete", "compact"])
+def test_a_retry_is_recognised_although_the_manifest_is_lost(cluster, policy):
+    def produce(producer):
+        batch = write_batch(1, count=1, producer=producer, epoch=0, sequence=0)
+        topic = {"Name": "t", "PartitionData": [{"Index": 0, "Records": batch}]}
+        response = call(cluster.bootstrap, "Produce", 9, Acks=-1, TimeoutMs=30_000, TransactionalId=None, TopicData=[topic])
+        return [it["BaseOffset"] for it in response["Responses"][0]["PartitionResponses"] if it["BaseOffset"] >= 0]
+
+    def offsets():
+        return [wait_for("the write", lambda it=it: produce(it))[0] for it in range(3)]
+
+    tiers.create(cluster, "t", retention_ms=-1, cleanup_policy=policy, max_compaction_lag_ms=1)
+    assert offsets() == [0, 1, 2]
+    tiers.await_remote(cluster, "t")
+    wait_for("compaction", lambda: len(consume(cluster, "t")) == (1 if policy == "compact" else 3))
+    objects, node = folder(cluster, "t"), cluster.kill(cluster.nodes[0]["id"])
+    for manifest in objects.glob("*.manifest"):
+        manifest.unlink()
+    cluster.restart_broker(node)
+    assert offsets() == [0, 1, 2]
 
 
 @pytest.mark.shape("--controllers", "1", "--brokers", "2")

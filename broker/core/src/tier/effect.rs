@@ -25,8 +25,8 @@ pub enum TierEffect {
     LoadProducers { manifest: ManifestRef, end: Offset },
     /// `ManifestLoaded`. Without a reference, the manifest is empty.
     LoadManifest(Option<ManifestRef>),
-    /// Lets the replica go on without the producers of a lost manifest. No answer.
-    SkipProducers { end: Offset },
+    /// Hands the replica the producers of a lost manifest, from these intact segments: `Done`.
+    RebuildProducers { segments: Vec<Entry>, end: Offset },
     /// `Audited`.
     Audit(AuditRequest),
     /// Builds an object from the local log, and uploads it: `SegmentsMerged`.

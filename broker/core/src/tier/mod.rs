@@ -14,6 +14,7 @@ mod cut;
 mod effect;
 mod gaps;
 mod input;
+mod lost_producers;
 mod manifest;
 mod manifest_upload;
 mod object;
@@ -44,6 +45,7 @@ pub use effect::{
 };
 pub use gaps::{Gap, Gaps};
 pub use input::{LeaderLog, TierEvent, TierInput, TierView};
+pub use lost_producers::{ProducerScan, may_be_retried};
 pub use manifest::{Entry, Manifest};
 pub use object::{
     Corruption, Kind, TRAILER_BYTES, decode, encode, parse_key, seal, section_bytes, unseal,

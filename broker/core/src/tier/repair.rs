@@ -34,6 +34,7 @@ pub(super) struct TierRepair {
 #[derive(Debug)]
 enum RepairPhase {
     Patching,
+    RebuildingProducers,
     UploadingManifest(ManifestUpload),
     Committing,
 }
@@ -78,6 +79,12 @@ impl TierRepair {
                     self.error = Some(error);
                 }
                 self.proceed(step)
+            }
+            (RepairPhase::RebuildingProducers, event) => {
+                event.into_result()?;
+                step.tier()?;
+                self.upload_manifest(step);
+                Ok(Some(self))
             }
             (RepairPhase::UploadingManifest(upload), event) => {
                 if let Some(mut manifest) = upload.on_event(event, step.effects)? {
@@ -138,7 +145,22 @@ impl TierRepair {
         if self.repaired == 0 {
             return self.error.map_or(Ok(None), Err);
         }
-        self.upload_manifest(step);
+        let is_faulty = |id| self.inventory.faults.iter().any(|it| it.id == id);
+        match step.view.wanted_producers {
+            Some((manifest, end)) if is_faulty(manifest.id) => {
+                let segments = self
+                    .inventory
+                    .segments
+                    .iter()
+                    .filter(|it| !is_faulty(it.id))
+                    .copied()
+                    .collect();
+                step.effects
+                    .push(TierEffect::RebuildProducers { segments, end });
+                self.phase = RepairPhase::RebuildingProducers;
+            }
+            _ => self.upload_manifest(step),
+        }
         Ok(Some(self))
     }
 
@@ -147,16 +169,11 @@ impl TierRepair {
             Inventory {
                 segments,
                 unreadable_pages,
-                faults,
                 ..
             },
             tier,
         ) = (std::mem::take(&mut self.inventory), self.tier);
-        if let Some((lost, end)) = step.view.wanted_producers
-            && faults.iter().any(|it| it.id == lost.id)
-        {
-            step.effects.push(TierEffect::SkipProducers { end });
-        }
+
         let (manifest, pages) =
             Manifest::rebuilt(segments, unreadable_pages, || step.new_object(&tier));
         let end = manifest.pages.iter().try_fold(tier.start, |next, page| {
