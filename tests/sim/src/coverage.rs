@@ -5,7 +5,7 @@ use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 102] = [
+const RARE_PATHS: [&str; 103] = [
     "publisher: repeated",
     "publisher: other content refused",
     "subscriber: acknowledged",
@@ -16,6 +16,7 @@ const RARE_PATHS: [&str; 102] = [
     "access: refused after a revocation",
     "access: refused by a stale broker",
     "inline commit",
+    "sendfile",
     "power lost within a step",
     "node ended by a disk error",
     "corrupt disk replaced",

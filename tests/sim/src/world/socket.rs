@@ -4,18 +4,20 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use ottla_log::disk::DiskFile;
 use ottla_node::env::{Acceptor, Detached, Network, Socket};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::sleep;
 
-use super::dice;
 use super::net::{Host, Interface, Port, Segment, wake};
+use super::{dice, trace};
 
 /// How often an unanswered connection attempt is repeated.
 const SYN_INTERVAL: Duration = Duration::from_secs(1);
@@ -131,6 +133,17 @@ impl Socket for Stream {
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         let host = self.interface.net.lock().end(self.number).peer_host;
         Ok((address(host), 32_768 | self.number as u16).into())
+    }
+
+    fn poll_send_file(
+        &mut self,
+        context: &mut Context<'_>,
+        file: &dyn DiskFile,
+        range: Range<u64>,
+    ) -> Poll<io::Result<usize>> {
+        trace::count("sendfile");
+        let bytes = file.read_to_vec(range.start, (range.end - range.start) as usize)?;
+        Pin::new(self).poll_write(context, &bytes)
     }
 
     fn detach(self: Box<Self>) -> io::Result<Detached<dyn Socket>> {
