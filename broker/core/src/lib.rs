@@ -5,6 +5,7 @@
 //! Does not depend on files, sockets, threads, topic names or other partitions.
 
 pub mod backup;
+pub mod catch_up;
 pub mod costly_producers;
 pub mod drill;
 pub mod freshness;

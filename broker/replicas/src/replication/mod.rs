@@ -3,7 +3,6 @@
 //! pace at which a follower that is far behind is refilled (`refill`, `producer_latency`).
 //! What may be sent, and what an acknowledgement means, is decided in the partition's core.
 
-mod catch_up;
 mod follower_link;
 pub mod frames;
 mod leader_link;

@@ -4,10 +4,9 @@
 use std::mem::take;
 use std::time::Duration;
 
+use ottla_broker_core::catch_up::{CatchUpPace, Writes};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use super::catch_up::{CatchUpPace, Writes};
 
 /// How long after an append producers still count as writing.
 pub(super) const QUIET: Duration = Duration::from_millis(100);

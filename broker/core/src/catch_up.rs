@@ -1,4 +1,4 @@
-//! The pace of consumers that catch up. Pure.
+//! The pace of consumers that catch up.
 //!
 //! Their responses wait while the broker's producers are slower than without such consumers. The
 //! limit for each consumer is at least twice what all producers write.
@@ -21,7 +21,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 const WINDOWS_PER_PROBE: u32 = 40;
 
 #[derive(Debug, Default)]
-pub(super) struct CatchUpPace {
+pub struct CatchUpPace {
     rate: Option<f64>,
     /// The rate in a window that measures the baseline.
     slowest: Option<f64>,
@@ -32,7 +32,8 @@ pub(super) struct CatchUpPace {
 }
 
 /// What the producers did in a period.
-pub(super) struct Writes {
+#[derive(Debug)]
+pub struct Writes {
     pub period: Duration,
     pub bytes: usize,
     pub samples: u32,
