@@ -172,6 +172,7 @@ async fn read_and_wait(
                     .manager
                     .producer_latency
                     .pause_catch_up(catch_up_bytes, Instant::now())
+                && Instant::now() < deadline
             {
                 let until = until.min(deadline);
                 broker.measures.fetch_pause.observe(until - Instant::now());

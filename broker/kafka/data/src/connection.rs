@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use futures::StreamExt as _;
-use futures::stream::FuturesOrdered;
 use ottla_access::Principal;
 use ottla_broker_admin::login::Login;
 use ottla_broker_admin::{Broker, BrokerCell};
@@ -31,11 +29,10 @@ use super::call::{Answer, Answering, Call, PROTOCOL};
 use super::frames::{FrameError, FrameReader, LoginLimits};
 use super::login::raw_token;
 use super::pause::{Pause, Toll};
+use super::pipeline::{IN_FLIGHT_MAX, answer_in_order};
 use super::sessions::FetchSession;
 use super::socket::SharedSocket;
 
-/// The most requests of one connection that are served at once. Further requests wait.
-const IN_FLIGHT_MAX: usize = 16;
 /// After a request has taken this long to begin, the connection is watched for its end.
 const ABANDON_CHECK_DELAY: std::time::Duration = std::time::Duration::from_millis(250);
 
@@ -155,14 +152,15 @@ async fn converse(
             };
             drop(room);
             // The writer ends first only with an error.
-            let _ = queue.send(answering).await;
+            let queued = timeout(idle_timeout, queue.send(answering)).await;
+            drop(queued.map_err(|_| Fault::Idle)?);
             client.pause.over().await;
         }
         // Fetches that still wait must not lock records for a client that is gone.
         client.end_share_sessions();
         Ok(())
     };
-    let writing = answer_all(&socket, waiting, &connection, affinity);
+    let writing = answer_in_order(waiting, |it| send(it, &socket, &connection, affinity));
     let is_guarded =
         broker.config.is_secured() || broker.config.login_at(Some(&connection)).checks_credentials;
     let revoked = broker.wait_until_revoked(|| authenticated.check_not_revoked(&broker));
@@ -176,37 +174,31 @@ async fn converse(
     Ok(())
 }
 
-/// Sends the answers in the order of their requests.
-async fn answer_all(
+async fn send(
+    answer: Answer,
     socket: &SharedSocket,
-    mut waiting: mpsc::Receiver<Answering>,
     connection: &Connection,
     affinity: &Affinity,
 ) -> Result<(), Fault> {
-    let mut answers = FuturesOrdered::new();
-    let mut has_more = true;
-    while has_more || !answers.is_empty() {
-        tokio::select! {
-            next = waiting.recv(), if has_more && answers.len() < IN_FLIGHT_MAX => match next {
-                Some(answering) => answers.push_back(answering),
-                None => has_more = false,
-            },
-            Some(answer) = answers.next(), if !answers.is_empty() => match answer {
-                Answer::Nothing => affinity.answered(),
-                Answer::Close(why) => return Err(Fault::Failed(why)),
-                Answer::Send { pieces, files, unread, trace } => {
-                    let progressed = |bytes| match &unread {
-                        Some(unread) => unread.took(bytes),
-                        None => connection.took(bytes),
-                    };
-                    let written = socket.send(&pieces, files, progressed).await;
-                    written.map_err(FrameError::from)?;
-                    drop(trace);
-                    affinity.answered();
-                }
-            },
+    match answer {
+        Answer::Nothing => {}
+        Answer::Close(why) => return Err(Fault::Failed(why)),
+        Answer::Send {
+            pieces,
+            files,
+            unread,
+            trace,
+        } => {
+            let progressed = |bytes| match &unread {
+                Some(unread) => unread.took(bytes),
+                None => connection.took(bytes),
+            };
+            let written = socket.send(&pieces, files, progressed).await;
+            written.map_err(FrameError::from)?;
+            drop(trace);
         }
     }
+    affinity.answered();
     Ok(())
 }
 

@@ -12,6 +12,7 @@ mod listener;
 pub mod login;
 pub mod names;
 pub mod pause;
+mod pipeline;
 pub mod produce;
 pub mod retriable;
 pub mod sessions;
