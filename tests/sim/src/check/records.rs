@@ -242,7 +242,8 @@ impl Records {
             .map_or(Transaction::Committed, |it| self.transactions[it.0])
     }
 
-    /// Whether a later record of the key may have replaced the one at `offset`.
+    /// Whether compaction may have removed the record at `offset`: as aborted, as a tombstone, or for
+    /// a later record of its key.
     fn may_be_compacted(&self, record: &Record, offset: i64) -> bool {
         let replaces = |it: &&Record| {
             it.partition == record.partition
@@ -251,7 +252,9 @@ impl Records {
         };
         // A tombstone without an acknowledgement may be gone before anybody has seen it.
         let is_later = |it: &Record| it.offset.map_or(it.value_bytes.is_none(), |at| at > offset);
-        record.value_bytes.is_none() || self.records.iter().filter(replaces).any(is_later)
+        self.state(record) != Transaction::Committed
+            || record.value_bytes.is_none()
+            || self.records.iter().filter(replaces).any(is_later)
     }
 
     /// Whether some replica may have compacted away a record that was read.
@@ -267,12 +270,9 @@ impl Records {
                 for (offset, id) in log.records.range(from..to) {
                     let (record, is_compacted) =
                         (self.get(*id), partition.kind == TopicKind::Compacted);
-                    let may_miss = match self.state(record) {
-                        Transaction::Committed => {
-                            is_compacted && self.may_be_compacted(record, *offset)
-                        }
-                        _ => *is_committed || is_compacted,
-                    };
+                    let is_hidden = *is_committed && self.state(record) != Transaction::Committed;
+                    let may_miss =
+                        is_hidden || is_compacted && self.may_be_compacted(record, *offset);
                     require!(
                         "I1",
                         may_miss,
