@@ -242,8 +242,8 @@ impl Records {
             .map_or(Transaction::Committed, |it| self.transactions[it.0])
     }
 
-    /// Whether compaction may have removed the record at `offset`: as aborted, as a tombstone, or for
-    /// a later record of its key.
+    /// Whether compaction may have removed the record at `offset`: as aborted, as a tombstone, or
+    /// for a later record of its key.
     fn may_be_compacted(&self, record: &Record, offset: i64) -> bool {
         let replaces = |it: &&Record| {
             it.partition == record.partition
