@@ -25,9 +25,10 @@ import (
 
 var (
 	bootstrap   = flag.String("bootstrap", "", "brokers, separated by commas")
-	load        = flag.String("load", "", "create, delete, produce, single, latency, consume or count")
+	load        = flag.String("load", "", "create, delete, produce, single, latency, consume, replay or count")
 	topic       = flag.String("topic", "", "the topic")
-	partitions  = flag.Int("partitions", 12, "the partitions of the topic")
+	topics      = flag.Int("topics", 1, "for create, delete, produce and replay: so many topics, named TOPIC-0 and so on")
+	partitions  = flag.Int("partitions", 12, "the partitions of a topic; for replay, how many are read")
 	replicas    = flag.Int("replicas", 3, "its replication factor")
 	recordBytes = flag.Int("record-bytes", 1024, "the size of a value")
 	batchBytes  = flag.Int("batch-bytes", 128*1024, "the maximum size of a batch")
@@ -102,6 +103,17 @@ func values() [][]byte {
 	return all
 }
 
+func topicNames() []string {
+	if *topics == 1 {
+		return []string{*topic}
+	}
+	names := make([]string, *topics)
+	for i := range names {
+		names[i] = fmt.Sprintf("%s-%d", *topic, i)
+	}
+	return names
+}
+
 func duration() time.Duration { return time.Duration(*seconds * float64(time.Second)) }
 
 // Returns when every partition has taken a record, so that no load waits for leaders or files.
@@ -115,20 +127,23 @@ func create() result {
 	if *flush {
 		configs["flush.messages"] = kadm.StringPtr("1")
 	}
-	_, err := admin.CreateTopic(ctx, int32(*partitions), int16(*replicas), configs, *topic)
-	check(err)
-	client := producer(0, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))
-	first := make([]*kgo.Record, *partitions)
-	for i := range first {
-		first[i] = &kgo.Record{Partition: int32(i)}
+	var first []*kgo.Record
+	for _, name := range topicNames() {
+		_, err := admin.CreateTopic(ctx, int32(*partitions), int16(*replicas), configs, name)
+		check(err)
+		for partition := range int32(*partitions) {
+			first = append(first, &kgo.Record{Topic: name, Partition: partition})
+		}
 	}
+	client := producer(0, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))
 	check(client.ProduceSync(ctx, first...).FirstErr())
 	return result{}
 }
 
 func remove() result {
-	_, err := kadm.NewClient(connect()).DeleteTopic(ctx, *topic)
+	deleted, err := kadm.NewClient(connect()).DeleteTopics(ctx, topicNames()...)
 	check(err)
+	check(deleted.Error())
 	return result{}
 }
 
@@ -148,7 +163,7 @@ func acknowledged(_ *kgo.Record, err error) { check(err) }
 
 // Writes as fast as the cluster acknowledges.
 func produce() result {
-	all := values()
+	all, targets := values(), topicNames()
 	names := make([][]byte, 1<<16)
 	for i := range names {
 		if *keys {
@@ -165,7 +180,8 @@ func produce() result {
 			return sent%64 != 0 || time.Now().Before(end)
 		}
 		for ; hasMore(); sent++ {
-			record := &kgo.Record{Key: names[int(sent)%len(names)], Value: all[int(sent)%len(all)]}
+			record := &kgo.Record{Topic: targets[int(sent)%len(targets)],
+				Key: names[int(sent)/len(targets)%len(names)], Value: all[int(sent)%len(all)]}
 			client.Produce(ctx, record, acknowledged)
 		}
 		check(client.Flush(ctx))
@@ -225,7 +241,7 @@ func latency() result {
 }
 
 func endOffsets() kadm.ListedOffsets {
-	ends, err := kadm.NewClient(connect()).ListEndOffsets(ctx, *topic)
+	ends, err := kadm.NewClient(connect()).ListEndOffsets(ctx, topicNames()...)
 	check(err)
 	check(ends.Error())
 	return ends
@@ -261,10 +277,38 @@ func consume() result {
 	})
 }
 
+// One consumer reads a few partitions once. They are far apart, and in the floor they have one leader.
+func replay() result {
+	var all []kadm.ListedOffset
+	ends := endOffsets()
+	for _, name := range topicNames() {
+		for partition := int32(0); int(partition) < len(ends[name]); partition += 3 {
+			all = append(all, ends[name][partition])
+		}
+	}
+	chosen, records := map[string]map[int32]kgo.Offset{}, int64(0)
+	for i := range *partitions {
+		end := all[i*len(all) / *partitions]
+		if chosen[end.Topic] == nil {
+			chosen[end.Topic] = map[int32]kgo.Offset{}
+		}
+		chosen[end.Topic][end.Partition] = kgo.NewOffset().At(0)
+		records += end.Offset
+	}
+	return together(func(int) (read int64) {
+		for client := connect(kgo.ConsumePartitions(chosen)); read < records; {
+			fetches := client.PollFetches(ctx)
+			check(fetches.Err())
+			read += int64(fetches.NumRecords())
+		}
+		return read
+	})
+}
+
 func main() {
 	flag.Parse()
 	loads := map[string]func() result{"create": create, "delete": remove, "produce": produce,
-		"single": single, "latency": latency, "consume": consume, "count": count}
+		"single": single, "latency": latency, "consume": consume, "replay": replay, "count": count}
 	run, known := loads[*load]
 	if !known {
 		log.Fatalf("unknown load %q", *load)
