@@ -22,6 +22,8 @@ use crate::wal::WalPosition;
 const MAGIC: u32 = 0x4f54_434b;
 /// Version 1 has no offset up to which a log was compacted.
 const VERSION: u32 = 2;
+/// The same format. The version keeps programs out that would take extents for corruption.
+const VERSION_WITH_EXTENTS: u32 = 3;
 const FILE: &str = "checkpoint";
 
 /// The contents of a checkpoint.
@@ -30,6 +32,8 @@ pub(crate) struct Checkpoint {
     /// The segments contain all journal entries before this position.
     pub position: WalPosition,
     pub logs: BTreeMap<TopicIdPartition, Physical>,
+    /// Whether segments may have extents.
+    pub has_extents: bool,
 }
 
 impl Checkpoint {
@@ -70,7 +74,8 @@ impl Checkpoint {
         let mut bytes = vec![0; file.size().or_log("get the size of", &path)? as usize];
         let read = file.read_at(&mut bytes, 0).or_log("read", &path)?;
         bytes.truncate(read);
-        if let Some(version) = version_of(&bytes).filter(|version| *version > VERSION) {
+        if let Some(version) = version_of(&bytes).filter(|version| *version > VERSION_WITH_EXTENTS)
+        {
             let what = format!("version {version}");
             return Err(LogError::Newer { path, what });
         }
@@ -82,7 +87,11 @@ impl Checkpoint {
     fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         out.extend(MAGIC.to_be_bytes());
-        out.extend(VERSION.to_be_bytes());
+        let version = match self.has_extents {
+            true => VERSION_WITH_EXTENTS,
+            false => VERSION,
+        };
+        out.extend(version.to_be_bytes());
         out.extend(self.position.0.to_be_bytes());
         out.extend((self.logs.len() as u32).to_be_bytes());
         for (id, log) in &self.logs {
@@ -121,7 +130,7 @@ impl Checkpoint {
             return None;
         }
         let version = reader.u32()?;
-        if !(1..=VERSION).contains(&version) {
+        if !(1..=VERSION_WITH_EXTENTS).contains(&version) {
             return None;
         }
         let position = WalPosition(reader.u64()?);
@@ -132,10 +141,11 @@ impl Checkpoint {
             let log = reader.log(version, next_serial)?;
             logs.insert(TopicIdPartition::new(topic, partition), log);
         }
-        reader
-            .rest
-            .is_empty()
-            .then_some(Checkpoint { position, logs })
+        reader.rest.is_empty().then_some(Checkpoint {
+            position,
+            logs,
+            has_extents: version == VERSION_WITH_EXTENTS,
+        })
     }
 }
 
@@ -243,6 +253,7 @@ mod tests {
         Checkpoint {
             position: WalPosition(48),
             logs: BTreeMap::from([(id, log)]),
+            has_extents: false,
         }
     }
 

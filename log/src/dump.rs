@@ -1,13 +1,16 @@
 //! Reads a segment file for `ottla log dump`. Changes nothing.
 
 use std::path::Path;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_model::batch::{BatchError, BatchHeader, HEADER_BYTES, validate_stored_batch};
 use ottla_model::{LeaderEpoch, Offset};
 
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::{IoContext as _, LogError};
-use crate::segment::base_of;
+use crate::retained::RetainedFiles;
+use crate::segment::{StoredSegment, base_of};
 
 /// The largest batch that is read. A header with a larger size counts as damaged.
 const BATCH_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -18,6 +21,7 @@ pub struct DumpedBatch {
     /// The batch's position in the file.
     pub position: u64,
     pub header: BatchHeader,
+    pub bytes: Bytes,
     /// Whether its checksum, its structure, its offset and its leader epoch are right.
     pub validity: Result<(), BatchFault>,
 }
@@ -92,12 +96,13 @@ pub struct SegmentSummary {
 }
 
 /// Calls `visit` with each batch of a segment file, up to the first bytes that cannot be a batch.
+/// Extents are read from the journal files of the store that the segment is in.
 pub fn dump_segment(
-    disk: &dyn Disk,
+    disk: &(impl Disk + Clone),
     path: &Path,
     visit: &mut dyn FnMut(&DumpedBatch),
 ) -> Result<SegmentSummary, LogError> {
-    let file = disk.open(path, OpenMode::Existing).or_log("open", path)?;
+    let file = open_segment(Arc::new(disk.clone()), path).or_log("open", path)?;
     let size = file.size().or_log("get the size of", path)?;
     let mut summary = SegmentSummary::default();
     let mut place = Place {
@@ -106,7 +111,7 @@ pub fn dump_segment(
     };
     let mut waiting: Option<Read> = None;
     loop {
-        let next = read_batch(&*file, path, size, summary.bytes)?;
+        let next = read_batch(&file, path, size, summary.bytes)?;
         if let Some(read) = waiting.take() {
             let behind = next.as_ref().filter(|next| next.content.is_ok());
             let behind = behind.map(|next| &next.header);
@@ -117,6 +122,7 @@ pub fn dump_segment(
             visit(&DumpedBatch {
                 position: read.position,
                 header: read.header,
+                bytes: Bytes::from(read.bytes),
                 validity,
             });
         }
@@ -129,10 +135,20 @@ pub fn dump_segment(
     }
 }
 
+fn open_segment(disk: Arc<dyn Disk>, path: &Path) -> std::io::Result<StoredSegment> {
+    let path = match disk.is_native() {
+        true => path.canonicalize()?,
+        false => path.to_owned(),
+    };
+    let retained = RetainedFiles::of_segment(Arc::clone(&disk), &path);
+    StoredSegment::open(&disk, &retained, &path, OpenMode::Existing)
+}
+
 /// A batch whose place has not been checked yet.
 struct Read {
     position: u64,
     header: BatchHeader,
+    bytes: Vec<u8>,
     content: Result<(), BatchFault>,
 }
 
@@ -159,6 +175,7 @@ fn read_batch(
     Ok(Some(Read {
         position,
         header,
+        bytes,
         content: content.map_err(BatchFault::from),
     }))
 }

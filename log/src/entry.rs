@@ -3,18 +3,19 @@
 //!
 //! An entry has one byte of kind, sixteen of topic id and four of partition. Then come the batches
 //! of an append, the eight-byte offset of a truncation, restart, log start or skip, a swap, or
-//! nothing. A placed append has the eight-byte journal position before which all placed batches
-//! were durable, and the headers of its batches, which are in a segment.
+//! nothing. Only versions 0.2 and 0.3 write placed appends. Such an entry has the eight-byte
+//! journal position before which all placed batches were durable, and the headers of its batches,
+//! which are in a segment.
 
 use bytes::Bytes;
-use ottla_model::batch::HEADER_BYTES as BATCH_HEADER_BYTES;
 use ottla_model::{Offset, PartitionIndex, TopicId, TopicIdPartition};
 
 use crate::segment::{BatchMeta, SparseIndex};
 use crate::swap::Swap;
-use crate::wal::WalPosition;
+use crate::wal::{FilePlace, WalPosition};
 
-const HEADER_BYTES: usize = 21;
+/// The size of the kind and the log's id.
+pub(crate) const HEADER_BYTES: usize = 21;
 const CREATE: u8 = 1;
 const APPEND: u8 = 2;
 const TRUNCATE: u8 = 3;
@@ -32,8 +33,7 @@ pub(crate) enum Op {
     Create,
     Append {
         ticket: u64,
-        bytes: Bytes,
-        metas: Vec<BatchMeta>,
+        batches: Batches,
     },
     /// Truncates the log to this offset, which is the base of a batch or the log's end.
     Truncate(Offset),
@@ -56,6 +56,25 @@ pub(crate) enum Op {
     SetAside(String),
 }
 
+/// The batches of an append.
+#[derive(Debug, Clone)]
+pub(crate) struct Batches {
+    pub bytes: Bytes,
+    pub metas: Vec<BatchMeta>,
+    /// Where the journal has them, if they stay there as an extent of their segment.
+    pub retained_at: Option<FilePlace>,
+}
+
+impl Batches {
+    pub fn new(bytes: Bytes, metas: Vec<BatchMeta>) -> Batches {
+        Batches {
+            bytes,
+            metas,
+            retained_at: None,
+        }
+    }
+}
+
 /// The contents of a journal entry, as read back.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Entry {
@@ -76,19 +95,20 @@ pub(crate) enum Entry {
     },
 }
 
-/// The entry of an append whose batches go straight to a segment.
+/// The entry of an append whose batches went straight to a segment.
+#[cfg(test)]
 pub(crate) fn encode_placed(
     id: TopicIdPartition,
     batches: &Bytes,
     metas: &[BatchMeta],
     durable: WalPosition,
 ) -> Vec<Bytes> {
-    let mut out = Vec::with_capacity(HEADER_BYTES + 8 + metas.len() * BATCH_HEADER_BYTES);
+    let mut out = Vec::new();
     push_head(&mut out, PLACED, id);
     out.extend(durable.0.to_be_bytes());
     let mut at = 0;
     for meta in metas {
-        out.extend_from_slice(&batches[at..at + BATCH_HEADER_BYTES]);
+        out.extend_from_slice(&batches[at..at + ottla_model::batch::HEADER_BYTES]);
         at += meta.size;
     }
     vec![Bytes::from(out)]
@@ -123,7 +143,7 @@ pub(crate) fn encode(id: TopicIdPartition, op: &Op) -> Vec<Bytes> {
         swap.encode(&mut header);
     }
     match op {
-        Op::Append { bytes, .. } => vec![Bytes::from(header), bytes.clone()],
+        Op::Append { batches, .. } => vec![Bytes::from(header), batches.bytes.clone()],
         Op::SetAside(name) => vec![Bytes::from(header), Bytes::from(name.clone())],
         _ => vec![Bytes::from(header)],
     }
@@ -134,7 +154,7 @@ pub(crate) fn encoded_bytes(op: &Op) -> usize {
     HEADER_BYTES
         + match op {
             Op::Create | Op::Delete => 0,
-            Op::Append { bytes, .. } => bytes.len(),
+            Op::Append { batches, .. } => batches.bytes.len(),
             Op::Truncate(_) | Op::Restart(_) | Op::LogStart { .. } | Op::Skip(_) => 8,
             Op::Swap { swap, .. } => swap.encoded_bytes(),
             Op::SetAside(name) => name.len(),
@@ -196,8 +216,7 @@ mod tests {
         let head = |kind: &str| format!("{kind}{}00000102", "07".repeat(16));
         let append = Op::Append {
             ticket: 1,
-            bytes: Bytes::from_static(&[0xab]),
-            metas: Vec::new(),
+            batches: Batches::new(Bytes::from_static(&[0xab]), Vec::new()),
         };
         let swap = swap();
         let cases = [

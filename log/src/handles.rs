@@ -2,6 +2,7 @@
 //! and opened again when needed.
 
 use std::collections::HashMap;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +11,9 @@ use parking_lot::Mutex;
 
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::{IoContext as _, LogError};
-use crate::segment::{SegmentFile, SparseIndex};
+use crate::retained::RetainedFiles;
+use crate::segment::{SegmentFile, SparseIndex, StoredSegment};
+use crate::shared::Dirs;
 
 /// What was verified is forgotten this often. Only another program can load an evicted page
 /// unnoticed, and this bounds how long such a page is trusted.
@@ -18,10 +21,14 @@ const VERIFIED_TIMEOUT: Duration = Duration::from_secs(60);
 /// It is also forgotten at this many spans: about 8 GiB of batches, in 5 MiB of memory.
 const VERIFIED_SPANS_MAX: usize = 65_536;
 
+/// Once files are retained, the open files are divided into this many shares: for segments, for
+/// their extents, and for retained files.
+const FILE_SHARES: usize = 3;
+
 /// Values by key, each with a weight. When the sum of the weights exceeds the limit, the least
 /// recently used eighth is removed.
 #[derive(Debug)]
-struct Bounded<T> {
+pub(crate) struct Bounded<T> {
     values: HashMap<u64, (T, usize, u64)>,
     weight: usize,
     limit: usize,
@@ -29,7 +36,7 @@ struct Bounded<T> {
 }
 
 impl<T: Clone> Bounded<T> {
-    fn new(limit: usize) -> Bounded<T> {
+    pub fn new(limit: usize) -> Bounded<T> {
         Bounded {
             values: HashMap::new(),
             weight: 0,
@@ -38,7 +45,7 @@ impl<T: Clone> Bounded<T> {
         }
     }
 
-    fn get(&mut self, key: u64) -> Option<T> {
+    pub fn get(&mut self, key: u64) -> Option<T> {
         self.uses += 1;
         let (value, _, used) = self.values.get_mut(&key)?;
         *used = self.uses;
@@ -47,7 +54,7 @@ impl<T: Clone> Bounded<T> {
 
     /// Returns the values that were removed to make room. The caller drops them outside of its
     /// lock.
-    fn put(&mut self, key: u64, value: T, weight: usize) -> Vec<T> {
+    pub fn put(&mut self, key: u64, value: T, weight: usize) -> Vec<T> {
         self.uses += 1;
         let mut gone = Vec::from_iter(self.remove(key));
         self.weight += weight;
@@ -65,6 +72,10 @@ impl<T: Clone> Bounded<T> {
         gone
     }
 
+    pub fn clear(&mut self) {
+        *self = Bounded::new(self.limit);
+    }
+
     fn remove(&mut self, key: u64) -> Option<T> {
         let (value, weight, _) = self.values.remove(&key)?;
         self.weight -= weight;
@@ -77,6 +88,8 @@ impl<T: Clone> Bounded<T> {
 pub(crate) struct Handles {
     disk: Arc<dyn Disk>,
     files: Mutex<Bounded<Arc<SegmentFile>>>,
+    files_max: usize,
+    pub retained: Arc<RetainedFiles>,
     /// Since when the files remember verified spans, and how many.
     verified: Mutex<Option<(Instant, usize)>>,
     /// Cloned for each range that waits for `sendfile`, and so keeps its file open.
@@ -85,8 +98,15 @@ pub(crate) struct Handles {
 }
 
 impl Handles {
-    pub fn new(disk: Arc<dyn Disk>, files_max: usize, index_bytes_max: usize) -> Handles {
+    pub fn new(
+        disk: Arc<dyn Disk>,
+        dirs: &Dirs,
+        files_max: usize,
+        index_bytes_max: usize,
+    ) -> Handles {
         Handles {
+            retained: RetainedFiles::new(Arc::clone(&disk), dirs, files_max / FILE_SHARES),
+            files_max,
             disk,
             verified: Mutex::default(),
             lent: Arc::default(),
@@ -101,20 +121,35 @@ impl Handles {
         serial: u64,
         path: &Path,
         mode: OpenMode,
-    ) -> Result<Arc<dyn DiskFile>, LogError> {
+    ) -> Result<Arc<SegmentFile>, LogError> {
         if mode != OpenMode::CreateEmpty
             && let Some(file) = self.files.lock().get(serial)
         {
             return Ok(file);
         }
-        let file = self.disk.open(path, mode).or_log("open", path)?;
+        let file = self.open_anew(path, mode).or_log("open", path)?;
         // Without read-ahead: reads are large already, and the journal's writes would wait behind
         // the megabytes that the system reads ahead of a cold reader.
         file.no_read_ahead();
         let file = Arc::new(SegmentFile::new(file));
-        let gone = self.files.lock().put(serial, file.clone(), 1);
-        drop(gone);
+        self.keep_file(serial, file.clone());
         Ok(file)
+    }
+
+    /// Opens a segment by its path, and does not keep it open.
+    pub fn open_anew(&self, path: &Path, mode: OpenMode) -> io::Result<StoredSegment> {
+        StoredSegment::open(&self.disk, &self.retained, path, mode)
+    }
+
+    /// Keeps a segment open, and closes others if there are too many.
+    pub fn keep_file(&self, serial: u64, file: Arc<SegmentFile>) {
+        let mut files = self.files.lock();
+        if self.retained.are_used() {
+            files.limit = self.files_max.div_ceil(FILE_SHARES);
+        }
+        let gone = files.put(serial, file, 1);
+        drop(files);
+        drop(gone);
     }
 
     /// The file of a segment, if it is open.

@@ -69,7 +69,7 @@ impl Lanes {
         self.applied.store(position.0, Ordering::Release);
     }
 
-    /// Everything before this journal position is in the segments, and what is placed is synced.
+    /// Everything before this journal position is in the segments.
     pub fn applied(&self) -> WalPosition {
         WalPosition(self.applied.load(Ordering::Acquire))
     }

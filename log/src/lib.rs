@@ -6,6 +6,7 @@
 //!    └─────► journal: one write, one sync for all logs ──► "flushed" ──► lane: segments
 //!                                                            checkpoint ◄──┘ (syncs, trims)
 //! compactor: sealed segments ──► one compacted file ──► journal ──► lane: takes their place
+//! collector: retained journal files with garbage ──► their extents are copied into segments
 //! ```
 
 mod checkpoint;
@@ -25,6 +26,7 @@ pub mod planted;
 mod planted;
 mod queue;
 mod recovery;
+mod retained;
 mod segment;
 mod shared;
 pub mod store;
@@ -41,6 +43,6 @@ pub use error::{LogError, ReadError};
 pub use partition::{FileBatches, LogMoment, PartitionLog, ReadOutcome, SavedProducers};
 pub use store::{
     CompactionSettings, FatalObserver, FlushObserver, Flushed, LogSettings, LogStore,
-    PLACE_FROM_BYTES, PendingDeletion, StoreConfig, StoreStats,
+    PendingDeletion, StoreConfig, StoreStats,
 };
 pub use wal::{Preparing, Wal, WalConfig, WalFrame, WalPosition, WalReach};

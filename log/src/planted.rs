@@ -33,12 +33,14 @@ pub enum Bug {
     ProducersOutliveACut,
     /// Readers of segments do not verify checksums.
     ChecksumSkipped,
-    /// Placed batches are reported as durable before their segment is synced.
-    PlacedWithoutSync,
-    /// Batches are placed without a reference in the journal.
-    PlacedWithoutReference,
-    /// Batches are placed where truncated ones may return.
-    PlacedOverThePast,
+    /// A checkpoint does not sync the extents of segments.
+    ExtentsNotSynced,
+    /// A truncation leaves the extents of its segment.
+    ExtentsOutliveACut,
+    /// A start forgets that the journal's files may hold extents, and recycles them.
+    RetainedFileRecycled,
+    /// The garbage collector removes a file before the copies of its extents are synced.
+    CopyNotSynced,
 }
 
 #[cfg(feature = "planted-bugs")]

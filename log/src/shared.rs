@@ -21,6 +21,8 @@ use crate::handles::Handles;
 use crate::lanes::Lanes;
 use crate::partition::PartitionLog;
 use crate::queue::Queue;
+use crate::retained::RetainedFiles;
+use crate::segment::{extents_path, log_path};
 use crate::store::StoreConfig;
 use crate::store::inline::SharedJournal;
 use crate::syncs::Syncs;
@@ -42,25 +44,14 @@ pub(crate) struct Group {
     pub ops: Vec<(WalPosition, Queued)>,
     /// The size of the changes.
     pub bytes: usize,
-    /// The logs whose appends are placed, each with the first offset of them.
-    pub placed: BTreeMap<TopicIdPartition, Offset>,
-    /// To be reported once the segments have the group.
-    pub tickets: Vec<Ticket>,
 }
 
 impl Group {
     /// Whether somebody may wait until the segments have it.
     pub fn is_awaited(&self) -> bool {
         let is_append = |(_, it): &(_, Queued)| matches!(it.op, Op::Append { .. });
-        !self.tickets.is_empty() || !self.ops.iter().all(is_append)
+        !self.ops.iter().all(is_append)
     }
-}
-
-/// Everything appended to a log up to a ticket.
-#[derive(Debug)]
-pub(crate) struct Ticket {
-    pub log: Arc<PartitionLog>,
-    pub ticket: u64,
 }
 
 /// Segment files and directories that the next checkpoint must sync.
@@ -115,6 +106,8 @@ impl Dirty {
 pub(crate) struct Dirs {
     pub root: PathBuf,
     pub journal: PathBuf,
+    /// Files that the journal has released, and that hold extents of segments.
+    pub retained: PathBuf,
     pub partitions: PathBuf,
     pub stray: PathBuf,
     pub quarantine: PathBuf,
@@ -129,6 +122,7 @@ impl Dirs {
         Dirs {
             root: root.to_owned(),
             journal: root.join("journal"),
+            retained: root.join("retained"),
             partitions: root.join("partitions"),
             stray: root.join("stray"),
             quarantine: root.join("quarantine"),
@@ -138,7 +132,7 @@ impl Dirs {
         }
     }
 
-    /// All directories with files, except the journal's.
+    /// All directories with files, except the journal's and the retained ones.
     pub fn all(&self) -> [&Path; 7] {
         [
             &self.root,
@@ -171,6 +165,7 @@ pub(crate) struct Shared {
     pub inline_journal: OnceLock<Weak<SharedJournal>>,
     pub lanes: Lanes,
     pub handles: Handles,
+    pub retained: Arc<RetainedFiles>,
     pub syncs: Syncs,
     pub dirty: Mutex<Dirty>,
     /// Files and directories in `discarded` that are to be removed.
@@ -179,12 +174,8 @@ pub(crate) struct Shared {
     pub catalog: Mutex<BTreeMap<TopicIdPartition, Arc<PartitionLog>>>,
     /// Everything before this journal position is durable, and the observer knows.
     pub journal_end: AtomicU64,
-    /// See [`StoreConfig::place_from_bytes`].
-    pub place_from_bytes: AtomicUsize,
-    /// The size of the placed batches since the last checkpoint.
-    pub placed_bytes: AtomicU64,
-    /// The size of the batches since then that another checkpoint would have let be placed.
-    pub unplaced_bytes: AtomicU64,
+    /// See [`StoreConfig::extent_bytes_min`].
+    pub extent_bytes_min: AtomicUsize,
     /// The journal may be trimmed up to this position.
     pub trim_to: AtomicU64,
     /// The journal is waiting until it may be trimmed further.
@@ -225,6 +216,8 @@ pub(crate) struct Counters {
     pub checkpoints: AtomicU64,
     pub compactions: AtomicU64,
     pub compacted_away_bytes: AtomicU64,
+    pub retained_bytes: AtomicU64,
+    pub collector_copied_bytes: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -249,8 +242,10 @@ impl Shared {
         let impatient_disk = disk;
         let disk = PatientDisk::new(Arc::clone(&impatient_disk), Arc::clone(&room));
         let disk: Arc<dyn Disk> = Arc::new(disk);
+        let dirs = Dirs::new(dir);
         let handles = Handles::new(
             disk.clone(),
+            &dirs,
             config.open_files_max,
             config.index_cache_bytes,
         );
@@ -259,20 +254,19 @@ impl Shared {
             impatient_disk,
             room,
             file_system: OnceLock::new(),
-            dirs: Dirs::new(dir),
-            place_from_bytes: AtomicUsize::new(config.place_from_bytes),
+            dirs,
+            extent_bytes_min: AtomicUsize::new(config.extent_bytes_min),
             lanes: Lanes::new(config.lanes),
             config,
             journal: Queue::new(),
             inline_journal: OnceLock::new(),
+            retained: Arc::clone(&handles.retained),
             handles,
             syncs: Syncs::default(),
             dirty: Mutex::default(),
             discards: Mutex::default(),
             catalog: Mutex::default(),
             journal_end: AtomicU64::new(0),
-            placed_bytes: AtomicU64::new(0),
-            unplaced_bytes: AtomicU64::new(0),
             trim_to: AtomicU64::new(0),
             awaits_checkpoint: AtomicBool::new(false),
             awaits_lane: AtomicBool::new(false),
@@ -324,12 +318,9 @@ impl Shared {
     /// Whether the segments have received enough since the last checkpoint to be worth another.
     pub fn is_checkpoint_due(&self) -> bool {
         let applied = self.lanes.applied().0;
-        let since = applied.saturating_sub(self.trim_to.load(Ordering::Acquire))
-            + self.placed_bytes.load(Ordering::Relaxed);
+        let since = applied.saturating_sub(self.trim_to.load(Ordering::Acquire));
         let dirty = self.dirty.lock().files.len();
-        let unplaced = self.unplaced_bytes.load(Ordering::Relaxed);
         self.config.is_checkpoint_due(since, dirty)
-            || self.config.is_checkpoint_due_for_placing(unplaced, dirty)
     }
 
     pub fn mark_file(&self, serial: u64, path: &Path) {
@@ -378,6 +369,20 @@ impl Shared {
             self.discards.lock().push(target);
         }
         Ok(())
+    }
+
+    /// Discards the extents of the segment at `base`, if it has any.
+    pub fn discard_extents(&self, dir: &Path, base: Offset) -> Result<(), LogError> {
+        match self.retained.are_used() {
+            true => self.discard(&extents_path(&log_path(dir, base))),
+            false => Ok(()),
+        }
+    }
+
+    /// Discards the segment at `base`. Its extents go first, so that no new file gets them.
+    pub fn discard_segment(&self, dir: &Path, base: Offset) -> Result<(), LogError> {
+        self.discard_extents(dir, base)?;
+        self.discard(&log_path(dir, base))
     }
 
     /// Moves a file or a directory; returns false if it does not exist.

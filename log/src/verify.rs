@@ -40,7 +40,7 @@ pub struct Finding {
 ///
 /// # Errors
 /// The disk fails, or a newer version wrote the files.
-pub fn verify_dir(disk: &dyn Disk, dir: &Path) -> Result<Verified, LogError> {
+pub fn verify_dir(disk: &(impl Disk + Clone), dir: &Path) -> Result<Verified, LogError> {
     let dirs = Dirs::new(dir);
     let (fold, damage) = sum_up(disk, &dirs)?;
     let mut verification = Verification {
@@ -109,8 +109,8 @@ pub fn damaged_batches(count: u64, first_at: u64) -> String {
     }
 }
 
-struct Verification<'a> {
-    disk: &'a dyn Disk,
+struct Verification<'a, D> {
+    disk: &'a D,
     dirs: &'a Dirs,
     /// Whether the journal is intact. After damage in the journal, later entries may have removed a
     /// file that seems to be missing.
@@ -118,7 +118,7 @@ struct Verification<'a> {
     verified: Verified,
 }
 
-impl Verification<'_> {
+impl<D: Disk + Clone> Verification<'_, D> {
     fn take(&mut self, id: TopicIdPartition, log: &Folded) -> Result<(), LogError> {
         let dir = self.dirs.of(id);
         if let Some(what) = log.damage.clone() {

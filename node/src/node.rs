@@ -268,6 +268,7 @@ impl Node {
                 .unwrap_or(usize::MAX),
             journal_file_bytes: config.log.journal_file_bytes,
             checkpoint_bytes: config.log.checkpoint_bytes,
+            extent_min_bytes: Some(config.log.extent_min_bytes as usize).filter(|it| *it > 0),
             open_segments_max: self.files.segments,
             tail_cache_bytes: usize::try_from(config.log.tail_cache_bytes).unwrap_or(usize::MAX),
             disk_reserve_bytes: config.log.disk_reserve_bytes,

@@ -62,6 +62,8 @@ pub struct BrokerConfig {
     pub compaction_memory_bytes: usize,
     pub journal_file_bytes: u64,
     pub checkpoint_bytes: u64,
+    /// The size from which appends stay in the journal's files; `None` if none do.
+    pub extent_min_bytes: Option<usize>,
     /// The most segment files that are open at once.
     pub open_segments_max: usize,
     pub tail_cache_bytes: usize,

@@ -63,6 +63,7 @@ pub fn config(dir: &Path, identity: BrokerIdentity, controller: SocketAddr) -> B
         compaction_memory_bytes: 1 << 20,
         journal_file_bytes: 16 << 20,
         checkpoint_bytes: 1 << 20,
+        extent_min_bytes: Some(8 << 10),
         open_segments_max: 64,
         tail_cache_bytes: 1 << 20,
         disk_reserve_bytes: 0,

@@ -12,8 +12,8 @@ use ottla_broker_cluster::image::ImageChange;
 use ottla_broker_core::partition::{
     Assignment, Input, LogState, Partition, PartitionSetup, Role, Writes,
 };
-use ottla_log::{CompactionSettings, LogError, LogSettings, PLACE_FROM_BYTES, PartitionLog};
-use ottla_metadata::{BrokerRegistration, MetadataImage, PartitionImage, TopicImage};
+use ottla_log::{CompactionSettings, LogError, LogSettings, PartitionLog};
+use ottla_metadata::{BrokerRegistration, LEVEL_0_4, MetadataImage, PartitionImage, TopicImage};
 use ottla_model::config::TopicConfig;
 use ottla_model::mirror::MirrorState;
 use ottla_model::{DirectoryId, IncarnationId, NodeId, Offset, TopicId, TopicIdPartition};
@@ -25,10 +25,6 @@ use crate::dirs::LogDirs;
 use crate::replica::{Replica, ReplicaContext, Stored, load_producers};
 use crate::replication::ProducerLatency;
 
-/// The first version that opens a store with placed appends. A broker can go back to its version
-/// while others have not been upgraded.
-const PLACING_SINCE: u16 = 2;
-
 /// The replicas of one broker.
 pub struct ReplicaManager {
     node_id: NodeId,
@@ -36,6 +32,7 @@ pub struct ReplicaManager {
     /// The identity that the directory had when this run began.
     identity: BrokerIdentity,
     setup: SetupDefaults,
+    extent_min_bytes: Option<usize>,
     dirs: Arc<LogDirs>,
     context: Arc<ReplicaContext>,
     replicas: RwLock<HashMap<TopicIdPartition, Arc<Replica>>>,
@@ -76,6 +73,7 @@ impl ReplicaManager {
                 replica_lag_time_max: config.replica_lag_time_max,
                 producer_expiration_ms: config.producer_expiration_ms,
             },
+            extent_min_bytes: config.extent_min_bytes,
             dirs,
             context,
             replicas: RwLock::new(HashMap::new()),
@@ -130,9 +128,10 @@ impl ReplicaManager {
         applied.settled.get_or_insert_with(|| Arc::clone(image));
         self.throttles.follow(image, self.node_id);
         self.dirs.cordon(image.cordoned_dirs(self.node_id));
-        if image.level() >= PLACING_SINCE {
+        // Below that level, a broker can go back to a version that knows no extents.
+        if let Some(bytes) = self.extent_min_bytes.filter(|_| image.level() >= LEVEL_0_4) {
             let dirs = self.dirs.opened().iter();
-            dirs.for_each(|it| it.store.place_from(PLACE_FROM_BYTES));
+            dirs.for_each(|it| it.store.allow_extents(bytes));
         }
         self.dirs.mark_degraded(image.degradations(self.node_id));
         self.dirs.forget_ended_deletions();

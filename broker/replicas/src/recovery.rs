@@ -173,8 +173,6 @@ impl Recovery {
             checkpoint_bytes: config.checkpoint_bytes,
             open_files_max: config.open_segments_max.div_ceil(dirs),
             cache_bytes: (config.tail_cache_bytes / dirs) as u64,
-            // Until all brokers run a version that knows placed appends.
-            place_from_bytes: usize::MAX,
             compaction_memory_bytes: config.compaction_memory_bytes,
             compaction_bytes_per_second: config.compaction_bytes_per_second,
             ..StoreConfig::default()

@@ -4,13 +4,11 @@ mod committed;
 
 use std::fs::File;
 use std::io::Write as _;
-use std::os::unix::fs::FileExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::Context as _;
-use bytes::Bytes;
 use clap::{Args, Subcommand};
 use ottla_log::RealDisk;
 use ottla_log::dump::{DumpedBatch, SegmentSummary, dump_segment, is_segment as is_named_segment};
@@ -158,7 +156,7 @@ fn heading() -> String {
 fn committed_in(files: &[PathBuf]) -> CommandResult<CommittedTransactions> {
     let mut found = CommittedTransactions::default();
     for path in files {
-        open(path)?;
+        check_readable(path)?;
         let summary = dump_segment(&RealDisk, path, &mut |it| {
             found.observe(&it.header, it.validity.is_ok())
         })?;
@@ -225,7 +223,7 @@ fn dump_file(
     path: &Path,
     committed: Option<&CommittedTransactions>,
 ) -> CommandResult<SegmentSummary> {
-    let file = open(path)?;
+    check_readable(path)?;
     let json = args.output.output == OutputFormat::Json;
     let mut out = output::stdout();
     if !json {
@@ -237,7 +235,7 @@ fn dump_file(
         let is_shown =
             batch.validity.is_err() || committed.is_none_or(|it| it.contains(&batch.header));
         if failure.is_none() && is_shown {
-            failure = write_batch(args, path, &file, batch, &mut out).err();
+            failure = write_batch(args, path, batch, &mut out).err();
         }
     })?;
     match failure {
@@ -249,7 +247,7 @@ fn dump_file(
     }
 }
 
-pub fn open(path: &Path) -> CommandResult<File> {
+pub fn check_readable(path: &Path) -> CommandResult {
     if path.is_dir() {
         let reason = format!(
             "{} is a directory; give its segment files, or check it with `ottla log verify`",
@@ -257,7 +255,7 @@ pub fn open(path: &Path) -> CommandResult<File> {
         );
         return Err(CommandError::usage(reason));
     }
-    File::open(path).map_err(|error| {
+    File::open(path).map(drop).map_err(|error| {
         let exit = match error.kind() {
             std::io::ErrorKind::NotFound => Exit::NotFound,
             _ => Exit::Failure,
@@ -269,13 +267,12 @@ pub fn open(path: &Path) -> CommandResult<File> {
 fn write_batch(
     args: &DumpArgs,
     path: &Path,
-    file: &File,
     batch: &DumpedBatch,
     out: &mut impl std::io::Write,
 ) -> anyhow::Result<()> {
     let mut line = BatchLine::new(path, batch);
     if args.records && batch.validity.is_ok() {
-        let records = records(file, batch);
+        let records = records(batch);
         let records = records.with_context(|| format!("cannot dump {}", path.display()))?;
         line.record_list = Some(records);
     }
@@ -291,19 +288,13 @@ fn write_batch(
 }
 
 /// The records of an intact batch.
-pub fn read_records(
-    file: &File,
-    batch: &DumpedBatch,
-) -> anyhow::Result<Vec<ottla_model::batch::Record>> {
-    let mut bytes = vec![0; batch.header.size];
-    file.read_exact_at(&mut bytes, batch.position)
-        .with_context(|| format!("cannot read the batch at byte {} again", batch.position))?;
-    decode_records(&Bytes::from(bytes), UNPACKED_MAX)
+pub fn read_records(batch: &DumpedBatch) -> anyhow::Result<Vec<ottla_model::batch::Record>> {
+    decode_records(&batch.bytes, UNPACKED_MAX)
         .with_context(|| format!("cannot decode the batch at byte {}", batch.position))
 }
 
-fn records(file: &File, batch: &DumpedBatch) -> anyhow::Result<Vec<serde_json::Value>> {
-    let records = read_records(file, batch)?;
+fn records(batch: &DumpedBatch) -> anyhow::Result<Vec<serde_json::Value>> {
+    let records = read_records(batch)?;
     let json = |record: &ottla_model::batch::Record| {
         let view = RecordView {
             topic: "",
@@ -619,7 +610,6 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("00000000000000000000.log");
         std::fs::write(&path, batch()).unwrap();
-        let file = File::open(&path).unwrap();
         for output in [OutputFormat::Json, OutputFormat::Table] {
             let args = DumpArgs {
                 read_committed: false,
@@ -629,7 +619,7 @@ mod tests {
             };
             let mut left = Vec::new();
             dump_segment(&RealDisk, &path, &mut |batch| {
-                left.push(write_batch(&args, &path, &file, batch, &mut Leaving(9)));
+                left.push(write_batch(&args, &path, batch, &mut Leaving(9)));
             })
             .unwrap();
             let error = CommandError::from(left.remove(0).unwrap_err());

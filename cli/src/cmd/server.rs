@@ -307,12 +307,13 @@ fn is_for_brokers_only(key: &str) -> bool {
     one || (key != "broker.beat_interval_ms" && section.iter().any(|it| key.starts_with(it)))
 }
 
-fn log_settings(log: &LogSettings) -> [(&'static str, Value); 9] {
+fn log_settings(log: &LogSettings) -> [(&'static str, Value); 10] {
     let dirs = log.dirs.iter().map(|it| it.display().to_string());
     [
         ("log.dirs", dirs.collect()),
         ("log.journal_file_bytes", log.journal_file_bytes.into()),
         ("log.checkpoint_bytes", log.checkpoint_bytes.into()),
+        ("log.extent_min_bytes", log.extent_min_bytes.into()),
         ("log.tail_cache_bytes", log.tail_cache_bytes.into()),
         ("log.disk_reserve_bytes", log.disk_reserve_bytes.into()),
         (

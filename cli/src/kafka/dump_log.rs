@@ -1,7 +1,5 @@
 //! `kafka-dump-log`: prints the batches and records of segment files.
 
-use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use ottla_log::RealDisk;
@@ -9,7 +7,7 @@ use ottla_log::dump::{DumpedBatch, dump_segment};
 use ottla_model::batch::{BatchHeader, Ending, Record};
 
 use super::flags::{Flag, Syntax};
-use crate::cmd::log::{open, read_records};
+use crate::cmd::log::{check_readable, read_records};
 use crate::exit::{CommandError, CommandResult};
 use crate::output::print_text;
 
@@ -46,7 +44,7 @@ pub fn run(arguments: &[String]) -> CommandResult {
         let start = start.ok_or_else(|| {
             CommandError::usage(format_args!("{name} is not named as a segment, OFFSET.log"))
         })?;
-        let file = open(path)?;
+        check_readable(path)?;
         print_text(&format!("Dumping {name}\nLog starting offset: {start}\n"))?;
         let print = |batch: &DumpedBatch| -> CommandResult {
             let mut text = batch_line(batch);
@@ -56,10 +54,10 @@ pub fn run(arguments: &[String]) -> CommandResult {
                     .ends()
                     .filter(|_| batch.header.record_count == 1)
                 {
-                    text += &marker_line(&file, batch, ending)?;
+                    text += &marker_line(batch, ending);
                 }
                 text.extend(
-                    read_records(&file, batch)?
+                    read_records(batch)?
                         .iter()
                         .map(|it| record_line(&batch.header, it, with_data)),
                 );
@@ -135,22 +133,22 @@ fn batch_line(batch: &DumpedBatch) -> String {
     )
 }
 
-fn marker_line(file: &File, batch: &DumpedBatch, ending: Ending) -> anyhow::Result<String> {
+fn marker_line(batch: &DumpedBatch, ending: Ending) -> String {
     // A marker's record ends with the coordinator epoch, and one byte for its number of headers.
     let (header, mut epoch) = (&batch.header, [0; 4]);
-    file.read_exact_at(&mut epoch, batch.position + header.size as u64 - 5)?;
+    epoch.copy_from_slice(&batch.bytes[header.size - 5..header.size - 1]);
     let marker = match ending {
         Ending::Committed => "COMMIT",
         Ending::Aborted => "ABORT",
     };
-    Ok(format!(
+    format!(
         "| offset: {} {}: {} keySize: 4 valueSize: 6 sequence: -1 headerKeys: [] \
          endTxnMarker: {marker} coordinatorEpoch: {}\n",
         header.base_offset,
         timestamp_type(header),
         header.max_timestamp.0,
         i32::from_be_bytes(epoch)
-    ))
+    )
 }
 
 fn record_line(header: &BatchHeader, record: &Record, with_data: bool) -> String {

@@ -30,7 +30,7 @@ use std::sync::atomic::Ordering;
 use ottla_model::batch::{BatchHeader, next_batch};
 use ottla_model::{Offset, TimestampMs};
 
-use crate::disk::OpenMode;
+use crate::disk::{DiskFile, OpenMode};
 use crate::error::{LogError, ReadError};
 use crate::partition::{Cleanable, PartitionLog};
 use crate::segment::{Segment, log_path, read_batches};
@@ -259,7 +259,7 @@ impl Compactor {
         let (mut position, mut next) = (0, segment.base);
         while position < segment.bytes {
             let (range, all) = (position..segment.bytes, Offset(i64::MAX));
-            let chunk = read_batches(&*file, &path, range, next, all, READ_BYTES);
+            let chunk = read_batches(&*file as &dyn DiskFile, &path, range, next, all, READ_BYTES);
             let chunk = chunk.map_err(unreadable)?;
             pace::spend(&self.shared, chunk.len() as u64)?;
             let mut rest: &[u8] = &chunk;

@@ -5,21 +5,26 @@
 use std::collections::BTreeSet;
 use std::io::IoSlice;
 use std::path::Path;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_model::{Offset, TimestampMs};
 
 use super::{PartitionLog, Physical};
-use crate::disk::OpenMode;
+use crate::disk::{DiskFile, OpenMode};
+use crate::entry::Batches;
 use crate::error::{IoContext as _, LogError, ReadError};
-use crate::segment::{BatchMeta, Floor, Scanner, Segment, SegmentIndex, SparseIndex, log_path};
+use crate::segment::{
+    BatchMeta, Extent, Floor, Scanner, Segment, SegmentIndex, SparseIndex, log_path,
+};
 use crate::wal::WalPosition;
 
-/// Batches that one write appends to one segment.
+/// Batches that one write appends to one segment: their bytes, or their extents.
 #[derive(Default)]
 struct Run {
     parts: Vec<Bytes>,
+    /// Their positions count from the beginning of the run.
+    extents: Vec<Extent>,
     metas: Vec<BatchMeta>,
     bytes: u64,
 }
@@ -29,17 +34,20 @@ impl PartitionLog {
     /// at the offsets in `begun`, where one began before. Returns the offset after the last batch.
     pub(crate) fn apply_appends(
         &self,
-        appends: &[(Bytes, Vec<BatchMeta>)],
+        appends: &[Batches],
         applied: WalPosition,
         begun: &BTreeSet<Offset>,
     ) -> Result<Offset, LogError> {
         self.ensure_dir()?;
         let mut active = self.active();
         let mut run = Run::default();
-        for (bytes, metas) in appends {
+        for batches in appends {
+            if batches.retained_at.is_some() == run.extents.is_empty() {
+                self.write_run(&mut run)?;
+            }
             let mut from = 0;
             let mut to = 0;
-            for meta in metas {
+            for meta in &batches.metas {
                 let roll = match &active {
                     Some(active) => {
                         let was_rolled = active.bytes > 0 && begun.contains(&meta.base);
@@ -48,7 +56,7 @@ impl PartitionLog {
                     None => true,
                 };
                 if roll {
-                    run.take_part(bytes, from, to);
+                    run.take_part(batches, from, to);
                     from = to;
                     self.write_run(&mut run)?;
                     self.roll(meta.base)?;
@@ -60,7 +68,7 @@ impl PartitionLog {
                     active.note(meta);
                 }
             }
-            run.take_part(bytes, from, to);
+            run.take_part(batches, from, to);
         }
         self.write_run(&mut run)?;
         let mut state = self.lock();
@@ -122,12 +130,22 @@ impl PartitionLog {
         let path = log_path(&self.dir, base);
         let handles = &self.shared.handles;
         let file = handles.file(serial, &path, OpenMode::Existing)?;
-        let parts: Vec<_> = run.parts.iter().map(|part| IoSlice::new(part)).collect();
-        file.write_at(&parts, at).or_log("write", &path)?;
         // Marked after the write, so that a checkpoint that takes the mark syncs these bytes, and
         // before they are published, so that a checkpoint that includes them finds the mark.
-        let written = at..at + run.bytes;
-        self.shared.mark_written(serial, &path, &*file, written)?;
+        if run.extents.is_empty() {
+            let parts: Vec<_> = run.parts.iter().map(|part| IoSlice::new(part)).collect();
+            file.write_at(&parts, at).or_log("write", &path)?;
+            let written = at..at + run.bytes;
+            self.shared.mark_written(serial, &path, &*file, written)?;
+        } else {
+            run.extents.iter_mut().for_each(|it| it.position += at);
+            let is_new = file.append_extents(&run.extents);
+            if is_new.or_log("write the extents of", &path)? {
+                self.shared.mark_dir(&self.dir);
+                handles.keep_file(serial, file);
+            }
+            self.shared.mark_file(serial, &path);
+        }
         let mut state = self.lock();
         let physical = &mut state.physical;
         if let Some(active) = physical.segments.last_mut() {
@@ -149,10 +167,11 @@ impl PartitionLog {
         let serial = self.shared.next_number();
         let path = log_path(&self.dir, base);
         let handles = &self.shared.handles;
+        // A power failure can leave them without their segment.
+        self.shared.discard_extents(&self.dir, base)?;
         handles.file(serial, &path, OpenMode::CreateEmpty)?;
         self.shared.mark_file(serial, &path);
         self.shared.mark_dir(&self.dir);
-        self.has_new_names.store(true, Ordering::Release);
         self.lock()
             .physical
             .segments
@@ -221,7 +240,7 @@ impl PartitionLog {
     ) -> Result<Option<(u64, Offset, u64)>, LogError> {
         let path = log_path(&self.dir, segment.base);
         let handles = &self.shared.handles;
-        let file = handles.file(segment.serial, &path, OpenMode::Existing)?;
+        let file: Arc<dyn DiskFile> = handles.file(segment.serial, &path, OpenMode::Existing)?;
         let disk = &*self.shared.disk;
         let unreadable = |source| self.unreadable(source);
         let mut index = match &segment.index {
@@ -265,7 +284,11 @@ impl PartitionLog {
         let path = log_path(&self.dir, base);
         let handles = &self.shared.handles;
         let file = handles.file(serial, &path, OpenMode::Existing)?;
+        let before = file.size().or_log("get the size of", &path)?;
         file.set_len(bytes).or_log("truncate", &path)?;
+        self.shared
+            .retained
+            .note_released(before.saturating_sub(bytes));
         self.shared.mark_file(serial, &path);
         self.discard_indexes(base)
     }
@@ -273,8 +296,9 @@ impl PartitionLog {
     fn discard_segments(&self, segments: &[Segment]) -> Result<(), LogError> {
         for segment in segments {
             self.shared.handles.forget(segment.serial);
-            self.shared.discard(&log_path(&self.dir, segment.base))?;
+            self.shared.discard_segment(&self.dir, segment.base)?;
             self.discard_indexes(segment.base)?;
+            self.shared.retained.note_released(segment.bytes);
         }
         Ok(())
     }
@@ -340,7 +364,10 @@ impl PartitionLog {
         self.forget_segments();
         // Held so that a new log with the same name finds no file of this one.
         let _files = self.index_files.lock();
-        self.shared.discard(&self.dir)
+        self.shared.discard(&self.dir)?;
+        let bytes = self.lock().physical.bytes();
+        self.shared.retained.note_released(bytes);
+        Ok(())
     }
 
     /// Makes the log's files durable and moves its directory out of the store. Files may be
@@ -396,18 +423,31 @@ impl Active {
 }
 
 impl Run {
-    fn take_part(&mut self, bytes: &Bytes, from: usize, to: usize) {
-        if from < to {
-            self.bytes += (to - from) as u64;
-            self.parts.push(bytes.slice(from..to));
+    fn take_part(&mut self, batches: &Batches, from: usize, to: usize) {
+        if from == to {
+            return;
         }
+        let bytes = (to - from) as u32;
+        match batches.retained_at.map(|it| it.plus(from)) {
+            None => self.parts.push(batches.bytes.slice(from..to)),
+            Some(place) => match self.extents.last_mut() {
+                // The appends of one frame.
+                Some(last) if last.place.plus(last.bytes as usize) == place => last.bytes += bytes,
+                _ => self.extents.push(Extent {
+                    position: self.bytes,
+                    bytes,
+                    place,
+                }),
+            },
+        }
+        self.bytes += u64::from(bytes);
     }
 }
 
 /// The length of a segment without the batches at and above `to`, and the position of its last
 /// batch then.
 fn find_cut(
-    file: &dyn crate::disk::DiskFile,
+    file: &dyn DiskFile,
     path: &Path,
     from: Floor,
     bytes: u64,

@@ -11,10 +11,12 @@ use super::PartitionLog;
 use super::read::Place;
 use crate::disk::DiskFile;
 use crate::error::ReadError;
-use crate::segment::{Boundary, Scanner, SegmentFile, Source, log_path, read_batches};
+use crate::segment::{Boundary, Piece, Scanner, SegmentFile, Source, log_path, read_batches};
 
 /// Fewer bytes are cheaper to read again.
 const BYTES_MIN: usize = 4096;
+/// Each piece of a segment takes a `sendfile` and its checks. Smaller pieces are cheaper to read.
+const PIECE_BYTES_MIN: u64 = 64 * 1024;
 /// The most [`FileBatches`] of a store at once. Each may keep a file descriptor.
 const LENT_MAX: usize = 128;
 
@@ -58,7 +60,10 @@ impl PartitionLog {
             std::iter::from_fn(|| scanner.next().ok()?).find(|it| it.1.next_offset() > from)?;
         let most = (place.bytes - at).min(max_bytes as u64);
         let end = file.verified_end(at, |it| it.at - at <= most && it.offset <= place.limit)?;
-        let is_enough = end.at - at >= (most / 2).max(BYTES_MIN as u64);
+        let pieces = file.pieces(at..end.at)?;
+        let is_enough = end.at - at >= (most / 2).max(BYTES_MIN as u64)
+            && pieces.len() as u64 <= 2 + (end.at - at) / PIECE_BYTES_MIN
+            && pieces.iter().all(Piece::is_cached);
         // Only a read tells a gap of compaction from a corrupt header before it.
         (is_enough && first.base_offset <= from && self.is_current(&place).ok()?).then(|| {
             FileBatches {
@@ -118,13 +123,16 @@ impl FileBatches {
         (self.span.end.at - self.span.start.at) as usize
     }
 
-    /// The file, if the batches are still verified and cached. To be asked before each `sendfile`.
-    pub fn sendable(&self) -> Option<&dyn DiskFile> {
+    /// The file and the range in it of the next bytes from this position, if they are still
+    /// verified and cached. To be asked before each `sendfile`.
+    pub fn sendable(&self, position: u64) -> Option<(Arc<dyn DiskFile>, Range<u64>)> {
         let Range { start, end } = self.span;
-        let is_verified = self.log.shared.config.scheduler.now() < self.expires
+        let piece = self.file.pieces(position..end.at)?.into_iter().next()?;
+        let is_verified = piece.is_cached()
+            && self.log.shared.config.scheduler.now() < self.expires
             && self.file.verified_end(start.at, |it| it.at <= end.at) == Some(end);
         (is_verified && self.log.truncations() == self.truncations)
-            .then_some(&*self.file as &dyn DiskFile)
+            .then_some((piece.file, piece.range))
     }
 
     /// Reads and verifies the same bytes, also after retention or compaction. Blocks.

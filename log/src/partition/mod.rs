@@ -8,7 +8,6 @@ mod epochs;
 mod file_batches;
 mod index_files;
 mod lookup;
-mod placed;
 mod producers;
 mod read;
 mod retention;
@@ -18,7 +17,7 @@ mod swap;
 mod tail;
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -26,14 +25,13 @@ use ottla_model::batch::empty_batches;
 use ottla_model::{LeaderEpoch, Offset, TopicIdPartition};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::entry::{Op, encoded_bytes};
+use crate::entry::{Batches, Op, encoded_bytes};
 use crate::error::LogError;
 use crate::segment::{BatchMeta, split_batches};
 use crate::shared::{Done, Queued, Shared};
 use crate::store::LogSettings;
 pub(crate) use epochs::Epochs;
 pub use file_batches::FileBatches;
-pub(crate) use placed::NamedFile;
 pub use producers::{LogMoment, SavedProducers};
 pub use read::ReadOutcome;
 pub(crate) use state::{Physical, State};
@@ -51,10 +49,6 @@ pub struct PartitionLog {
     saved_producers: Mutex<Vec<Offset>>,
     /// Locked before the state, and held while index files change.
     index_files: Mutex<()>,
-    /// Segments were begun whose names may not be durable.
-    has_new_names: AtomicBool,
-    /// The groups on their way to the lane that has to report a ticket of this log.
-    awaited_groups: AtomicUsize,
     state: Mutex<State>,
 }
 
@@ -72,8 +66,6 @@ impl PartitionLog {
             shared: shared.clone(),
             saved_producers: Mutex::default(),
             index_files: Mutex::default(),
-            has_new_names: AtomicBool::new(true),
-            awaited_groups: AtomicUsize::new(0),
             state: Mutex::new(State::new(physical, settings)),
         })
     }
@@ -168,8 +160,7 @@ impl PartitionLog {
         let first = first.base;
         let op = Op::Append {
             ticket,
-            bytes: batches.clone(),
-            metas: metas.clone(),
+            batches: Batches::new(batches.clone(), metas.clone()),
         };
         Self::check_size(&op)?;
         self.enqueue(op, None)?;

@@ -11,7 +11,7 @@ use ottla_model::{Offset, TimestampMs};
 
 use super::PartitionLog;
 use super::state::State;
-use crate::disk::OpenMode;
+use crate::disk::{DiskFile, OpenMode};
 use crate::error::{IoContext as _, LogError, ReadError};
 use crate::segment::{Scanner, Segment, log_path};
 
@@ -96,10 +96,16 @@ impl PartitionLog {
         let path = log_path(&self.dir, segment.base);
         // Opened by path instead of through the cached handles: the segment may be gone, and its
         // name in use by another.
-        let file = self.shared.disk.open(&path, OpenMode::Existing);
+        let file = self.shared.handles.open_anew(&path, OpenMode::Existing);
         let file = file.or_read("open", &path)?;
         let time = file.modified().or_read("read the time of", &path)?;
-        let mut scanner = Scanner::new(&*file, &path, 0, segment.bytes, segment.base);
+        let mut scanner = Scanner::new(
+            &file as &dyn DiskFile,
+            &path,
+            0,
+            segment.bytes,
+            segment.base,
+        );
         let mut has_records = false;
         while let Some((_, header)) = scanner.next()?.filter(|_| !has_records) {
             has_records = header.record_count > 0;

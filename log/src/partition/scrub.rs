@@ -2,15 +2,14 @@
 
 use std::ops::Range;
 use std::path::Path;
-use std::sync::Arc;
 
 use ottla_model::Offset;
 use ottla_model::batch::{BatchHeader, HEADER_BYTES};
 
 use super::PartitionLog;
-use crate::disk::{AlignedBuffer, DiskFile, OpenMode};
+use crate::disk::{AlignedBuffer, DiskFile as _, OpenMode};
 use crate::error::{IoContext as _, ReadError};
-use crate::segment::{check_batch, log_path};
+use crate::segment::{StoredSegment, check_batch, log_path};
 
 /// The size of a read, in bytes: a multiple of any disk's block.
 const BLOCK_BYTES: usize = 256 * 1024;
@@ -66,7 +65,7 @@ impl PartitionLog {
         path: &Path,
         pace: &mut dyn FnMut(usize) -> bool,
     ) -> Result<(), ReadError> {
-        let file = self.shared.disk.open(path, OpenMode::PastCache);
+        let file = self.shared.handles.open_anew(path, OpenMode::PastCache);
         let file = file.or_read("open", path)?;
         let mut reader = BlockReader::new(file, path);
         let (mut at, mut next) = (0, written.base);
@@ -113,7 +112,7 @@ impl PartitionLog {
 
 /// Reads a file from its start in aligned blocks and keeps the bytes that were not consumed yet.
 struct BlockReader<'a> {
-    file: Arc<dyn DiskFile>,
+    file: StoredSegment,
     path: &'a Path,
     /// The position of the next block.
     at: u64,
@@ -123,7 +122,7 @@ struct BlockReader<'a> {
 }
 
 impl<'a> BlockReader<'a> {
-    fn new(file: Arc<dyn DiskFile>, path: &'a Path) -> BlockReader<'a> {
+    fn new(file: StoredSegment, path: &'a Path) -> BlockReader<'a> {
         BlockReader {
             file,
             path,

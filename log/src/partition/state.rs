@@ -44,8 +44,6 @@ pub(crate) struct State {
     /// Segments below this offset were sealed at the last checkpoint, which contains them whole.
     /// Compaction may replace them.
     pub checkpointed: Offset,
-    /// The last checkpoint contains a segment of the log, and nothing was truncated since.
-    pub is_anchored: bool,
     pub physical: Physical,
 }
 
@@ -170,7 +168,6 @@ impl State {
             appended_bytes: 0,
             saved_at: None,
             checkpointed: Offset::ZERO,
-            is_anchored: false,
             physical,
         };
         state.follow_physical();
@@ -202,7 +199,6 @@ impl State {
     /// The log continues at `to`, without records in between.
     pub fn skip(&mut self, to: Offset) {
         self.goes_on_at(to);
-        self.is_anchored = false;
         self.log_end = to;
         self.check();
     }
@@ -220,7 +216,6 @@ impl State {
         self.disk_end = self.disk_end.min(to);
         self.epochs.cut(to);
         self.lowest_cut = self.lowest_cut.min(to);
-        self.is_anchored = false;
         self.pending_cuts += 1;
         self.cuts += 1;
         let bytes = self.tail.cut(to);
@@ -237,7 +232,6 @@ impl State {
         self.disk_end = at;
         self.epochs.clear();
         self.lowest_cut = Offset(i64::MIN);
-        self.is_anchored = false;
         self.pending_cuts += 1;
         self.cuts += 1;
         self.check();

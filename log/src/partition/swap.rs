@@ -143,6 +143,7 @@ impl PartitionLog {
                 swap.base(),
                 swap.end
             );
+            self.shared.discard_extents(&self.dir, swap.base())?;
             let renamed = self.shared.disk.rename(&source, &target);
             renamed.or_log("rename", &source)?;
             self.shared.mark_dir(compacting);
@@ -164,9 +165,10 @@ impl PartitionLog {
         for segment in &gone {
             self.shared.handles.forget(segment.serial);
             if segment.base != swap.base() {
-                self.shared.discard(&log_path(&self.dir, segment.base))?;
+                self.shared.discard_segment(&self.dir, segment.base)?;
                 self.discard_indexes(segment.base)?;
             }
+            self.shared.retained.note_released(segment.bytes);
         }
         Ok(())
     }
@@ -179,7 +181,6 @@ impl PartitionLog {
             && let Some(active) = outline.segments.last()
         {
             state.checkpointed = active.base;
-            state.is_anchored = state.pending_cuts == 0;
         }
     }
 }

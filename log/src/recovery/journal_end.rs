@@ -13,9 +13,9 @@ use parking_lot::Mutex;
 use super::fold::Folded;
 use crate::disk::{Disk, OpenMode};
 use crate::error::{IoContext as _, LogError, is_of_the_file};
-use crate::segment::{base_of, log_path};
+use crate::segment::{base_of, last_extent, log_path};
 use crate::shared::Dirs;
-use crate::wal::WalReach;
+use crate::wal::{FilePlace, WalReach};
 
 /// The largest batch that is read.
 const BATCH_BYTES_MAX: usize = ottla_model::limits::BATCH_BYTES_MAX + HEADER_BYTES;
@@ -64,7 +64,7 @@ fn check_log(
     if log.has_past || log.damage.is_some() {
         return Ok(());
     }
-    let (path, at) = match find_lost(disk, &dirs.of(id), log) {
+    let (path, at) = match find_lost(disk, &dirs.of(id), log, journal) {
         Ok(Some(found)) => found,
         Ok(None) => return Ok(()),
         // If the log needs this file, that log counts as damaged, and no other.
@@ -84,6 +84,7 @@ fn find_lost(
     disk: &dyn Disk,
     dir: &Path,
     log: &Folded,
+    journal: &WalReach,
 ) -> Result<Option<(PathBuf, u64)>, LogError> {
     let bases = disk.list(dir).or_log("list", dir)?;
     let bases = bases
@@ -93,6 +94,14 @@ fn find_lost(
         return Ok(None);
     };
     let path = log_path(dir, base);
+    let end = FilePlace {
+        file: journal.end_number,
+        at: journal.end_byte,
+    };
+    let last = last_extent(disk, &path).or_log("read the extents of", &path)?;
+    if let Some(lost) = last.filter(|it| it.place >= end) {
+        return Ok(Some((path, lost.position)));
+    }
     let at = explained_bytes(log, base);
     let file = disk.open(&path, OpenMode::Existing);
     let file = file.or_log("open", &path)?;

@@ -21,6 +21,8 @@ use crate::disk::{Disk, create_dir_durably};
 use crate::entry::{Op, decode, encode};
 use crate::error::{IoContext as _, LogError};
 use crate::partition::{PartitionLog, Physical};
+use crate::planted::{self, Bug};
+use crate::segment::segment_of_extents;
 use crate::shared::{Dirs, Shared};
 use crate::wal::{Wal, WalConfig, WalFrame, WalPosition, WalReach};
 pub(crate) use fold::{Fold, Folded};
@@ -43,7 +45,9 @@ pub(crate) fn recover(shared: &Arc<Shared>) -> Result<Recovered, LogError> {
     let was_there = was_there.or_log("check for", &journal_id)?;
     prepare_directories(shared)?;
     shared.damage.load(shared)?;
-    if shared.config.must_exist && !was_there {
+    shared.retained.load()?;
+    // A new journal would use the numbers of the retained files again.
+    if (shared.config.must_exist || shared.retained.are_used()) && !was_there {
         let why = format!("{} is missing", journal_id.display());
         set_store_aside(shared, &why)?;
     }
@@ -64,15 +68,44 @@ fn set_store_aside(shared: &Shared, why: &str) -> Result<(), LogError> {
     let target = free_name(shared, &dirs.quarantine, "store")?;
     create_dir_durably(&*shared.disk, &target)?;
     tracing::error!(why, kept = %target.display(), "the store is corrupt; all its logs start empty");
+    move_logs_with_extents(shared, &target)?;
     let checkpoint = Checkpoint::path(&dirs.root);
-    for path in [&checkpoint, &dirs.journal, &dirs.partitions] {
+    for path in [&checkpoint, &dirs.journal, &dirs.partitions, &dirs.retained] {
         let name = path.file_name().unwrap_or_default();
         shared.move_away(path, &target.join(name))?;
     }
     for dir in [&target, &dirs.root] {
         shared.disk.sync_dir(dir).or_log("sync", dir)?;
     }
+    shared.retained.load()?;
     create_dir_durably(&*shared.disk, &dirs.partitions)
+}
+
+/// Moves the logs that were set aside and have extents to `store`, where their journal files go.
+fn move_logs_with_extents(shared: &Shared, store: &Path) -> Result<(), LogError> {
+    let (disk, from, to) = (&*shared.disk, &shared.dirs, Dirs::new(store));
+    for (from, to) in [(&from.stray, &to.stray), (&from.quarantine, &to.quarantine)] {
+        for log in disk
+            .list(from)
+            .or_log("list", from)?
+            .iter()
+            .filter(|it| it.is_dir)
+        {
+            let dir = from.join(&log.name);
+            let names = disk.list(&dir).or_log("list", &dir)?;
+            if names
+                .iter()
+                .any(|it| segment_of_extents(it.name.as_ref()).is_some())
+            {
+                create_dir_durably(disk, to)?;
+                shared.move_away(&dir, &to.join(&log.name))?;
+                for dir in [to, from] {
+                    disk.sync_dir(dir).or_log("sync", dir)?;
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 fn recover_logs(shared: &Arc<Shared>) -> Result<Recovered, LogError> {
@@ -80,8 +113,15 @@ fn recover_logs(shared: &Arc<Shared>) -> Result<Recovered, LogError> {
     let load = || Checkpoint::load(&*shared.disk, root, &mut || shared.next_number());
     let checkpoint = load()?.unwrap_or_default();
     let position = checkpoint.position;
+    if checkpoint.has_extents || shared.retained.are_used() {
+        shared.retained.begin_use()?;
+    }
     let mut fold = Fold::new(checkpoint);
     let mut wal = replay_journal(shared, &mut fold)?;
+    if shared.retained.are_used() && !planted::in_disk(&*shared.disk, Bug::RetainedFileRecycled) {
+        // Only the garbage collector finds out which of them hold extents.
+        wal.retain_present_files(&shared.dirs.retained)?;
+    }
     let torn = placed::check(&*shared.disk, &shared.dirs, &mut fold)?;
     let has_placed = !torn.is_empty() || fold.logs.values().any(Folded::has_placed);
     if !torn.is_empty() {

@@ -1,6 +1,6 @@
-//! Placed batches, of which the journal has only the headers. They follow what the checkpoint has
-//! of their log, in segments that begin where files begin. Recovery finds them there, and makes
-//! them part of what the checkpoint has.
+//! Placed batches, of which a journal of version 0.2 or 0.3 has only the headers. They follow what
+//! the checkpoint has of their log, in segments that begin where files begin. Recovery finds them
+//! there, and makes them part of what the checkpoint has.
 //!
 //! A crash can tear those that were not synced. Then the log ends before them, and what the journal
 //! says of it later is void: nobody was told of it. If later entries say that they were synced, the

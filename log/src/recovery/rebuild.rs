@@ -13,11 +13,12 @@ use ottla_model::{Offset, TopicIdPartition};
 use super::fold::Folded;
 use super::placed;
 use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::entry::Batches;
 use crate::error::{IoContext as _, LogError, ReadError, is_of_the_file};
 use crate::partition::{PartitionLog, Physical};
 use crate::segment::{
-    Scanner, Segment, SegmentIndex, SparseIndex, base_of, check_batch, index_path, log_path,
-    time_index_path,
+    Scanner, Segment, SegmentIndex, SparseIndex, StoredSegment, base_of, check_batch, index_path,
+    log_path, time_index_path,
 };
 use crate::shared::Shared;
 use crate::swap::Swap;
@@ -133,7 +134,7 @@ pub(super) fn rebuild(
     }
     if !folded.appends.is_empty() {
         let appends = folded.appends.into_iter();
-        let appends: Vec<_> = appends.map(|it| (it.bytes, it.metas)).collect();
+        let appends: Vec<_> = appends.map(|it| Batches::new(it.bytes, it.metas)).collect();
         log.apply_appends(&appends, folded.applied, &begun)?;
     }
     log.apply_log_start(folded.log_start, folded.applied)?;
@@ -141,7 +142,6 @@ pub(super) fn rebuild(
     // There may be a gap without records after the last batch.
     state.physical.end = state.physical.end.max(folded.log_end);
     state.checkpointed = checkpointed;
-    state.is_anchored = !folded.changed && !state.physical.segments.is_empty();
     state.follow_physical();
     state.recovering = false;
     drop(state);
@@ -161,6 +161,7 @@ fn finish_swaps(
     let compacting = &shared.dirs.compacting;
     for swap in swaps {
         discard_indexes(shared, dir, swap.base())?;
+        shared.discard_extents(dir, swap.base())?;
         let source = compacting.join(swap.file_name(id));
         shared.move_away(&source, &log_path(dir, swap.base()))?;
     }
@@ -224,7 +225,7 @@ fn cut_behind(
     let path = log_path(dir, segment.base);
     let file = open(shared, &path)?;
     let size = file.size().or_read("get the size of", &path)?;
-    let header = read_header(&*file, &path, segment.last_batch_at)?;
+    let header = read_header(&file, &path, segment.last_batch_at)?;
     // A segment without batches may stand for a gap.
     let untouched = segment.bytes == 0
         || header.is_some_and(|header| {
@@ -242,16 +243,16 @@ fn cut_behind(
     }
     if !untouched {
         let known = segment.bytes.min(size);
-        let (bytes, last_batch_at) = cut_point(&*file, &path, segment.base, known, end)?;
+        let (bytes, last_batch_at) = cut_point(&file, &path, segment.base, known, end)?;
         discard_indexes(shared, dir, segment.base)?;
-        let index = SparseIndex::of_segment(&path, segment.base, &*file, bytes)?;
+        let index = SparseIndex::of_segment(&path, segment.base, &file, bytes)?;
         segment.bytes = bytes;
         segment.indexed_bytes = 0;
         segment.last_batch_at = last_batch_at;
         segment.max_timestamp = index.max_timestamp();
         segment.index = SegmentIndex::Memory(index);
     }
-    if size > segment.bytes {
+    if file.reaches_beyond(segment.bytes).or_read("read", &path)? {
         file.set_len(segment.bytes).or_log("truncate", &path)?;
         shared.mark_file(segment.serial, &path);
     }
@@ -281,7 +282,7 @@ fn check_segment(
     } else {
         segment.last_batch_at
     };
-    let reached = verify(&*file, &path, from..segment.bytes, segment.base)?;
+    let reached = verify(&file, &path, from..segment.bytes, segment.base)?;
     // There may be a gap after the last batch.
     if reached.is_none_or(|reached| reached > end) {
         let what = format!("{} does not end before offset {end}", path.display());
@@ -332,11 +333,9 @@ fn cut_point(
     Ok((position, last))
 }
 
-fn open(shared: &Shared, path: &Path) -> Result<Arc<dyn DiskFile>, ReadError> {
-    shared
-        .disk
-        .open(path, OpenMode::Existing)
-        .or_read("open", path)
+fn open(shared: &Shared, path: &Path) -> Result<StoredSegment, ReadError> {
+    let file = shared.handles.open_anew(path, OpenMode::Existing);
+    file.or_read("open", path)
 }
 
 /// Verifies the checksums of the batches in a range; returns the offset after the last one.
@@ -359,7 +358,7 @@ fn verify(
 }
 
 fn discard_segment(shared: &Shared, dir: &Path, base: Offset) -> Result<(), LogError> {
-    shared.discard(&log_path(dir, base))?;
+    shared.discard_segment(dir, base)?;
     discard_indexes(shared, dir, base)
 }
 

@@ -5,12 +5,12 @@
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::sync::Arc;
 
 use ottla_model::TimestampMs;
 use parking_lot::Mutex;
 
 use super::verified::{Boundary, Verified};
+use super::{Extent, Piece, StoredSegment};
 use crate::disk::DiskFile;
 
 /// How far beyond a range the kernel may load: the largest size of a page.
@@ -18,7 +18,7 @@ const PAGE_BYTES_MAX: u64 = 64 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct SegmentFile {
-    file: Arc<dyn DiskFile>,
+    file: StoredSegment,
     known: Mutex<Known>,
 }
 
@@ -30,7 +30,7 @@ struct Known {
 }
 
 impl SegmentFile {
-    pub fn new(file: Arc<dyn DiskFile>) -> SegmentFile {
+    pub fn new(file: StoredSegment) -> SegmentFile {
         SegmentFile {
             file,
             known: Mutex::default(),
@@ -51,7 +51,8 @@ impl SegmentFile {
         !self.known.lock().verified.is_empty()
     }
 
-    /// The last boundary that `fits`, up to which all is verified from the batch at `at`.
+    /// The last boundary that `fits`, up to which all was verified from the batch at `at`. That
+    /// counts only for the pieces that are still cached.
     pub fn verified_end(&self, at: u64, fits: impl Fn(&Boundary) -> bool) -> Option<Boundary> {
         let (end, modified) = {
             let known = self.known.lock();
@@ -60,7 +61,32 @@ impl SegmentFile {
                 known.modified,
             )
         };
-        (modified == self.file.modified().ok() && self.file.is_cached(at..end.at)).then_some(end)
+        (modified == self.file.modified().ok()).then_some(end)
+    }
+
+    /// Where the bytes of a range are. `None` if finding that out would block.
+    pub fn pieces(&self, range: Range<u64>) -> Option<Vec<Piece>> {
+        self.file.pieces(range, false).ok()
+    }
+
+    /// See [`StoredSegment::append_extents`].
+    pub fn append_extents(&self, extents: &[Extent]) -> io::Result<bool> {
+        self.appending(|| self.file.append_extents(extents))
+    }
+
+    /// Runs a write at the end of the segment. The bytes before it still count as verified.
+    fn appending<T>(&self, write: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        if !self.has_verified() {
+            return write();
+        }
+        let before = self.file.modified()?;
+        let written = write()?;
+        let after = self.file.modified()?;
+        let mut known = self.known.lock();
+        if known.modified == Some(before) {
+            known.modified = Some(after);
+        }
+        Ok(written)
     }
 
     pub fn forget_all(&self) {
@@ -106,23 +132,8 @@ impl DiskFile for SegmentFile {
 
     /// Segments are written only at their end.
     fn write_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        if !self.has_verified() {
-            return self.file.write_at(parts, offset);
-        }
         self.before_load(offset, 1);
-        let before = self.file.modified()?;
-        self.file.write_at(parts, offset)?;
-        let after = self.file.modified()?;
-        if let Some(modified) = self
-            .known
-            .lock()
-            .modified
-            .as_mut()
-            .filter(|it| **it == before)
-        {
-            *modified = after;
-        }
-        Ok(())
+        self.appending(|| self.file.write_at(parts, offset))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -144,10 +155,6 @@ impl DiskFile for SegmentFile {
 
     fn is_cached(&self, range: Range<u64>) -> bool {
         self.file.is_cached(range)
-    }
-
-    fn native(&self) -> Option<&std::fs::File> {
-        self.file.native()
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {

@@ -1,10 +1,12 @@
 //! Segments: the files that hold a partition's log. A segment consists of whole batches in Kafka's
 //! format and is named by the offset of its first batch. Sparse indexes beside it can always be
-//! rebuilt from it.
+//! rebuilt from it. Ranges of a segment may be in retained journal files (`stored.rs`).
 
+mod extents;
 mod file;
 mod index;
 mod scan;
+mod stored;
 mod verified;
 
 use std::path::{Path, PathBuf};
@@ -12,9 +14,11 @@ use std::path::{Path, PathBuf};
 use ottla_model::batch::{BatchError, BatchHeader, HEADER_BYTES, next_batch};
 use ottla_model::{LeaderEpoch, Offset, TimestampMs};
 
+pub(crate) use extents::{Extent, extents_path, last_extent, segment_of_extents};
 pub(crate) use file::SegmentFile;
 pub(crate) use index::{Floor, SparseIndex, TimeFloor};
 pub(crate) use scan::{Scanner, Source, check_batch, read_batches};
+pub(crate) use stored::{Piece, StoredSegment};
 pub(crate) use verified::Boundary;
 
 /// What the log remembers of a batch.

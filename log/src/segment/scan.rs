@@ -28,13 +28,17 @@ pub(crate) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
+    pub(super) fn new(file: &'a dyn DiskFile, may_block: bool) -> Source<'a> {
+        Source { file, may_block }
+    }
+
     /// Its reads fail where they would wait for the disk.
     pub fn page_cache(file: &'a dyn DiskFile) -> Source<'a> {
         let may_block = false;
         Source { file, may_block }
     }
 
-    fn read(self, offset: u64, bytes: usize) -> std::io::Result<Vec<u8>> {
+    pub(super) fn read(self, offset: u64, bytes: usize) -> std::io::Result<Vec<u8>> {
         match self.may_block {
             true => self.file.read_to_vec(offset, bytes),
             false => self.file.read_cached(offset, bytes),

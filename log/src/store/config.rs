@@ -26,10 +26,13 @@ pub struct StoreConfig {
     pub journal_id_if_new: u64,
     /// The maximum size of a group commit, in bytes.
     pub group_bytes_max: usize,
-    /// Appends to a log that have this size together, when the journal commits them, go straight to
-    /// its segment.
-    pub place_from_bytes: usize,
-    /// The number of threads that write segments, and sync those of such appends.
+    /// Appends to a log that have this size together, when the journal commits them, may stay in
+    /// the journal's file as an extent of their segment. By default none do.
+    pub extent_bytes_min: usize,
+    /// How often the garbage collector looks at the retained journal files. With `None`, it runs
+    /// only in [`LogStore::collect_garbage`](super::LogStore::collect_garbage).
+    pub collect_interval: Option<Duration>,
+    /// The number of threads that write segments.
     pub lanes: usize,
     /// How long appends that the journal has may wait for their segments, so that one write takes
     /// many.
@@ -50,7 +53,7 @@ pub struct StoreConfig {
     /// The maximum size of the batches that wait for segments, in bytes. Beyond it, the journal
     /// waits.
     pub segment_backlog_bytes: usize,
-    /// The maximum number of open segment files.
+    /// The maximum number of open files with batches or extents.
     pub open_files_max: usize,
     /// The maximum size of the cached indexes of sealed segments, in bytes.
     pub index_cache_bytes: usize,
@@ -69,10 +72,6 @@ pub struct StoreConfig {
     pub default_settings: LogSettings,
 }
 
-/// The default of [`StoreConfig::place_from_bytes`]. Smaller appends are cheaper in the journal,
-/// where one sync is enough for all logs.
-pub const PLACE_FROM_BYTES: usize = 96 * 1024;
-
 /// The number of journal bytes per file to sync that makes a checkpoint worthwhile.
 const CHECKPOINT_BYTES_PER_FILE: u64 = 256 * 1024;
 
@@ -80,9 +79,6 @@ const CHECKPOINT_BYTES_PER_FILE: u64 = 256 * 1024;
 /// a slow checkpoint and for the appends during it. With ten thousand files, a checkpoint takes
 /// about ten seconds on a busy disk.
 const JOURNAL_CHECKPOINTS_MAX: u64 = 8;
-
-/// Checkpoints for the sake of placing are at most this many times as frequent as others.
-const EARLY_CHECKPOINTS_MAX: u64 = 64;
 
 /// The maximum number of spare journal files.
 const SPARE_FILES_MAX: usize = 16;
@@ -95,13 +91,6 @@ impl StoreConfig {
         let worth_it = CHECKPOINT_BYTES_PER_FILE.saturating_mul(dirty_files as u64);
         let early = worth_it.max(self.checkpoint_bytes / 2);
         journal_bytes >= early.min(self.checkpoint_bytes)
-    }
-
-    /// Whether a checkpoint is due early, because this many bytes were written twice for want of
-    /// one. That happens to new logs and after a truncation.
-    pub(crate) fn is_checkpoint_due_for_placing(&self, unplaced: u64, dirty_files: usize) -> bool {
-        let worth_it = CHECKPOINT_BYTES_PER_FILE.saturating_mul(dirty_files as u64);
-        unplaced > worth_it.max(self.checkpoint_bytes / EARLY_CHECKPOINTS_MAX)
     }
 
     /// The maximum size of the journal since the last checkpoint, in bytes. Further appends wait.
@@ -134,7 +123,8 @@ impl Default for StoreConfig {
             journal_preparing: Preparing::InBackground,
             journal_id_if_new: RandomState::new().build_hasher().finish(),
             group_bytes_max: 8 * 1024 * 1024,
-            place_from_bytes: PLACE_FROM_BYTES,
+            extent_bytes_min: usize::MAX,
+            collect_interval: Some(Duration::from_secs(5)),
             lanes: 1,
             linger: Duration::ZERO,
             checkpoint_bytes: 64 * 1024 * 1024,
@@ -254,6 +244,10 @@ pub struct StoreStats {
     pub compactions: u64,
     /// The number of bytes by which compaction reduced segments.
     pub compacted_away_bytes: u64,
+    /// The size of the files in `retained/` when the garbage collector last looked, in bytes.
+    pub retained_bytes: u64,
+    /// The number of bytes that the garbage collector has copied into segments.
+    pub collector_copied_bytes: u64,
 }
 
 #[cfg(test)]
@@ -270,17 +264,6 @@ mod tests {
         assert!(due(128, 12) && !due(127, 12));
         assert!(due(200, 800) && !due(199, 800));
         assert!(due(256, 1_000_000) && !due(255, 1_000_000));
-    }
-
-    #[test]
-    fn a_checkpoint_for_placing_must_save_more_than_it_costs() {
-        let config = StoreConfig {
-            checkpoint_bytes: 256 << 20,
-            ..StoreConfig::default()
-        };
-        let due = |mib: u64, files| config.is_checkpoint_due_for_placing(mib << 20, files);
-        assert!(due(5, 12) && !due(4, 12));
-        assert!(due(201, 800) && !due(200, 800));
     }
 
     #[test]

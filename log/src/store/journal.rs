@@ -1,7 +1,7 @@
 //! The journal. It takes the changes that all logs have queued, writes them with one write, syncs
 //! once, calls the observer, and hands the changes to the lanes. The next group collects during the
-//! sync, so groups grow with the load, and an idle store adds no delay. Large appends are reported
-//! by a lane, once they are in their segments (`placing.rs`).
+//! sync, so groups grow with the load, and an idle store adds no delay. Large appends stay in the
+//! journal's files (`framing.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,14 +12,15 @@ use bytes::Bytes;
 use ottla_model::{Offset, TopicIdPartition};
 use parking_lot::Mutex;
 
+use super::Flushed;
+use super::framing::{self, AppendMix, Frame};
 use super::maintenance::Bell;
 use super::observers::Observers;
-use super::{Flushed, placing};
-use crate::entry::{Op, encode, encode_placed, encoded_bytes};
+use crate::entry::{self, Op, encode, encoded_bytes};
 use crate::error::LogError;
 use crate::planted::{self, Bug};
 use crate::queue::Taken;
-use crate::shared::{Group, Queued, Shared, Ticket};
+use crate::shared::{Group, Queued, Shared};
 use crate::unit::{Next, Unit};
 use crate::wal::{Wal, WalPosition};
 
@@ -38,10 +39,8 @@ pub(super) struct Journal {
     phase: Phase,
     /// Whether the unit will step again without a signal.
     has_timer: bool,
+    mix: AppendMix,
 }
-
-/// The logs with placed appends in a group, each with the first offset of them.
-type Placed = BTreeMap<TopicIdPartition, Offset>;
 
 /// What the next step does.
 enum Phase {
@@ -49,7 +48,7 @@ enum Phase {
     Write(Instant),
     Sync(Unsynced),
     /// Tells the observer of a durable group.
-    Report(Vec<(WalPosition, Queued)>, Placed),
+    Report(Vec<(WalPosition, Queued)>),
     /// Hands each lane its part of a durable group that ends here, once they have capacity.
     HandOver(Vec<Group>, WalPosition),
 }
@@ -66,7 +65,6 @@ pub(super) enum Stage {
 /// A group that is written.
 struct Unsynced {
     ops: Vec<(WalPosition, Queued)>,
-    placed: Placed,
     began: Instant,
     /// What `ReadCount::look` gave at that time.
     reads: (u64, bool),
@@ -117,7 +115,7 @@ impl Journal {
         let next = match phase {
             Phase::Write(last) => self.take(wal, last, now),
             Phase::Sync(group) => self.sync(wal, group),
-            Phase::Report(ops, placed) => Ok(self.report(ops, placed, wal.end())),
+            Phase::Report(ops) => Ok(self.report(ops, wal.end())),
             Phase::HandOver(groups, end) => Ok(self.hand_over(groups, end)),
         };
         next.unwrap_or_else(|error| {
@@ -135,6 +133,7 @@ impl Journal {
         Journal {
             phase: Phase::Write(shared.config.scheduler.now()),
             has_timer: false,
+            mix: AppendMix::default(),
             shared,
             wal,
             bell,
@@ -202,84 +201,84 @@ impl Journal {
     fn write(
         &mut self,
         wal: &mut Wal,
-        items: Vec<Queued>,
+        mut items: Vec<Queued>,
         began: Instant,
     ) -> Result<Next, LogError> {
-        let placed = placing::choose(&self.shared, &items);
-        let payloads = self.encode(&items, &placed);
+        let least = self.shared.extent_bytes_min.load(Ordering::Relaxed);
+        let frames = framing::frames(&mut items, least, self.shared.config.journal_file_bytes);
+        let encode = |frame: &Frame| self.encode(&items[frame.changes.clone()]);
+        let payloads: Vec<_> = frames.iter().map(encode).collect();
         let parts: Vec<&[Bytes]> = payloads.iter().map(Vec::as_slice).collect();
         let reads = self.shared.disk_reads.look();
         self.shared.is_committing.store(true, Ordering::Relaxed);
         let mut position = self.noted(wal.append(&parts))?;
-        let ops = items.into_iter().zip(&payloads).map(|(item, payload)| {
+        let mut ops = Vec::with_capacity(items.len());
+        let (mut items, mut batch_bytes) = (items.into_iter(), 0);
+        for (frame, payload) in frames.iter().zip(&payloads) {
+            let place = frame.large_bytes.and_then(|_| wal.retained_place(position));
+            let mut place = place.map(|it| it.plus(entry::HEADER_BYTES));
             position = Wal::position_after(position, payload.iter().map(Bytes::len).sum());
-            (position, item)
-        });
-        let ops: Vec<_> = ops.collect();
-        assert_eq!(position, wal.end(), "the group's positions have a gap");
-        if planted::in_disk(&*self.shared.disk, Bug::AcknowledgeBeforeSync) {
-            let tickets: Vec<Ticket> = tickets(&ops).collect();
-            self.observers.tell_flushed(&flushed(&tickets));
+            for mut item in items.by_ref().take(frame.changes.len()) {
+                if let Op::Append { batches, .. } = &mut item.op {
+                    batch_bytes += batches.bytes.len() as u64;
+                    batches.retained_at = place;
+                    place = place.map(|it| it.plus(batches.bytes.len()));
+                }
+                ops.push((position, item));
+            }
         }
-        self.phase = Phase::Sync(Unsynced {
-            ops,
-            placed,
-            began,
-            reads,
-        });
+        assert_eq!(position, wal.end(), "the group's positions have a gap");
+        let retained = self.follow_mix(wal, &frames, batch_bytes);
+        self.noted(retained)?;
+        if planted::in_disk(&*self.shared.disk, Bug::AcknowledgeBeforeSync) {
+            self.observers.tell_flushed(&flushed(&ops));
+        }
+        self.phase = Phase::Sync(Unsynced { ops, began, reads });
         Ok(Next::Now)
+    }
+
+    /// Decides whether the next files are retained, after frames with so many bytes of batches.
+    fn follow_mix(&mut self, wal: &mut Wal, frames: &[Frame], bytes: u64) -> Result<(), LogError> {
+        let Shared {
+            config,
+            dirs,
+            retained,
+            ..
+        } = &*self.shared;
+        let large: usize = frames.iter().filter_map(|it| it.large_bytes).sum();
+        let retains = self.mix.add(bytes, large as u64, config.journal_file_bytes);
+        if retains && !retained.are_used() {
+            retained.begin_use()?;
+        }
+        wal.retain_next_files(retains.then_some(&dirs.retained));
+        Ok(())
     }
 
     fn sync(&mut self, wal: &mut Wal, group: Unsynced) -> Result<Next, LogError> {
         self.noted(wal.sync())?;
         self.shared.is_committing.store(false, Ordering::Relaxed);
-        let Unsynced {
-            ops,
-            placed,
-            began,
-            reads,
-        } = group;
+        let Unsynced { ops, began, reads } = group;
         let took = self.note_commit_time(began, reads);
         self.count(&ops, took);
-        self.phase = Phase::Report(ops, placed);
+        self.phase = Phase::Report(ops);
         Ok(Next::Now)
     }
 
-    fn report(
-        &mut self,
-        ops: Vec<(WalPosition, Queued)>,
-        placed: Placed,
-        end: WalPosition,
-    ) -> Next {
+    fn report(&mut self, ops: Vec<(WalPosition, Queued)>, end: WalPosition) -> Next {
         self.shared.journal_end.store(end.0, Ordering::Release);
-        // A log's tickets are reported in order, so small appends behind a placed one wait for it.
-        let is_later = |it: &Ticket| placed.contains_key(&it.log.id()) || it.log.awaits_lane();
-        let (later, now): (Vec<Ticket>, Vec<Ticket>) = tickets(&ops).partition(is_later);
-        later.iter().for_each(|it| it.log.await_lane());
         if self.shared.failure().is_none() {
-            self.observers.tell_flushed(&flushed(&now));
+            self.observers.tell_flushed(&flushed(&ops));
         }
-        self.hand_over(self.by_lane(ops, placed, later), end)
+        self.hand_over(self.by_lane(ops), end)
     }
 
-    fn by_lane(
-        &self,
-        ops: Vec<(WalPosition, Queued)>,
-        placed: Placed,
-        tickets: Vec<Ticket>,
-    ) -> Vec<Group> {
+    fn by_lane(&self, ops: Vec<(WalPosition, Queued)>) -> Vec<Group> {
         let lanes = self.shared.lanes.backlogs.len();
         let mut groups: Vec<Group> = (0..lanes).map(|_| Group::default()).collect();
         for (position, item) in ops {
             let group = &mut groups[item.log.id().shard(lanes)];
             group.bytes += encoded_bytes(&item.op);
             group.ops.push((position, item));
-        }
-        for (id, from) in placed {
-            groups[id.shard(lanes)].placed.insert(id, from);
-        }
-        for ticket in tickets {
-            groups[ticket.log.id().shard(lanes)].tickets.push(ticket);
         }
         groups
     }
@@ -288,11 +287,7 @@ impl Journal {
         let Shared { lanes, config, .. } = &*self.shared;
         // Set before the check, so that no lane can make capacity unnoticed.
         self.shared.awaits_lane.store(true, Ordering::SeqCst);
-        // Placed appends are not acknowledged before their lane has them, so few may wait for it.
-        let is_behind = groups.iter().zip(&lanes.backlogs).any(|(group, backlog)| {
-            !group.placed.is_empty() && backlog.groups.bytes() >= config.group_bytes_max.max(1)
-        });
-        if is_behind || lanes.bytes() >= config.segment_backlog_bytes.max(1) {
+        if lanes.bytes() >= config.segment_backlog_bytes.max(1) {
             lanes.hurry();
             self.phase = Phase::HandOver(groups, end);
             return Next::OnSignal(None);
@@ -302,23 +297,21 @@ impl Journal {
         Next::Now
     }
 
-    fn encode(&self, items: &[Queued], placed: &Placed) -> Vec<Vec<Bytes>> {
-        let has = |bug| planted::in_disk(&*self.shared.disk, bug);
-        // Loaded before the entries are written: the lanes may make more durable meanwhile.
-        let durable = self.shared.lanes.applied();
-        let encode_one = |Queued { log, op, .. }: &Queued| match op {
-            Op::Truncate(_) if has(Bug::TruncationNotJournaled) => {
-                encode(log.id(), &Op::Truncate(Offset(i64::MAX)))
+    /// The payload of a frame with one change, or with several appends to one log.
+    fn encode(&self, changes: &[Queued]) -> Vec<Bytes> {
+        let Queued { log, op, .. } = &changes[0];
+        if matches!(op, Op::Truncate(_))
+            && planted::in_disk(&*self.shared.disk, Bug::TruncationNotJournaled)
+        {
+            return encode(log.id(), &Op::Truncate(Offset(i64::MAX)));
+        }
+        let mut payload = encode(log.id(), op);
+        for change in &changes[1..] {
+            if let Op::Append { batches, .. } = &change.op {
+                payload.push(batches.bytes.clone());
             }
-            Op::Append { bytes, metas, .. } if placed.contains_key(&log.id()) => {
-                match has(Bug::PlacedWithoutReference) {
-                    true => encode(log.id(), &Op::Create),
-                    false => encode_placed(log.id(), bytes, metas, durable),
-                }
-            }
-            op => encode(log.id(), op),
-        };
-        items.iter().map(encode_one).collect()
+        }
+        payload
     }
 
     fn note_commit_time(&self, began: Instant, (reads, disturbed): (u64, bool)) -> Duration {
@@ -335,9 +328,9 @@ impl Journal {
     fn count(&self, ops: &[(WalPosition, Queued)], took: Duration) {
         let (mut appends, mut appended) = (0, 0);
         for (_, item) in ops {
-            if let Op::Append { bytes, .. } = &item.op {
+            if let Op::Append { batches, .. } = &item.op {
                 appends += 1;
-                appended += bytes.len() as u64;
+                appended += batches.bytes.len() as u64;
             }
         }
         self.shared.commit_totals.lock().add(took, appended);
@@ -352,8 +345,8 @@ impl Journal {
 }
 
 /// The highest ticket of each log in the group.
-fn tickets(ops: &[(WalPosition, Queued)]) -> impl Iterator<Item = Ticket> {
-    let mut highest: BTreeMap<TopicIdPartition, Ticket> = BTreeMap::new();
+fn flushed(ops: &[(WalPosition, Queued)]) -> Vec<Flushed> {
+    let mut highest: BTreeMap<TopicIdPartition, u64> = BTreeMap::new();
     for (_, item) in ops {
         let ticket = match item.op {
             Op::Append { ticket, .. } => Some(ticket),
@@ -361,19 +354,10 @@ fn tickets(ops: &[(WalPosition, Queued)]) -> impl Iterator<Item = Ticket> {
             _ => None,
         };
         if let Some(ticket) = ticket {
-            let log = item.log.clone();
-            let seen = highest.entry(log.id()).or_insert(Ticket { log, ticket });
-            seen.ticket = ticket.max(seen.ticket);
+            let seen = highest.entry(item.log.id()).or_default();
+            *seen = ticket.max(*seen);
         }
     }
-    highest.into_values()
-}
-
-/// The tickets, as the store's owner learns of them.
-pub(super) fn flushed(tickets: &[Ticket]) -> Vec<Flushed> {
-    let flushed = tickets.iter().map(|Ticket { log, ticket }| Flushed {
-        id: log.id(),
-        ticket: *ticket,
-    });
-    flushed.collect()
+    let tickets = highest.into_iter();
+    tickets.map(|(id, ticket)| Flushed { id, ticket }).collect()
 }

@@ -1,78 +1,40 @@
 //! A lane: a unit that writes what the journal has made durable to the segments of its logs,
-//! through the page cache. It syncs placed appends, of which the journal has only the headers, and
-//! reports them. For other appends nobody waits, so it lingers and writes many at once.
+//! through the page cache: the batches, or their extents. Nobody waits for that, so it lingers and
+//! writes many appends at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use ottla_model::{Offset, TopicIdPartition};
+use ottla_model::TopicIdPartition;
 
 use super::eviction::Eviction;
-use super::journal::flushed;
 use super::maintenance::Bell;
-use super::observers::Observers;
-use super::placing;
-use crate::entry::Op;
+use crate::entry::{Batches, Op};
 use crate::error::LogError;
 use crate::partition::PartitionLog;
 use crate::queue::Taken;
-use crate::segment::BatchMeta;
-use crate::shared::{Group, Queued, Shared, Ticket};
+use crate::shared::{Group, Queued, Shared};
 use crate::unit::{Next, Unit};
 use crate::wal::WalPosition;
 
-type Appends = Vec<(Bytes, Vec<BatchMeta>)>;
+type Appends = Vec<Batches>;
 /// Order matters only within a log, so all its appends can be written together.
 type ByLog = BTreeMap<TopicIdPartition, Vec<(WalPosition, Queued)>>;
-
-/// Groups that are in the segments, and whose placed appends are not synced.
-#[derive(Default)]
-struct Written {
-    placed: BTreeMap<TopicIdPartition, (Arc<PartitionLog>, Offset)>,
-    /// The size of the placed appends.
-    bytes: u64,
-    tickets: Vec<Ticket>,
-    groups: usize,
-}
-
-impl Written {
-    fn add(&mut self, log: &Arc<PartitionLog>, from: Offset, bytes: usize) {
-        let first = self.placed.entry(log.id());
-        first.or_insert_with(|| (log.clone(), from));
-        self.bytes += bytes as u64;
-    }
-
-    /// Whether the group has a change behind placed appends that is not an append. If a crash tore
-    /// them, recovery could not undo the change.
-    fn must_be_durable_before(&self, group: &Group) -> bool {
-        let is_change = |queued: &Queued| !matches!(queued.op, Op::Append { .. });
-        let mut changes = group.ops.iter().filter(|(_, queued)| is_change(queued));
-        !self.placed.is_empty() && changes.any(|(_, it)| self.placed.contains_key(&it.log.id()))
-    }
-}
 
 pub(super) struct Lane {
     number: usize,
     shared: Arc<Shared>,
     /// Signalled when enough has been written for a checkpoint.
     bell: Arc<Bell>,
-    observers: Arc<Observers>,
     eviction: Arc<Eviction>,
-    written: Written,
-    /// Whether the next step syncs and reports `written`.
-    has_written: bool,
     /// Until when the groups that wait now may linger. Once that has passed, all are written.
     lingers_until: Option<Instant>,
 }
 
 impl Unit for Lane {
     fn step(&mut self) -> Next {
-        if std::mem::take(&mut self.has_written) {
-            return self.settle().map_or(Next::Never, |()| Next::Now);
-        }
         if let Some(left) = self.linger() {
             return Next::OnSignal(Some(left));
         }
@@ -94,17 +56,13 @@ impl Lane {
         number: usize,
         shared: Arc<Shared>,
         bell: Arc<Bell>,
-        observers: Arc<Observers>,
         eviction: Arc<Eviction>,
     ) -> Lane {
         Lane {
             number,
             shared,
             bell,
-            observers,
             eviction,
-            written: Written::default(),
-            has_written: false,
             lingers_until: None,
         }
     }
@@ -125,51 +83,18 @@ impl Lane {
         Some(until.saturating_duration_since(now)).filter(|left| !left.is_zero())
     }
 
-    /// Groups that wait together are synced together.
     fn apply_all(&mut self, groups: Vec<Group>) -> Result<(), LogError> {
         if self.shared.awaits_lane.load(Ordering::SeqCst) {
             self.shared.journal.consumer.set();
         }
-        let mut by_log = ByLog::new();
-        for group in groups {
-            if self.written.must_be_durable_before(&group) {
-                self.apply(&mut by_log)?;
-                self.settle()?;
-            }
-            self.collect(group, &mut by_log);
+        let (mut by_log, count) = (ByLog::new(), groups.len());
+        for (position, queued) in groups.into_iter().flat_map(|it| it.ops) {
+            let ops = by_log.entry(queued.log.id()).or_default();
+            ops.push((position, queued));
         }
-        self.apply(&mut by_log)?;
-        self.has_written = true;
-        Ok(())
-    }
-
-    fn collect(&mut self, group: Group, by_log: &mut ByLog) {
-        for (position, queued) in group.ops {
-            let id = queued.log.id();
-            if let (Some(from), Op::Append { bytes, .. }) = (group.placed.get(&id), &queued.op) {
-                self.written.add(&queued.log, *from, bytes.len());
-            }
-            by_log.entry(id).or_default().push((position, queued));
-        }
-        self.written.groups += 1;
-        self.written.tickets.extend(group.tickets);
-    }
-
-    fn apply(&mut self, by_log: &mut ByLog) -> Result<(), LogError> {
-        let mut logs = std::mem::take(by_log).into_values();
-        logs.try_for_each(|ops| self.apply_to_one(ops))
-    }
-
-    /// Makes what was written durable as far as the journal does not have it, and reports it.
-    fn settle(&mut self) -> Result<(), LogError> {
-        let written = std::mem::take(&mut self.written);
-        let synced = placing::sync(&self.shared, written.placed.values());
-        self.noted(synced)?;
-        let placed = &self.shared.placed_bytes;
-        placed.fetch_add(written.bytes, Ordering::Relaxed);
-        self.shared.lanes.finished(self.number, written.groups);
-        self.observers.tell_flushed(&flushed(&written.tickets));
-        written.tickets.iter().for_each(|it| it.log.lane_has_told());
+        let mut logs = by_log.into_values();
+        logs.try_for_each(|ops| self.apply_to_one(ops))?;
+        self.shared.lanes.finished(self.number, count);
         if self.shared.is_checkpoint_due() {
             self.bell.ring();
         }
@@ -183,8 +108,8 @@ impl Lane {
         let mut last: Option<Arc<PartitionLog>> = None;
         for (position, queued) in ops {
             let Queued { log, op, done } = queued;
-            if let Op::Append { bytes, metas, .. } = op {
-                appends.push((bytes, metas));
+            if let Op::Append { batches, .. } = op {
+                appends.push(batches);
             } else {
                 if let Some(log) = &last {
                     self.flush(log, &mut appends, behind)?;

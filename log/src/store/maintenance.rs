@@ -137,7 +137,6 @@ struct Begun {
     checkpoint: Checkpoint,
     logs: Vec<Arc<PartitionLog>>,
     dirty: Dirty,
-    placed_bytes: u64,
 }
 
 impl Begun {
@@ -147,7 +146,6 @@ impl Begun {
         if position == shared.trim_to.load(Ordering::Acquire) {
             return None;
         }
-        let placed_bytes = shared.placed_bytes.load(Ordering::Relaxed);
         let logs: Vec<_> = shared.catalog.lock().values().cloned().collect();
         let outlines: BTreeMap<_, _> = logs
             .iter()
@@ -158,12 +156,12 @@ impl Begun {
         let checkpoint = Checkpoint {
             position: WalPosition(position),
             logs: outlines,
+            has_extents: shared.retained.are_used(),
         };
         Some(Begun {
             checkpoint,
             logs,
             dirty,
-            placed_bytes,
         })
     }
 
@@ -180,10 +178,6 @@ impl Begun {
         shared
             .trim_to
             .store(checkpoint.position.0, Ordering::Release);
-        shared
-            .placed_bytes
-            .fetch_sub(self.placed_bytes, Ordering::Relaxed);
-        shared.unplaced_bytes.store(0, Ordering::Relaxed);
         shared.counters.checkpoints.fetch_add(1, Ordering::Relaxed);
         shared.journal.consumer.set();
         Ok(())
@@ -226,7 +220,11 @@ fn by_portions(
         for (serial, DirtyFile { path, .. }) in files.by_ref().take(SYNCED_TOGETHER) {
             // Opened past the bounded cache of handles: the segment may be about to be removed.
             let open = shared.handles.open_file(*serial).map(Ok);
-            let open = open.unwrap_or_else(|| shared.disk.open(path, OpenMode::Existing));
+            let open = open.unwrap_or_else(|| {
+                Ok(Arc::new(
+                    shared.handles.open_anew(path, OpenMode::Existing)?,
+                ))
+            });
             match open.or_log("open", path) {
                 Ok(file) => {
                     file.start_write_back(0, 0).or_log("write", path)?;

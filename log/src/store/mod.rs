@@ -2,17 +2,18 @@
 //!
 //! These units serve it, besides the one that prepares the journal's files. The *journal* makes
 //! the changes of all logs durable, many with one sync. The *lanes* write them to the segments.
-//! *Maintenance* makes checkpoints, so that the journal can be recycled. A failed write or sync in
-//! any of them is final.
+//! *Maintenance* makes checkpoints, so that the journal can be recycled. The *collector* removes
+//! the garbage in retained journal files. A failed write or sync of the others is final, and so is
+//! a failed sync of the collector.
 
 mod config;
 mod eviction;
+mod framing;
 pub mod inline;
 mod journal;
 mod lane;
 mod maintenance;
 mod observers;
-mod placing;
 
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -32,12 +33,11 @@ use crate::entry::Op;
 use crate::error::{IoContext as _, LogError};
 use crate::partition::{PartitionLog, Physical};
 use crate::recovery::{self, Recovered};
+use crate::retained::Collector;
 use crate::shared::{CommitObserver, Done, Outcome, Shared};
 use crate::unit::{Next, Signal, Started, Unit};
 use crate::wal::WalPosition;
-pub use config::{
-    CompactionSettings, Flushed, LogSettings, PLACE_FROM_BYTES, StoreConfig, StoreStats,
-};
+pub use config::{CompactionSettings, Flushed, LogSettings, StoreConfig, StoreStats};
 use eviction::Eviction;
 use journal::{Journal, SharedWal};
 use lane::Lane;
@@ -79,6 +79,7 @@ struct Units {
     journal: Started,
     lanes: Vec<Started>,
     maintenance: Started,
+    collector: Option<Started>,
 }
 
 impl std::fmt::Debug for LogStore {
@@ -124,8 +125,7 @@ impl LogStore {
         let eviction = Arc::new(Eviction::default());
         let lanes = shared.lanes.backlogs.iter().enumerate();
         let lanes = lanes.map(|(number, backlog)| {
-            let (observers, eviction) = (observers.clone(), eviction.clone());
-            let lane = Lane::new(number, shared.clone(), bell.clone(), observers, eviction);
+            let lane = Lane::new(number, shared.clone(), bell.clone(), eviction.clone());
             start(
                 &shared,
                 "log-segments",
@@ -137,7 +137,12 @@ impl LogStore {
         let lanes = lanes.collect::<Result<_, _>>()?;
         let maintenance = Maintenance::new(shared.clone(), bell.clone());
         let to_journal = &shared.journal.consumer;
+        let collector = shared.config.collect_interval.map(|_| {
+            let (unit, signal) = (Collector::new(shared.clone()), &shared.retained.released);
+            start(&shared, "log-collector", signal, unit, None)
+        });
         let units = Units {
+            collector: collector.transpose()?,
             wal,
             journal: start(&shared, "log-journal", to_journal, journal, Some(observers))?,
             lanes,
@@ -283,11 +288,16 @@ impl LogStore {
         of(&dirs.root)
     }
 
-    /// Changes [`StoreConfig::place_from_bytes`]. Versions before 0.2 do not open a store with
-    /// placed appends.
-    pub fn place_from(&self, bytes: usize) {
-        let least = &self.shared.place_from_bytes;
-        least.store(bytes, Ordering::Relaxed);
+    /// Changes [`StoreConfig::extent_bytes_min`]. Versions before 0.4 do not open a store with
+    /// extents.
+    pub fn allow_extents(&self, bytes_min: usize) {
+        let least = &self.shared.extent_bytes_min;
+        least.store(bytes_min, Ordering::Relaxed);
+    }
+
+    /// Removes the garbage in retained journal files now. Blocks.
+    pub fn collect_garbage(&self) -> Result<(), LogError> {
+        Collector::new(self.shared.clone()).collect()
     }
 
     /// A compactor of this store's logs. Several may run at once, on different logs.
@@ -344,6 +354,8 @@ impl LogStore {
             awaits_checkpoint: self.shared.awaits_checkpoint.load(Ordering::Relaxed),
             compactions: counters.compactions.load(Ordering::Relaxed),
             compacted_away_bytes: counters.compacted_away_bytes.load(Ordering::Relaxed),
+            retained_bytes: counters.retained_bytes.load(Ordering::Relaxed),
+            collector_copied_bytes: counters.collector_copied_bytes.load(Ordering::Relaxed),
         }
     }
 
@@ -356,6 +368,8 @@ impl LogStore {
         // If the disk is full, the next start takes the rest from the journal.
         self.shared.room.close();
         self.shared.journal.close();
+        self.shared.retained.released.set();
+        units.collector.into_iter().for_each(Started::join);
         units.journal.join();
         self.shared.lanes.close();
         units.lanes.into_iter().for_each(Started::join);
@@ -380,6 +394,8 @@ impl Drop for LogStore {
         if let Some(units) = self.units.lock().take() {
             self.shared.room.close();
             drop(self.shared.journal.abort());
+            self.shared.retained.released.set();
+            units.collector.into_iter().for_each(Started::join);
             units.journal.join();
             self.shared.lanes.abort();
             units.lanes.into_iter().for_each(Started::join);

@@ -1,5 +1,5 @@
-//! Tells the store's owner what has become durable, and that storage has failed. The journal and
-//! the lanes do, at the same time for different logs. The owner learns of nothing after a failure.
+//! Tells the store's owner what has become durable, and that storage has failed. The owner
+//! learns of nothing after a failure.
 
 use parking_lot::RwLock;
 

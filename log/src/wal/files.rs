@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ottla_model::checksum::crc32c;
 
-use super::WalFile;
+use super::{FileKind, WalFile};
 use crate::disk::{BLOCK_BYTES, Disk, OpenMode};
 use crate::error::{IoContext as _, LogError};
 
@@ -17,12 +17,12 @@ const ID_BYTES: usize = 16;
 
 /// A file of a log. Its number gives only the order of files; the position of its frames is in its
 /// first frame.
-pub(super) fn file_path(dir: &Path, number: u64) -> PathBuf {
+pub(crate) fn file_path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:020}.wal"))
 }
 
 /// The numbers of the files in `dir`, ascending.
-pub(super) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, LogError> {
+pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, LogError> {
     let entries = disk.list(dir).or_log("list", dir)?;
     let number = |name: &OsStr| name.to_str()?.strip_suffix(".wal")?.parse().ok();
     let mut numbers: Vec<u64> = entries
@@ -49,6 +49,7 @@ pub(super) fn open(
         path,
         file,
         size,
+        kind: FileKind::Recycled,
     })
 }
 
@@ -61,6 +62,21 @@ impl WalFile {
         Ok(WalFile { file, ..self })
     }
 
+    /// Has the file retained. It is written through the page cache, where its readers find it.
+    pub fn retain(&mut self, disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
+        self.kind = FileKind::Retained(dir.to_owned());
+        self.reopen(disk)
+    }
+
+    fn reopen(&mut self, disk: &dyn Disk) -> Result<(), LogError> {
+        let mode = match self.kind {
+            FileKind::Retained(_) => OpenMode::Existing,
+            FileKind::Recycled | FileKind::Unfilled => OpenMode::WritePastCache,
+        };
+        self.file = disk.open(&self.path, mode).or_log("open", &self.path)?;
+        Ok(())
+    }
+
     /// The end of its whole blocks. Files are created with whole blocks only.
     pub fn room(&self) -> u64 {
         self.size - self.size % BLOCK_BYTES as u64
@@ -69,8 +85,7 @@ impl WalFile {
     /// Extends the file to whole blocks that hold `bytes`. A spare may be open on a disk that fails
     /// when it is full, so the file is opened anew on the log's own, which waits.
     pub fn grow(&mut self, disk: &Arc<dyn Disk>, bytes: u64) -> Result<(), LogError> {
-        let file = disk.open(&self.path, OpenMode::WritePastCache);
-        self.file = file.or_log("open", &self.path)?;
+        self.reopen(&**disk)?;
         self.extend(bytes.next_multiple_of(BLOCK_BYTES as u64))
     }
 

@@ -3,7 +3,7 @@
 //!
 //! It is synchronous and has one owner. An append is durable after the next [`Wal::sync`]. A failed
 //! write or sync is final, because the state of the disk is then unknown. The owner knows what the
-//! frames mean and when they are no longer needed.
+//! frames mean and when they are no longer needed. It may have files retained in place of recycled.
 
 mod block_writer;
 mod files;
@@ -24,7 +24,8 @@ use crate::error::{IoContext as _, LogError};
 use crate::planted::{self, Bug};
 use crate::unit::Scheduler;
 use block_writer::BlockWriter;
-use frame::{FrameHeader, frame_bytes, padding};
+pub(crate) use files::{file_path, list as file_numbers};
+use frame::{FRAME_HEADER_BYTES, FrameHeader, frame_bytes, padding};
 use mark::Mark;
 use spares::Spares;
 
@@ -34,6 +35,20 @@ pub(crate) const PAYLOAD_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// A position in a write-ahead log: the number of bytes since its creation. It only rises.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct WalPosition(pub u64);
+
+/// A byte in a file of a write-ahead log. Numbers of used files are never reused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct FilePlace {
+    pub file: u64,
+    pub at: u64,
+}
+
+impl FilePlace {
+    pub fn plus(self, bytes: usize) -> FilePlace {
+        let at = self.at + bytes as u64;
+        FilePlace { at, ..self }
+    }
+}
 
 /// The configuration of a write-ahead log.
 #[derive(Debug, Clone, Copy)]
@@ -88,6 +103,7 @@ pub struct WalFrame {
 pub struct WalReach {
     pub positions: Range<WalPosition>,
     pub end_file: PathBuf,
+    pub end_number: u64,
     pub end_byte: u64,
 }
 
@@ -97,6 +113,7 @@ impl WalReach {
         WalReach {
             positions: WalPosition::default()..WalPosition::default(),
             end_file: dir.to_owned(),
+            end_number: 0,
             end_byte: 0,
         }
     }
@@ -111,6 +128,17 @@ struct WalFile {
     path: PathBuf,
     file: Arc<dyn DiskFile>,
     size: u64,
+    kind: FileKind,
+}
+
+/// What becomes of a file when the log releases it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum FileKind {
+    Recycled,
+    /// It was prepared to be retained, without zeros. Its syncs are slower, so it is removed.
+    Unfilled,
+    /// It moves to this directory.
+    Retained(PathBuf),
 }
 
 /// A write-ahead log. See the module documentation.
@@ -125,6 +153,8 @@ pub struct Wal {
     spares: Spares,
     /// A spare file was requested.
     asked_for_next: bool,
+    /// Where the files go that are begun now; `None` if they are recycled.
+    retain_in: Option<PathBuf>,
     end: u64,
     synced: u64,
     last_crc: u32,
@@ -199,6 +229,7 @@ impl Wal {
         WalReach {
             positions: WalPosition(self.end - self.live_bytes())..WalPosition(self.end),
             end_file: last.path.clone(),
+            end_number: last.number,
             end_byte: self.end.saturating_sub(last.base),
         }
     }
@@ -213,6 +244,30 @@ impl Wal {
     ) -> Result<(), LogError> {
         self.spares
             .prepared_ahead(disk, self.config.preparing, scheduler)
+    }
+
+    /// Has the files that are begun from now on moved to `dir` when they are released, or with
+    /// `None` recycled. Retained files need no zeros, which would be a second write.
+    pub(crate) fn retain_next_files(&mut self, dir: Option<&PathBuf>) {
+        if self.retain_in.as_ref() != dir {
+            self.retain_in = dir.cloned();
+            self.spares.fill_new_files(dir.is_none());
+        }
+    }
+
+    /// Has all files that the log has now moved to `dir` when they are released.
+    pub(crate) fn retain_present_files(&mut self, dir: &Path) -> Result<(), LogError> {
+        let mut files = self.files.iter_mut();
+        files.try_for_each(|it| it.retain(&*self.disk, dir))
+    }
+
+    /// Where the payload of the frame at this position begins, if its file is retained.
+    pub(crate) fn retained_place(&self, frame: WalPosition) -> Option<FilePlace> {
+        let file = self.files.iter().rfind(|it| it.base <= frame.0)?;
+        matches!(file.kind, FileKind::Retained(_)).then(|| FilePlace {
+            file: file.number,
+            at: frame.0 - file.base + FRAME_HEADER_BYTES as u64,
+        })
     }
 
     /// The position after a frame at `position` with a payload of this size.
@@ -234,6 +289,9 @@ impl Wal {
             if bytes > limit {
                 return Err(LogError::TooLarge { bytes, limit });
             }
+        }
+        if !payloads.is_empty() {
+            self.leave_slow_file().map_err(|error| self.fail(error))?;
         }
         let first = WalPosition(self.end);
         let mut rest = payloads;
@@ -392,6 +450,24 @@ impl Wal {
         Ok(())
     }
 
+    /// A log that retains no more files moves on to a recycled file as soon as a spare is ready.
+    fn leave_slow_file(&mut self) -> Result<(), LogError> {
+        let current = self.current();
+        if self.retain_in.is_some()
+            || current.kind == FileKind::Recycled
+            || self.end == current.base
+        {
+            return Ok(());
+        }
+        if self.spares.has_one() {
+            return self.roll();
+        }
+        if !std::mem::replace(&mut self.asked_for_next, true) {
+            self.spares.ask_for_one();
+        }
+        Ok(())
+    }
+
     /// Continues in an empty file that holds a frame of this size.
     fn make_room(&mut self, frame_bytes: u64) -> Result<(), LogError> {
         if self.end > self.current().base {
@@ -422,6 +498,9 @@ impl Wal {
                 file
             }
         };
+        if let Some(dir) = &self.retain_in {
+            file.retain(&*self.disk, dir)?;
+        }
         file.base = self.end;
         self.writer.begin_file();
         self.asked_for_next = false;

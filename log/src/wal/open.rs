@@ -85,6 +85,7 @@ pub(super) fn open(
     Ok(Wal {
         spares: Spares::new(disk.clone(), dir.to_owned(), config, ready, last_number),
         asked_for_next: false,
+        retain_in: None,
         disk,
         dir: dir.to_owned(),
         config,
@@ -115,6 +116,7 @@ pub(super) fn look(
     Ok(WalReach {
         positions: WalPosition(start)..WalPosition(reader.end),
         end_file,
+        end_number: reader.live.last().map_or(0, |file| file.number),
         end_byte,
     })
 }

@@ -6,14 +6,14 @@
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
 use super::files::{self, file_path};
-use super::{Preparing, WalConfig, WalFile};
+use super::{FileKind, Preparing, WalConfig, WalFile};
 use crate::disk::{AlignedBuffer, Disk, OpenMode, is_want_of_room};
 use crate::error::{IoContext as _, LogError};
 use crate::planted::{self, Bug};
@@ -39,6 +39,8 @@ pub(super) struct Spares {
 #[derive(Debug)]
 struct Inner {
     disk: Arc<dyn Disk>,
+    /// The log's own disk, which waits for free space.
+    patient_disk: Arc<dyn Disk>,
     dir: PathBuf,
     file_bytes: u64,
     /// The maximum number of spares.
@@ -63,6 +65,8 @@ struct State {
     last_number: u64,
     /// A spare was requested.
     wanted: bool,
+    /// New files get no zeros.
+    skips_zeros: bool,
     busy: bool,
     /// An append is waiting for a file.
     awaited: bool,
@@ -100,6 +104,7 @@ impl Spares {
             ..State::default()
         };
         let inner = Inner {
+            patient_disk: Arc::clone(&disk),
             disk,
             dir,
             file_bytes: config.file_bytes,
@@ -126,6 +131,7 @@ impl Spares {
         assert!(self.worker.is_none(), "files are already prepared ahead");
         let inner = Arc::new(Inner {
             disk,
+            patient_disk: Arc::clone(&self.inner.patient_disk),
             dir: self.inner.dir.clone(),
             file_bytes: self.inner.file_bytes,
             most: self.inner.most,
@@ -187,6 +193,15 @@ impl Spares {
         state.last_number = number;
         state.wanted = false;
         state.no_room = false;
+    }
+
+    pub fn has_one(&self) -> bool {
+        !self.inner.state.lock().ready.is_empty()
+    }
+
+    /// Sets whether new spares are filled with zeros.
+    pub fn fill_new_files(&self, fills: bool) {
+        self.inner.state.lock().skips_zeros = !fills;
     }
 
     /// Requests a spare, in case there is none.
@@ -268,6 +283,7 @@ impl Inner {
         Some(match state.retired.pop_front() {
             Some(file) => Job::Retire {
                 keep: match () {
+                    () if file.kind != FileKind::Recycled => Keep::No,
                     () if file.size != self.file_bytes || spares >= self.most => Keep::No,
                     () if spares >= KEPT_ALWAYS => Keep::IfThereIsPlentyOfRoom,
                     () => Keep::Yes,
@@ -312,8 +328,22 @@ impl Inner {
         free.is_ok_and(|free| free >= spares.saturating_mul(PLENTY))
     }
 
-    /// Turns a file that the log no longer needs into the spare with this number, or removes it.
+    /// Moves a retained file out of the log's directory.
+    fn move_out(&self, file: &WalFile, dir: &Path) -> Result<(), LogError> {
+        let moved = self
+            .patient_disk
+            .rename(&file.path, &file_path(dir, file.number));
+        moved.or_log("move", &file.path)?;
+        self.disk.sync_dir(dir).or_log("sync", dir)?;
+        self.sync_names()
+    }
+
+    /// Turns a file that the log no longer needs into the spare with this number, or removes it. A
+    /// retained file is moved.
     fn retire(&self, file: WalFile, number: Option<u64>) -> Result<Option<WalFile>, LogError> {
+        if let FileKind::Retained(dir) = &file.kind {
+            return self.move_out(&file, dir).map(|()| None);
+        }
         let old = file.path;
         drop(file.file);
         if let Some(number) = number {
@@ -382,7 +412,10 @@ impl Inner {
             if state.stop {
                 return Ok(None);
             }
-            if state.awaited {
+            if state.skips_zeros {
+                file.kind = FileKind::Unfilled;
+            }
+            if state.awaited || state.skips_zeros {
                 break;
             }
             drop(state);

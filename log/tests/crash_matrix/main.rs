@@ -32,9 +32,9 @@ const LIVES: usize = 3;
 /// The number of files from which a checkpoint syncs the whole disk: always, and never.
 const WHOLE: usize = 1;
 const EACH: usize = usize::MAX;
-/// The size from which appends go straight to a segment: all that may, some, and none.
+/// The size from which appends stay in retained files: all, most, and none.
 const ALL: usize = 0;
-const LARGE: usize = 1_200;
+const LARGE: usize = 400;
 const NONE: usize = usize::MAX;
 /// The minimum number of crash points of the random runs, so that they do not shrink unnoticed.
 const POINTS_LEAST: u64 = 10_000;
@@ -92,7 +92,7 @@ fn random_run(seed: u64, at_each: usize) -> Run<'static> {
             .collect(),
         rough: true,
         sync_whole_from: [EACH, EACH, WHOLE, WHOLE][seed as usize % 4],
-        place_from_bytes: [ALL, NONE, LARGE][seed as usize % 3],
+        extent_bytes_min: [ALL, NONE, LARGE][seed as usize % 3],
         fault: None,
         // The threads of odd seeds run freely, so that they interleave in many ways.
         repeatable: seed.is_multiple_of(2),
@@ -112,7 +112,7 @@ fn script_run(
     name: &str,
     lives: &[&str],
     sync_whole_from: usize,
-    place_from_bytes: usize,
+    extent_bytes_min: usize,
 ) -> Run<'static> {
     Run {
         name: name.to_owned(),
@@ -120,7 +120,7 @@ fn script_run(
         lives: lives.iter().map(|words| scripts::steps(words)).collect(),
         rough: false,
         sync_whole_from,
-        place_from_bytes,
+        extent_bytes_min,
         fault: None,
         repeatable: true,
         at_each: AT_EACH,
@@ -133,8 +133,8 @@ fn every_cut_of_every_script_leaves_what_was_acknowledged() {
     let begun = Instant::now();
     let points = all_of(SCRIPTS, |(name, lives)| {
         let mut points = 0;
-        for (sync_whole_from, place_from) in [(EACH, NONE), (WHOLE, NONE), (EACH, ALL)] {
-            let run = script_run(name, lives, sync_whole_from, place_from);
+        for (sync_whole_from, extents_from) in [(EACH, NONE), (WHOLE, NONE), (EACH, ALL)] {
+            let run = script_run(name, lives, sync_whole_from, extents_from);
             points += run.check(SimDisk::new())?.points;
         }
         Ok(points)

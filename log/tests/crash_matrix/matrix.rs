@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_log::disk::{Call, Fault, Operation};
+use ottla_log::dump::dump_segment;
 use ottla_log::verify::verify_dir;
 use ottla_log::{LogError, Preparing, SimDisk, StoreConfig};
 
@@ -82,8 +83,8 @@ pub struct Run<'a> {
     pub rough: bool,
     /// See [`StoreConfig::sync_whole_from`].
     pub sync_whole_from: usize,
-    /// See [`StoreConfig::place_from_bytes`].
-    pub place_from_bytes: usize,
+    /// See [`StoreConfig::extent_bytes_min`].
+    pub extent_bytes_min: usize,
     /// The fault in each life, in place of a random one.
     pub fault: Option<Fault>,
     /// Whether the same seed must lead to the same operations.
@@ -106,7 +107,7 @@ struct Plan<'a> {
     steps: &'a [Step],
     fault: Option<Fault>,
     sync_whole_from: usize,
-    place_from_bytes: usize,
+    extent_bytes_min: usize,
     /// Whether it ends with a shutdown.
     in_order: bool,
     /// Takes the steps so that the operations are reproducible.
@@ -146,7 +147,7 @@ impl Run<'_> {
                 steps,
                 fault: fault.clone(),
                 sync_whole_from: self.sync_whole_from,
-                place_from_bytes: self.place_from_bytes,
+                extent_bytes_min: self.extent_bytes_min,
                 in_order: !self.rough || random.below(3) == 0,
                 pace: self.repeatable.then(|| random.clone()),
             };
@@ -270,10 +271,11 @@ fn live(
     world.watch(disk);
     let mut config = config();
     config.sync_whole_from = plan.sync_whole_from;
-    config.place_from_bytes = plan.place_from_bytes;
+    config.extent_bytes_min = plan.extent_bytes_min;
     if plan.pace.is_none() {
         config.journal_preparing = Preparing::InBackground;
         config.lanes = 3;
+        config.collect_interval = Some(std::time::Duration::from_millis(1));
         config.linger = std::time::Duration::from_millis(1);
     }
     let store = Store::open(disk, world, config)
@@ -413,12 +415,8 @@ fn check_aside(disk: &SimDisk, aside: &Aside) -> Result<(), String> {
     for name in names {
         let path = path.join(&name.name);
         if ottla_log::dump::is_segment(&path) {
-            let file = disk
-                .open(&path, ottla_log::disk::OpenMode::Existing)
-                .unwrap();
-            let mut part = vec![0; file.size().unwrap() as usize];
-            file.read_at(&mut part, 0).unwrap();
-            bytes.extend(part);
+            let summary = dump_segment(disk, &path, &mut |it| bytes.extend(&it.bytes)).unwrap();
+            bytes.resize(bytes.len() + summary.trailing_bytes as usize, 0);
         }
     }
     if !bytes.ends_with(&aside.batches.concat()) {
@@ -448,7 +446,7 @@ fn same(found: &[Model], expected: &[Model], when: &str) -> Result<(), String> {
 fn work_on(disk: &SimDisk, mut expected: Vec<Model>) -> Result<Vec<Model>, String> {
     let world = World::empty();
     let config = StoreConfig {
-        place_from_bytes: 0,
+        extent_bytes_min: 0,
         ..config()
     };
     let store = Store::open(disk, &world, config)

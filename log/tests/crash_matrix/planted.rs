@@ -76,18 +76,23 @@ fn a_recycled_frame_that_is_accepted_is_caught() {
 }
 
 #[test]
-fn a_placed_batch_that_is_not_synced_is_caught() {
-    caught(Bug::PlacedWithoutSync);
+fn extents_that_are_not_synced_are_caught() {
+    caught(Bug::ExtentsNotSynced);
 }
 
 #[test]
-fn a_placed_batch_without_a_reference_is_caught() {
-    caught(Bug::PlacedWithoutReference);
+fn extents_that_outlive_a_cut_are_caught() {
+    caught(Bug::ExtentsOutliveACut);
 }
 
 #[test]
-fn a_batch_that_is_placed_over_truncated_ones_is_caught() {
-    caught(Bug::PlacedOverThePast);
+fn a_retained_file_that_is_recycled_after_a_start_is_caught() {
+    caught(Bug::RetainedFileRecycled);
+}
+
+#[test]
+fn a_copy_of_extents_that_is_not_synced_is_caught() {
+    caught(Bug::CopyNotSynced);
 }
 
 #[test]

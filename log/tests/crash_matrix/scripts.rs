@@ -78,12 +78,20 @@ pub const SCRIPTS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "place appends, and change the log behind them",
+        "change the log behind large appends",
         &[
             "append:0*3 checkpoint bulk:0*3 wait:0 append:0 truncate:0:5 append:0*2 checkpoint \
            bulk:0*2 start:0:4 wait:0 bulk:0 checkpoint",
             "bulk:0 append:1 restart:0:90 append:0 checkpoint bulk:0*2 delete:0 append:0*2 \
            checkpoint bulk:0 aside:0 append:0",
+        ],
+    ),
+    (
+        "collect the garbage of a deletion, a truncation and a log that is set aside",
+        &[
+            "bulk:0*3 bulk:1 bulk:2 bulk:0 bulk:1 bulk:2 bulk:0 bulk:1 checkpoint",
+            "bulk:2 bulk:0 bulk:1 delete:1 checkpoint collect truncate:0:8 append:0 aside:2 \
+           checkpoint collect",
         ],
     ),
     (
@@ -149,6 +157,7 @@ fn step(word: &str) -> Step {
         "wait" => Step::WaitFor { log },
         "checkpoint" => Step::Checkpoint,
         "settle" => Step::Settle,
+        "collect" => Step::CollectGarbage,
         other => panic!("no step is called {other}"),
     }
 }

@@ -67,6 +67,7 @@ pub enum Step {
     Checkpoint,
     /// Waits until the segments hold everything.
     Settle,
+    CollectGarbage,
 }
 
 impl Step {
@@ -168,6 +169,7 @@ impl Worker {
                 store.checkpoint()
             }
             Step::Settle => self.settle(store),
+            Step::CollectGarbage => store.collect_garbage(),
         }
     }
 
@@ -400,7 +402,7 @@ pub fn random_steps(random: &mut Random) -> Vec<Step> {
 
 fn random_step(random: &mut Random) -> Step {
     let log = random.below(LOGS as u64) as usize;
-    match random.below(64) {
+    match random.below(67) {
         0..34 => Step::Append {
             log,
             batches: 1 + random.below(3) as usize,
@@ -433,6 +435,7 @@ fn random_step(random: &mut Random) -> Step {
             records: random.below(30) as i64,
         },
         56..60 => Step::RequestCheckpoint,
-        _ => Step::Settle,
+        60..64 => Step::Settle,
+        _ => Step::CollectGarbage,
     }
 }

@@ -20,14 +20,16 @@ pub const DIR: &str = "/node/log";
 pub const LOGS: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Small files, so that every boundary is crossed often; checkpoints only when asked for.
+/// Small files, so that every boundary is crossed often; checkpoints and garbage collection only
+/// when asked for.
 pub fn config() -> StoreConfig {
     StoreConfig {
         journal_file_bytes: 8 * 1024,
         journal_spare_files: 2,
         journal_preparing: Preparing::AfterSync,
         journal_id_if_new: 42,
-        place_from_bytes: usize::MAX,
+        extent_bytes_min: usize::MAX,
+        collect_interval: None,
         checkpoint_bytes: u64::MAX,
         checkpoint_ms: 3_600_000,
         saved_lag_bytes: 500,

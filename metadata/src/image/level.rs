@@ -42,7 +42,6 @@ pub const LEVELS: &[Level] = &[
             "consumer groups and transactions",
             "permissions, passwords and quotas",
             "partitions that move, drained brokers, and controllers that are added and removed",
-            "large appends are written to the disk once instead of twice",
         ],
     },
     Level {
@@ -75,6 +74,7 @@ pub const LEVELS: &[Level] = &[
             "settings of a single broker, and the follower's replication throttle",
             "the balancer leaves partitions alone that are assigned by hand",
             "replication without HTTP/2, which takes less CPU time",
+            "batches of 8 KiB or more are written to the disk once instead of twice",
         ],
     },
 ];

@@ -397,6 +397,7 @@ fn log(file: &ConfigFile, machine: Machine) -> Result<LogSettings, Problem> {
             journal_file_bytes,
             1_024 * GIB,
         )?,
+        extent_min_bytes: within("log.extent_min_bytes", given.extent_min_bytes, 0, GIB)?,
         tail_cache_bytes: within(
             "log.tail_cache_bytes",
             given.tail_cache_bytes.unwrap_or(machine.tail_cache_bytes()),

@@ -207,6 +207,10 @@ pub struct LogSection {
     /// slow, the journal grows to eight times this size, and appends then wait. A larger value
     /// means fewer syncs and a longer recovery.
     pub checkpoint_bytes: u64,
+    /// Appends of at least this size to one partition are written once, and stay in the journal's
+    /// files. A read from the disk then takes a request for each of them. With 0, all appends are
+    /// copied into their segments, as spinning disks need it.
+    pub extent_min_bytes: u64,
     /// The memory for the newest batches, from which consumers and followers read, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tail_cache_bytes: Option<u64>,
@@ -234,6 +238,7 @@ impl Default for LogSection {
             dirs: None,
             journal_file_bytes: 64 << 20,
             checkpoint_bytes: 256 << 20,
+            extent_min_bytes: 8 << 10,
             tail_cache_bytes: None,
             disk_reserve_bytes: 512 << 20,
             scrub_bytes_per_second: 4 << 20,

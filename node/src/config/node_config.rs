@@ -122,6 +122,8 @@ pub struct LogSettings {
     pub dirs: Vec<PathBuf>,
     pub journal_file_bytes: u64,
     pub checkpoint_bytes: u64,
+    /// 0 if no append becomes an extent.
+    pub extent_min_bytes: u64,
     pub tail_cache_bytes: u64,
     pub disk_reserve_bytes: u64,
     pub scrub_bytes_per_second: u64,

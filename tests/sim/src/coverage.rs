@@ -5,7 +5,7 @@ use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 103] = [
+const RARE_PATHS: [&str; 105] = [
     "publisher: repeated",
     "publisher: other content refused",
     "subscriber: acknowledged",
@@ -101,6 +101,8 @@ const RARE_PATHS: [&str; 103] = [
     "log: a round of changes was not committed",
     "log: the coordinator's state could not be written",
     "log: the journal is full",
+    "log: removed retained journal files",
+    "log: copied the extents",
     "log: a replica is corrupt",
     "log: the store is corrupt",
     "log: a log directory is offline",

@@ -394,6 +394,7 @@ impl Settings {
         let ms = Duration::from_millis;
         config.log.journal_file_bytes = self.journal_file_bytes;
         config.log.checkpoint_bytes = self.checkpoint_bytes;
+        config.log.extent_min_bytes = self.journal_file_bytes / 256;
         config.log.tail_cache_bytes = self.tail_cache_bytes;
         config.log.scrub_interval = ms(10_000);
         config.log.compaction_memory_bytes = 64 << 10;

@@ -59,11 +59,8 @@ impl SharedSocket {
     ) -> io::Result<()> {
         let mut rest = batches.positions();
         while !rest.is_empty() {
-            let sent = poll_fn(|context| match batches.sendable() {
-                Some(file) => self
-                    .stream
-                    .lock()
-                    .poll_send_file(context, file, rest.clone()),
+            let sent = poll_fn(|context| match batches.sendable(rest.start) {
+                Some((file, range)) => self.stream.lock().poll_send_file(context, &*file, range),
                 None => Poll::Ready(Ok(0)),
             });
             let Ok(sent @ 1..) = sent.await else {

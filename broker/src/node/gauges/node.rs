@@ -50,6 +50,16 @@ const JOURNAL_FULL: Family = Family::gauge(
     "1 while appends wait because the disk writes segments too slowly, else 0.",
     &[],
 );
+const RETAINED: Family = Family::gauge(
+    "ottla_journal_retained_bytes",
+    "Size of the retained journal files, which hold extents of segments.",
+    &[],
+);
+const COLLECTOR_COPIED: Family = Family::counter(
+    "ottla_journal_copied_bytes_total",
+    "Bytes that were copied from retained journal files into segments, to remove garbage.",
+    &[],
+);
 const BUFFER_USED: Family = Family::gauge(
     "ottla_buffer_used_bytes",
     "Memory in use, by buffer.",
@@ -85,6 +95,11 @@ pub fn gather(broker: &Broker, sheet: &mut Sheet) {
     put(
         &JOURNAL_FULL,
         stats.iter().any(|it| it.awaits_checkpoint).into(),
+    );
+    put(&RETAINED, stats.iter().map(|it| it.retained_bytes).sum());
+    put(
+        &COLLECTOR_COPIED,
+        stats.iter().map(|it| it.collector_copied_bytes).sum(),
     );
     put(&DIRS_OFFLINE, dirs.offline().len() as u64);
     let offset = broker.image.current().offset;

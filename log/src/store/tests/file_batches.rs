@@ -41,7 +41,9 @@ fn verified_batches_are_a_prefix_of_what_a_read_returns() {
     for (from, limit, max_bytes) in [(0, 64, ALL), (3, 64, 25_000), (10, 50, ALL), (1, 64, ALL)] {
         let (from, limit) = (Offset(from), Offset(limit));
         let found = log.verified_batches(from, limit, max_bytes).unwrap();
-        assert!(found.sendable().is_some() && found.offsets().contains(&from));
+        assert!(
+            found.sendable(found.positions().start).is_some() && found.offsets().contains(&from)
+        );
         let read = log.read_page_cache(from, limit, max_bytes).unwrap();
         assert_eq!(found.read_blocking().unwrap(), read[..found.bytes()]);
     }
@@ -60,11 +62,14 @@ fn an_own_append_keeps_batches_verified_and_a_foreign_write_does_not() {
         log.sync().unwrap();
     };
     append(64);
-    assert!(found.sendable().is_some());
+    assert!(found.sendable(found.positions().start).is_some());
     disk.set_clock(TimestampMs(65));
     file.write_at(&[IoSlice::new(b"xy")], 20_000).unwrap();
     append(66);
-    assert!(found.sendable().is_none() && log.verified_batches(Offset(0), END, ALL).is_none());
+    assert!(
+        found.sendable(found.positions().start).is_none()
+            && log.verified_batches(Offset(0), END, ALL).is_none()
+    );
     assert!(found.read_blocking().unwrap_err().is_damage());
 }
 
@@ -78,10 +83,10 @@ fn pages_that_a_scan_of_headers_loads_again_are_not_verified() {
     );
     // The simulated page cache has only files of even length.
     file.set_len(size + 1).unwrap();
-    assert!(found.sendable().is_none());
+    assert!(found.sendable(found.positions().start).is_none());
     log.for_each_header(Offset(0), &mut |_| {}).unwrap();
     file.set_len(size).unwrap();
-    assert!(found.sendable().is_none());
+    assert!(found.sendable(found.positions().start).is_none());
     assert_eq!(found.read_blocking().unwrap().len(), found.bytes());
 }
 
@@ -91,7 +96,7 @@ fn truncated_batches_are_neither_sent_nor_corrupt() {
     log.read_page_cache(Offset(0), END, ALL).unwrap();
     let found = log.verified_batches(Offset(0), END, ALL).unwrap();
     log.truncate(Offset(10)).unwrap();
-    assert!(found.sendable().is_none());
+    assert!(found.sendable(found.positions().start).is_none());
     log.sync().unwrap();
     assert!(matches!(found.read_blocking(), Err(ReadError::Gone)));
 }

@@ -3,12 +3,13 @@
 mod basics;
 mod compaction;
 mod damage;
+mod extents;
 mod failures;
 mod file_batches;
 mod index_files;
 mod inline;
 mod lanes;
-mod placing;
+mod placed;
 mod producers;
 mod reads;
 mod threads;

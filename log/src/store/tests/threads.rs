@@ -34,9 +34,24 @@ fn many_logs_share_a_sync() {
 
 #[test]
 fn readers_see_whole_prefixes_while_the_log_is_written_and_cut() {
+    read_while_written_and_cut(config());
+}
+
+#[test]
+fn readers_see_whole_prefixes_while_extents_are_written_cut_and_copied() {
+    read_while_written_and_cut(StoreConfig {
+        extent_bytes_min: 0,
+        journal_file_bytes: 16 * 1024,
+        checkpoint_bytes: 16 * 1024,
+        collect_interval: Some(Duration::from_millis(1)),
+        ..config()
+    });
+}
+
+fn read_while_written_and_cut(config: StoreConfig) {
     let small = StoreConfig {
         cache_bytes: 2048,
-        ..config()
+        ..config
     };
     let store = try_open(&SimDisk::new(), small).unwrap();
     let log = store.get_or_create(id(1), settings()).unwrap();

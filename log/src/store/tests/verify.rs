@@ -8,7 +8,7 @@ use crate::disk::OpenMode;
 use crate::dump::dump_segment;
 use crate::verify::verify_dir;
 
-fn found(disk: &dyn Disk) -> Vec<crate::verify::Finding> {
+fn found(disk: &(impl Disk + Clone)) -> Vec<crate::verify::Finding> {
     verify_dir(disk, Path::new(DIR)).unwrap().findings
 }
 

@@ -207,10 +207,20 @@ fn wait_for_disk_or_failure(store: &TestStore, log: &PartitionLog) -> Result<(),
     }
 }
 
-fn power_goes_after(operations: u64, seed: u64, rounds: u64) -> bool {
+/// All appends become extents, and their garbage is collected meanwhile.
+fn retaining() -> StoreConfig {
+    StoreConfig {
+        extent_bytes_min: 0,
+        journal_file_bytes: 4096,
+        collect_interval: Some(Duration::from_millis(1)),
+        ..quick()
+    }
+}
+
+fn power_goes_after(config: fn() -> StoreConfig, operations: u64, seed: u64, rounds: u64) -> bool {
     let disk = SimDisk::new();
     let mut witness = Witness::default();
-    let store = try_open(&disk, quick()).unwrap();
+    let store = try_open(&disk, config()).unwrap();
     // The log is there before anything is at stake.
     live(&store, &mut witness, 1).unwrap();
     disk.lose_power_after(operations);
@@ -226,9 +236,9 @@ fn power_goes_after(operations: u64, seed: u64, rounds: u64) -> bool {
     let context = format!("power gone after {operations} operations, seed {seed}");
     // Again while it recovers.
     disk.lose_power_after(operations % 17);
-    drop(try_open(&disk, quick()));
+    drop(try_open(&disk, config()));
     disk.crash_keeping_some(seed + 1);
-    let store = try_open(&disk, quick()).unwrap_or_else(|error| panic!("{context}: {error}"));
+    let store = try_open(&disk, config()).unwrap_or_else(|error| panic!("{context}: {error}"));
     assert!(
         store.damage().logs.is_empty(),
         "{context}: {:?}",
@@ -240,7 +250,7 @@ fn power_goes_after(operations: u64, seed: u64, rounds: u64) -> bool {
     live(&store, &mut witness, 2).unwrap();
     witness.note_told(store.told.ticket(id(1)));
     crash(&disk, store);
-    let store = try_open(&disk, quick()).unwrap();
+    let store = try_open(&disk, config()).unwrap();
     assert!(
         store.damage().logs.is_empty(),
         "{context}: {:?}",
@@ -253,7 +263,7 @@ fn power_goes_after(operations: u64, seed: u64, rounds: u64) -> bool {
 #[test]
 fn the_power_may_go_at_every_operation_of_a_compaction() {
     let mut operations = 0;
-    while power_goes_after(operations, operations % 4, 4) {
+    while power_goes_after(quick, operations, operations % 4, 4) {
         operations += 1;
     }
     assert!(operations > 60, "only {operations} operations were tried");
@@ -262,6 +272,15 @@ fn the_power_may_go_at_every_operation_of_a_compaction() {
 #[test]
 fn the_power_may_go_in_the_middle_of_many_compactions() {
     for seed in 1..60 {
-        power_goes_after(seed * 7 % 260, seed * 31, 6);
+        power_goes_after(quick, seed * 7 % 260, seed * 31, 6);
     }
+}
+
+#[test]
+fn the_power_may_go_while_segments_with_extents_are_compacted() {
+    let mut operations = 0;
+    while power_goes_after(retaining, operations, operations % 4, 5) {
+        operations += 2;
+    }
+    assert!(operations > 60, "only {operations} operations were tried");
 }

@@ -1,0 +1,174 @@
+//! Retained journal files: those that hold extents of segments, so that large appends reach the
+//! disk once. Such a file is not recycled. When the journal releases it, it moves to `retained/`
+//! under the same number, and stays until the garbage collector removes it.
+
+mod collector;
+mod victims;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use ottla_model::TimestampMs;
+use parking_lot::Mutex;
+
+use crate::disk::{Disk, DiskFile, OpenMode, create_dir_durably};
+use crate::error::{IoContext as _, LogError};
+use crate::handles::Bounded;
+use crate::shared::Dirs;
+use crate::unit::Signal;
+use crate::wal::file_path;
+pub(crate) use collector::Collector;
+
+/// The retained files of one store.
+#[derive(Debug)]
+pub(crate) struct RetainedFiles {
+    disk: Arc<dyn Disk>,
+    journal: PathBuf,
+    dir: PathBuf,
+    /// Whether `dir` exists. No segment has extents before that.
+    are_used: AtomicBool,
+    /// By number; `None` for a file that is gone.
+    open: Mutex<Bounded<Option<Arc<RetainedFile>>>>,
+    extent_changes: AtomicU64,
+    /// The number of truncations of extents. Locked during a truncation, and while the collector
+    /// writes to a segment.
+    truncations: Mutex<u64>,
+    /// The size of the segments that were removed since the collector last looked.
+    released_bytes: AtomicU64,
+    /// Wakes the collector.
+    pub released: Arc<Signal>,
+}
+
+/// An open retained file.
+#[derive(Debug)]
+pub(crate) struct RetainedFile {
+    pub file: Arc<dyn DiskFile>,
+    modified: TimestampMs,
+}
+
+impl RetainedFile {
+    /// Whether nobody has written to the file since it was opened.
+    pub fn is_unchanged(&self) -> bool {
+        self.file.modified().is_ok_and(|it| it == self.modified)
+    }
+}
+
+impl RetainedFiles {
+    /// Unused until [`RetainedFiles::load`].
+    pub fn new(disk: Arc<dyn Disk>, dirs: &Dirs, open_files_max: usize) -> Arc<RetainedFiles> {
+        Arc::new(RetainedFiles {
+            disk,
+            journal: dirs.journal.clone(),
+            dir: dirs.retained.clone(),
+            are_used: AtomicBool::new(false),
+            open: Mutex::new(Bounded::new(open_files_max.max(1))),
+            extent_changes: AtomicU64::new(0),
+            truncations: Mutex::new(0),
+            released_bytes: AtomicU64::new(0),
+            released: Arc::default(),
+        })
+    }
+
+    /// The retained files of the store that has this segment, for a program that only reads.
+    pub fn of_segment(disk: Arc<dyn Disk>, segment: &Path) -> Arc<RetainedFiles> {
+        let root = segment.ancestors().nth(3).unwrap_or(Path::new(""));
+        let files = RetainedFiles::new(disk, &Dirs::new(root), 16);
+        files.are_used.store(true, Ordering::Release);
+        files
+    }
+
+    /// Finds out whether the store has retained files, and forgets the open ones.
+    pub fn load(&self) -> Result<(), LogError> {
+        let exists = self.disk.exists(&self.dir).or_log("check for", &self.dir)?;
+        self.are_used.store(exists, Ordering::Release);
+        self.open.lock().clear();
+        Ok(())
+    }
+
+    pub fn are_used(&self) -> bool {
+        self.are_used.load(Ordering::Acquire)
+    }
+
+    /// Makes the directory durable, which must precede the first extent.
+    pub fn begin_use(&self) -> Result<(), LogError> {
+        create_dir_durably(&*self.disk, &self.dir)?;
+        self.are_used.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// The file with this number; `None` if it is gone.
+    pub fn file(&self, number: u64, may_block: bool) -> io::Result<Option<Arc<RetainedFile>>> {
+        if let Some(known) = self.open.lock().get(number) {
+            return Ok(known);
+        }
+        if !may_block {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        let opened = self.open(number, OpenMode::Existing)?;
+        let mut open = self.open.lock();
+        // The collector may have removed the file meanwhile.
+        if let Some(known) = open.get(number) {
+            return Ok(known);
+        }
+        let closed = open.put(number, opened.clone(), 1);
+        drop(open);
+        drop(closed);
+        Ok(opened)
+    }
+
+    /// Opens the file with this number anew; `None` if it is gone. Blocks.
+    pub fn open(&self, number: u64, mode: OpenMode) -> io::Result<Option<Arc<RetainedFile>>> {
+        // In the order in which a file moves.
+        for dir in [&self.journal, &self.dir] {
+            let file = match self.disk.open(&file_path(dir, number), mode) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                opened => opened?,
+            };
+            // What follows an extent belongs to other partitions.
+            file.no_read_ahead();
+            let modified = file.modified()?;
+            return Ok(Some(Arc::new(RetainedFile { file, modified })));
+        }
+        Ok(None)
+    }
+
+    /// Removes a file whose extents are gone, or durable in their segments.
+    fn remove(&self, number: u64) -> Result<(), LogError> {
+        let path = file_path(&self.dir, number);
+        match self.disk.unlink(&path).or_log("remove", &path) {
+            Err(error) if !error.is_not_found() => return Err(error),
+            _ => {}
+        }
+        let closed = self.open.lock().put(number, None, 1);
+        drop(closed);
+        Ok(())
+    }
+
+    /// Rises whenever an extents file is created or truncated.
+    pub fn extent_changes(&self) -> u64 {
+        self.extent_changes.load(Ordering::Acquire)
+    }
+
+    pub fn note_extent_change(&self) {
+        self.extent_changes.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Runs the truncation of a segment with extents, while the collector writes to no segment.
+    pub fn truncating<T>(&self, truncate: impl FnOnce() -> T) -> T {
+        let mut truncations = self.truncations.lock();
+        *truncations += 1;
+        let result = truncate();
+        self.note_extent_change();
+        result
+    }
+
+    /// Segments of this size were removed, so retained files may have as much more garbage.
+    pub fn note_released(&self, bytes: u64) {
+        if bytes > 0 && self.are_used() {
+            self.released_bytes.fetch_add(bytes, Ordering::Relaxed);
+            self.released.set();
+        }
+    }
+}

@@ -1,0 +1,336 @@
+//! A segment as one file of batches, although its extents are in retained journal files.
+//!
+//! An extent whose journal file is gone is read from the segment's own file: the garbage collector
+//! copies an extent there before it removes the journal file.
+
+use std::io::{self, IoSlice};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ottla_model::TimestampMs;
+use parking_lot::Mutex;
+
+use super::Source;
+use super::extents::{Extent, ExtentList, extents_path};
+use crate::disk::{AlignedBuffer, BLOCK_BYTES, Disk, DiskFile, OpenMode};
+use crate::planted::{self, Bug};
+use crate::retained::{RetainedFile, RetainedFiles};
+
+/// The most extents that an open segment keeps in memory.
+const WINDOW_EXTENTS_MAX: usize = 256;
+
+/// An open segment. A segment may be open several times at once.
+#[derive(Debug)]
+pub(crate) struct StoredSegment {
+    disk: Arc<dyn Disk>,
+    own: Arc<dyn DiskFile>,
+    extents_path: PathBuf,
+    retained: Arc<RetainedFiles>,
+    is_past_cache: bool,
+    known: Mutex<KnownExtents>,
+}
+
+/// What was found of the extents, as of [`RetainedFiles::extent_changes`].
+#[derive(Debug, Default)]
+struct KnownExtents {
+    changes: Option<u64>,
+    file: Option<Arc<dyn DiskFile>>,
+    /// All extents within `covered`.
+    window: Vec<Extent>,
+    covered: Range<u64>,
+}
+
+/// Consecutive bytes of a segment that are in one file.
+#[derive(Debug)]
+pub(crate) struct Piece {
+    pub file: Arc<dyn DiskFile>,
+    /// Where they are in that file.
+    pub range: Range<u64>,
+    retained: Option<Arc<RetainedFile>>,
+}
+
+impl Piece {
+    pub fn bytes(&self) -> u64 {
+        self.range.end - self.range.start
+    }
+
+    /// Whether the page cache has the bytes, and nobody has written to their journal file lately.
+    pub fn is_cached(&self) -> bool {
+        self.file.is_cached(self.range.clone())
+            && self.retained.as_ref().is_none_or(|it| it.is_unchanged())
+    }
+
+    fn read_past_cache(&self) -> io::Result<Vec<u8>> {
+        let skipped = self.range.start as usize % BLOCK_BYTES;
+        let end = skipped + self.bytes() as usize;
+        let mut blocks = AlignedBuffer::zeroed(end.next_multiple_of(BLOCK_BYTES));
+        let from = self.range.start - skipped as u64;
+        let read = self.file.read_at(&mut blocks, from)?;
+        Ok(blocks[skipped..read.clamp(skipped, end)].to_vec())
+    }
+}
+
+impl StoredSegment {
+    pub fn open(
+        disk: &Arc<dyn Disk>,
+        retained: &Arc<RetainedFiles>,
+        path: &Path,
+        mode: OpenMode,
+    ) -> io::Result<StoredSegment> {
+        // The own file is opened first, and the extents are removed first. So a new file of this
+        // name never gets the extents of the file before it.
+        let segment = StoredSegment {
+            own: disk.open(path, mode)?,
+            disk: Arc::clone(disk),
+            extents_path: extents_path(path),
+            retained: Arc::clone(retained),
+            is_past_cache: mode == OpenMode::PastCache,
+            known: Mutex::default(),
+        };
+        segment.extents_file(true)?;
+        Ok(segment)
+    }
+
+    fn extents_file(&self, may_block: bool) -> io::Result<Option<Arc<dyn DiskFile>>> {
+        let changes = Some(self.retained.extent_changes());
+        {
+            let known = self.known.lock();
+            if known.file.is_some() || known.changes == changes || !self.retained.are_used() {
+                return Ok(known.file.clone());
+            }
+        }
+        if !may_block {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        let opened = match self.disk.open(&self.extents_path, OpenMode::Existing) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            opened => Some(opened?),
+        };
+        let mut known = self.known.lock();
+        if known.file.is_none() {
+            (known.file, known.changes) = (opened, changes);
+        }
+        Ok(known.file.clone())
+    }
+
+    /// Calls `read` with the extents. `None` if the segment has no extents file. Blocks.
+    pub fn with_extents<T>(
+        &self,
+        read: impl FnOnce(ExtentList<'_>) -> io::Result<T>,
+    ) -> io::Result<Option<T>> {
+        let file = self.extents_file(true)?;
+        file.map(|it| read(ExtentList::of(&*it, true)?)).transpose()
+    }
+
+    /// Adds extents at the segment's end. Returns whether that has created the extents file.
+    pub fn append_extents(&self, extents: &[Extent]) -> io::Result<bool> {
+        if self.with_extents(|list| list.append(extents))?.is_some() {
+            return Ok(false);
+        }
+        let file = self.disk.open(&self.extents_path, OpenMode::CreateEmpty)?;
+        ExtentList::of(&*file, true)?.append(extents)?;
+        self.known.lock().file = Some(file);
+        self.retained.note_extent_change();
+        Ok(true)
+    }
+
+    /// Whether a write, whole or torn, has left anything behind this position.
+    pub fn reaches_beyond(&self, position: u64) -> io::Result<bool> {
+        Ok(self.size()? > position || self.with_extents(|it| it.has_invalid_end())? == Some(true))
+    }
+
+    fn extents_in(&self, range: &Range<u64>, may_block: bool) -> io::Result<Vec<Extent>> {
+        let changes = Some(self.retained.extent_changes());
+        let Some(file) = self.extents_file(may_block)? else {
+            return Ok(Vec::new());
+        };
+        let within = |extents: &[Extent]| -> Vec<Extent> {
+            let first = extents.partition_point(|it| it.end() <= range.start);
+            let later = extents[first..].iter().copied();
+            later.take_while(|it| it.position < range.end).collect()
+        };
+        {
+            let known = self.known.lock();
+            let is_covered = known.covered.start <= range.start && range.end <= known.covered.end;
+            if known.changes == changes && is_covered {
+                return Ok(within(&known.window));
+            }
+        }
+        let list = ExtentList::of(&*file, may_block)?;
+        let first = list.count_before(|it| it.end() <= range.start)?;
+        let mut window = list.read_from(first, |it| it.end() >= range.end)?;
+        let found = within(&window);
+        window.truncate(WINDOW_EXTENTS_MAX);
+        window.shrink_to_fit();
+        let mut known = self.known.lock();
+        known.covered = range.start..window.last().map_or(range.start, Extent::end);
+        (known.window, known.changes) = (window, changes);
+        Ok(found)
+    }
+
+    /// Where the bytes of a range are, in their order.
+    pub fn pieces(&self, range: Range<u64>, may_block: bool) -> io::Result<Vec<Piece>> {
+        let own = |range| Piece {
+            file: Arc::clone(&self.own),
+            range,
+            retained: None,
+        };
+        let (mut pieces, mut done) = (Vec::new(), range.start);
+        let mut last: Option<(u64, Option<Arc<RetainedFile>>)> = None;
+        for extent in self.extents_in(&range, may_block)? {
+            let number = extent.place.file;
+            let retained = match last.take() {
+                Some((before, file)) if before == number => file,
+                _ if self.is_past_cache => self.retained.open(number, OpenMode::PastCache)?,
+                _ => self.retained.file(number, may_block)?,
+            };
+            let (from, to) = (extent.position.max(done), extent.end().min(range.end));
+            if let Some(retained) = retained.as_ref().filter(|_| from < to) {
+                pieces.extend((done < from).then(|| own(done..from)));
+                let at = extent.place.at + (from - extent.position);
+                pieces.push(Piece {
+                    file: Arc::clone(&retained.file),
+                    range: at..at + (to - from),
+                    retained: Some(Arc::clone(retained)),
+                });
+                done = to;
+            }
+            last = Some((number, retained));
+        }
+        pieces.extend((done < range.end).then(|| own(done..range.end)));
+        Ok(pieces)
+    }
+
+    fn read(&self, offset: u64, bytes: usize, may_block: bool) -> io::Result<Vec<u8>> {
+        let read = |piece: &Piece| match self.is_past_cache {
+            true => piece.read_past_cache(),
+            false => {
+                Source::new(&*piece.file, may_block).read(piece.range.start, piece.bytes() as usize)
+            }
+        };
+        let pieces = self.pieces(offset..offset + bytes as u64, may_block)?;
+        if let [only] = &pieces[..] {
+            return read(only);
+        }
+        if may_block && !self.is_past_cache {
+            read_ahead(&pieces);
+        }
+        let (mut out, mut expected) = (Vec::with_capacity(bytes), 0);
+        for piece in &pieces {
+            // The own file may end before a hole does.
+            out.resize(expected, 0);
+            out.extend_from_slice(&read(piece)?);
+            expected += piece.bytes() as usize;
+        }
+        Ok(out)
+    }
+
+    /// Calls `act` with the own file, and with the extents file if there is one.
+    fn each_file(&self, act: impl Fn(&dyn DiskFile) -> io::Result<()>) -> io::Result<()> {
+        act(&*self.own)?;
+        match self.extents_file(true)? {
+            Some(file) if !planted::in_file(&*file, Bug::ExtentsNotSynced) => act(&*file),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Asks the disk for all pieces at once.
+fn read_ahead(pieces: &[Piece]) {
+    for piece in pieces {
+        piece.file.read_ahead(piece.range.start, piece.bytes());
+    }
+}
+
+impl DiskFile for StoredSegment {
+    fn size(&self) -> io::Result<u64> {
+        let last = self.with_extents(|list| list.last())?.flatten();
+        Ok(self.own.size()?.max(last.map_or(0, |it| it.end())))
+    }
+
+    fn modified(&self) -> io::Result<TimestampMs> {
+        let extents = self.known.lock().file.clone();
+        let own = self.own.modified()?;
+        extents.map_or(Ok(own), |it| Ok(it.modified()?.max(own)))
+    }
+
+    fn set_modified(&self, time: TimestampMs) -> io::Result<()> {
+        self.each_file(|it| it.set_modified(time))
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        if self.extents_file(true)?.is_none() {
+            return self.own.read_at(buffer, offset);
+        }
+        let read = self.read(offset, buffer.len(), true)?;
+        buffer[..read.len()].copy_from_slice(&read);
+        Ok(read.len())
+    }
+
+    fn read_to_vec(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        self.read(offset, bytes, true)
+    }
+
+    fn read_cached(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        self.read(offset, bytes, false)
+    }
+
+    fn is_cached(&self, range: Range<u64>) -> bool {
+        let pieces = self.pieces(range, false);
+        pieces.is_ok_and(|it| it.iter().all(Piece::is_cached))
+    }
+
+    fn read_ahead(&self, offset: u64, bytes: u64) {
+        read_ahead(
+            &self
+                .pieces(offset..offset + bytes, true)
+                .unwrap_or_default(),
+        );
+    }
+
+    /// Writes to the own file. An extent at this position hides the bytes.
+    fn write_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
+        self.own.write_at(parts, offset)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        let extents = self.extents_file(true)?;
+        let Some(extents) = extents.filter(|it| !planted::in_file(&**it, Bug::ExtentsOutliveACut))
+        else {
+            return self.own.set_len(len);
+        };
+        self.retained.truncating(|| {
+            ExtentList::of(&*extents, true)?.truncate(len)?;
+            self.own.set_len(len)
+        })
+    }
+
+    fn allocate(&self, len: u64) -> io::Result<()> {
+        self.own.allocate(len)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.each_file(|it| it.sync_data())
+    }
+
+    fn start_write_back(&self, offset: u64, bytes: u64) -> io::Result<()> {
+        match (offset, bytes) {
+            (0, 0) => self.each_file(|it| it.start_write_back(0, 0)),
+            _ => self.own.start_write_back(offset, bytes),
+        }
+    }
+
+    fn wait_for_write_back(&self) -> io::Result<()> {
+        self.each_file(|it| it.wait_for_write_back())
+    }
+
+    fn no_read_ahead(&self) {
+        self.own.no_read_ahead();
+    }
+
+    #[cfg(feature = "planted-bugs")]
+    fn planted(&self) -> Option<Bug> {
+        self.own.planted()
+    }
+}

@@ -1,0 +1,404 @@
+//! Large appends that stay in the journal's files, and the garbage in those files.
+
+use super::*;
+use crate::disk::{Call, Fault, OpenMode};
+use crate::dump::dump_segment;
+use crate::verify::verify_dir;
+
+const FILE_BYTES: u64 = 64 * 1024;
+const END: Offset = Offset(i64::MAX);
+
+fn retaining() -> StoreConfig {
+    StoreConfig {
+        extent_bytes_min: 1_000,
+        collect_interval: None,
+        cache_bytes: 0,
+        ..config()
+    }
+}
+
+/// The files in a directory of the store and in the directories below, with their sizes.
+fn files(disk: &SimDisk, dir: &str) -> Vec<(PathBuf, u64)> {
+    let dir = Path::new(DIR).join(dir);
+    let entries = disk.list(&dir).unwrap_or_default().into_iter();
+    let of = |entry: crate::disk::DirEntry| {
+        let path = dir.join(entry.name);
+        match entry.is_dir {
+            true => files(disk, path.to_str().unwrap()),
+            false => {
+                let size = disk.open(&path, OpenMode::Existing).unwrap().size();
+                vec![(path, size.unwrap())]
+            }
+        }
+    };
+    entries.flat_map(of).collect()
+}
+
+fn retained(disk: &SimDisk) -> Vec<PathBuf> {
+    files(disk, "retained").into_iter().map(|it| it.0).collect()
+}
+
+fn with_extension(disk: &SimDisk, dir: &str, extension: &str) -> Vec<(PathBuf, u64)> {
+    let mut files = files(disk, dir);
+    files.retain(|it| it.0.extension().is_some_and(|it| it == extension));
+    files
+}
+
+/// Appends batches of 3 KB to each log in turn, one group each.
+fn append(store: &TestStore, logs: &mut [Vec<Bytes>], rounds: usize) {
+    for _ in 0..rounds {
+        for (number, expected) in (0..).zip(&mut *logs) {
+            let log = store.get_or_create(id(number), LogSettings::default());
+            let (log, base) = (log.unwrap(), expected.len() as i64);
+            let ticket = store.told.ticket(id(number)).unwrap_or(0) + 1;
+            let epoch = log.epochs().last().map_or(0, |it| it.0.0);
+            expected.push(batch_at(base, epoch, 1, 3_000, 1_000 + ticket as i64));
+            log.append(ticket, expected[base as usize].clone()).unwrap();
+            assert!(store.told.wait_for(id(number), ticket));
+        }
+    }
+}
+
+/// A store with two logs that share the retained files, after a restart.
+fn two_logs(disk: &SimDisk) -> (TestStore, [Vec<Bytes>; 2]) {
+    let (store, mut logs) = (try_open(disk, retaining()).unwrap(), [vec![], vec![]]);
+    append(&store, &mut logs, 100);
+    store.shutdown().unwrap();
+    drop(store);
+    assert!(retained(disk).len() >= 7);
+    (try_open(disk, retaining()).unwrap(), logs)
+}
+
+fn read(store: &LogStore, number: i32) -> Vec<Bytes> {
+    read_all(&store.get(id(number)).unwrap()).unwrap()
+}
+
+fn dumped(disk: &SimDisk, path: &Path) -> Vec<Bytes> {
+    let mut batches = Vec::new();
+    dump_segment(disk, path, &mut |it| batches.push(it.bytes.clone())).unwrap();
+    batches
+}
+
+#[test]
+fn large_appends_are_written_once_and_are_read_like_others() {
+    let disk = SimDisk::new();
+    let (store, logs) = two_logs(&disk);
+    // Only the appends to the journal's first file were copied.
+    let copied = with_extension(&disk, "partitions", "log").into_iter();
+    assert!(copied.map(|it| it.1).sum::<u64>() < FILE_BYTES);
+    assert_eq!([read(&store, 0), read(&store, 1)], logs);
+    let log = store.get(id(0)).unwrap();
+    assert_eq!(
+        log.read_blocking(Offset(0), END, 1 << 20).unwrap(),
+        [logs[0].concat()]
+    );
+    let found = log.offset_for_timestamp(TimestampMs(1_051), END).unwrap();
+    assert_eq!(found, Some((Offset(50), TimestampMs(1_051))));
+    assert_eq!(store.scrub(id(0), &mut |_| true), None);
+    let segment = &with_extension(&disk, "partitions", "log")[0].0;
+    assert_eq!(dumped(&disk, segment), logs[0]);
+    let verified = verify_dir(&disk, Path::new(DIR)).unwrap();
+    assert_eq!(verified.findings, []);
+    assert_eq!(verified.bytes, logs.concat().concat().len() as u64);
+}
+
+#[test]
+fn a_store_has_no_extents_until_they_are_allowed() {
+    let disk = SimDisk::new();
+    let config = StoreConfig {
+        extent_bytes_min: usize::MAX,
+        ..retaining()
+    };
+    let (store, mut logs) = (try_open(&disk, config).unwrap(), [vec![]]);
+    let version = || {
+        store.get(id(0)).unwrap().sync().unwrap();
+        wait_for_checkpoint(&store);
+        (&disk as &dyn Disk)
+            .read(&Path::new(DIR).join("checkpoint"))
+            .unwrap()[7]
+    };
+    append(&store, &mut logs, 50);
+    assert_eq!(version(), 2);
+    assert_eq!(with_extension(&disk, "partitions", "extents"), []);
+    store.allow_extents(1_000);
+    append(&store, &mut logs, 50);
+    assert_eq!(version(), 3);
+    assert_eq!(with_extension(&disk, "partitions", "extents").len(), 1);
+    assert_eq!(read(&store, 0), logs[0]);
+}
+
+#[test]
+fn the_appends_of_one_group_to_a_log_are_one_extent() {
+    let disk = SimDisk::new();
+    let (store, mut logs) = (try_open(&disk, retaining()).unwrap(), [vec![], vec![]]);
+    append(&store, &mut logs, 12);
+    let entries = || {
+        (0..2).for_each(|it| store.get(id(it)).unwrap().sync().unwrap());
+        let files = with_extension(&disk, "partitions", "extents").into_iter();
+        files.map(|it| it.1 / 32).sum::<u64>()
+    };
+    let before = entries();
+    let hold = disk.hold(Call::Write, "journal");
+    store.get_or_create(id(2), settings()).unwrap();
+    assert!(hold.wait_until_reached());
+    for base in 12..18 {
+        for (number, expected) in (0..).zip(&mut logs) {
+            expected.push(batch(base, 1, 300));
+            let log = store.get(id(number)).unwrap();
+            log.append(100, expected[base as usize].clone()).unwrap();
+        }
+    }
+    hold.release();
+    assert_eq!(entries() - before, 2);
+    assert_eq!([read(&store, 0), read(&store, 1)], logs);
+
+    // A truncation within that extent.
+    store.get(id(0)).unwrap().truncate(Offset(15)).unwrap();
+    logs[0].truncate(15);
+    append(&store, &mut logs, 2);
+    entries();
+    assert_eq!([read(&store, 0), read(&store, 1)], logs);
+}
+
+#[test]
+fn small_appends_return_to_recycled_files() {
+    let disk = SimDisk::new();
+    let (store, mut logs) = two_logs(&disk);
+    append(&store, &mut logs, 30);
+    let small = store.get_or_create(id(2), LogSettings::default()).unwrap();
+    let append_small = |count| {
+        for _ in 0..count {
+            small.append(1, batch(small.log_end().0, 1, 500)).unwrap();
+            small.sync().unwrap();
+        }
+        wait_for_checkpoint(&store);
+    };
+    append_small(200);
+    append_small(200);
+    let before = retained(&disk);
+    append_small(400);
+    store.shutdown().unwrap();
+    assert_eq!(retained(&disk), before);
+}
+
+#[test]
+fn files_without_extents_are_removed_without_a_copy() {
+    let disk = SimDisk::new();
+    let (store, _) = two_logs(&disk);
+    let before = retained(&disk);
+    store.collect_garbage().unwrap();
+    assert!(retained(&disk).starts_with(&before));
+    (0..2).for_each(|it| store.delete(id(it)).unwrap());
+    store.collect_garbage().unwrap();
+    assert_eq!(retained(&disk), [""; 0].map(PathBuf::from));
+    let stats = store.stats();
+    assert_eq!((stats.retained_bytes, stats.collector_copied_bytes), (0, 0));
+}
+
+#[test]
+fn a_deletion_frees_its_space_unasked_and_the_other_log_stays_whole() {
+    let disk = SimDisk::new();
+    let (store, logs) = two_logs(&disk);
+    drop(store);
+    let config = StoreConfig {
+        collect_interval: Some(Duration::from_millis(10)),
+        ..retaining()
+    };
+    let store = try_open(&disk, config).unwrap();
+    store.delete(id(0)).unwrap();
+    let deadline = Instant::now() + PATIENCE;
+    while disk.list(&Path::new(DIR).join("retained")).unwrap().len() > 1 {
+        assert_eq!(read(&store, 1), logs[1]);
+        assert!(Instant::now() < deadline, "the garbage stays");
+    }
+    assert!(store.stats().collector_copied_bytes > 150_000);
+    crash(&disk, store);
+    assert_eq!(read(&open(&disk), 1), logs[1]);
+}
+
+#[test]
+fn a_copy_does_not_overwrite_what_follows_a_truncation() {
+    let disk = SimDisk::new();
+    let (store, mut logs) = two_logs(&disk);
+    store.delete(id(0)).unwrap();
+    let log = store.get(id(1)).unwrap();
+    // This builds the index, so that the truncation does not read the held file.
+    log.read_blocking(Offset(99), END, 1).unwrap();
+    std::thread::scope(|scope| {
+        let hold = disk.hold(Call::Read, "retained/00000000000000000002");
+        let collector = scope.spawn(|| store.collect_garbage());
+        assert!(hold.wait_until_reached());
+        log.truncate(Offset(60)).unwrap();
+        logs[1].truncate(60);
+        for base in 60..160 {
+            logs[1].push(batch(base, 1, 500));
+            log.append(1, logs[1][base as usize].clone()).unwrap();
+            log.sync().unwrap();
+        }
+        hold.release();
+        collector.join().unwrap().unwrap();
+    });
+    assert_eq!(read(&store, 1), logs[1]);
+}
+
+#[test]
+fn a_full_disk_or_an_unreadable_file_costs_no_extent() {
+    for fault in [
+        Fault::new(Call::Write)
+            .of(".log")
+            .with(libc::ENOSPC)
+            .sticky(),
+        Fault::new(Call::Read).of("retained").sticky(),
+    ] {
+        let disk = SimDisk::new();
+        let (store, logs) = two_logs(&disk);
+        store.delete(id(0)).unwrap();
+        let before = retained(&disk);
+        disk.inject(fault);
+        drop(store.collect_garbage());
+        assert!(retained(&disk).starts_with(&before) && store.told.failures() == 0);
+        crash(&disk, store);
+        assert_eq!(read(&open(&disk), 1), logs[1]);
+    }
+}
+
+#[test]
+fn a_failed_sync_of_a_copy_ends_the_store_and_keeps_the_files() {
+    let disk = SimDisk::new();
+    let (store, logs) = two_logs(&disk);
+    store.delete(id(0)).unwrap();
+    let before = retained(&disk);
+    disk.inject(Fault::new(Call::Sync).of(".log"));
+    store.collect_garbage().unwrap_err();
+    store.told.wait_for_failure();
+    assert!(retained(&disk).starts_with(&before));
+    crash(&disk, store);
+    assert_eq!(read(&open(&disk), 1), logs[1]);
+}
+
+#[test]
+fn a_log_that_is_set_aside_keeps_its_extents_until_it_is_removed() {
+    let disk = SimDisk::new();
+    let (store, logs) = two_logs(&disk);
+    let kept = store.quarantine(id(0), "a test").unwrap();
+    store.delete(id(1)).unwrap();
+    let segment = kept.join("00000000000000000000.log");
+    let removed = disk.fork();
+    store.collect_garbage().unwrap();
+    assert_eq!(dumped(&disk, &segment), logs[0]);
+
+    removed.remove_dir_all(&kept).unwrap();
+    let store = try_open(&removed, retaining()).unwrap();
+    store.collect_garbage().unwrap();
+    assert_eq!(
+        (
+            retained(&removed).len(),
+            store.stats().collector_copied_bytes
+        ),
+        (0, 0)
+    );
+}
+
+#[test]
+fn a_store_that_is_set_aside_takes_all_extents_along() {
+    let disk = SimDisk::new();
+    let (store, logs) = two_logs(&disk);
+    store.set_aside(id(0)).unwrap();
+    store.shutdown().unwrap();
+    drop(store);
+    disk.flip_bit(&Path::new(DIR).join("checkpoint"), 100)
+        .unwrap();
+    let (store, mut fresh) = (try_open(&disk, retaining()).unwrap(), [vec![]]);
+    append(&store, &mut fresh, 100);
+    store.collect_garbage().unwrap();
+    let kept = with_extension(&disk, "quarantine", "log");
+    let kept: Vec<_> = kept.iter().map(|it| dumped(&disk, &it.0)).collect();
+    assert_eq!(kept, [logs[1].clone(), logs[0].clone()]);
+    assert_eq!(read(&store, 0), fresh[0]);
+}
+
+#[test]
+fn corruption_in_a_retained_file_or_in_the_extents_is_reported_and_never_served() {
+    let written = SimDisk::new();
+    drop(two_logs(&written));
+    let file = retained(&written).remove(2);
+    let extents = with_extension(&written, "partitions", "extents")
+        .remove(0)
+        .0;
+    let corruptions: [&dyn Fn(&SimDisk); 4] = [
+        &|disk| (0..2).for_each(|it| disk.flip_bit(&file, 8 * (1_000 + it * 3_200)).unwrap()),
+        &|disk| disk.unlink(&file).unwrap(),
+        &|disk| {
+            disk.open(&file, OpenMode::Existing)
+                .unwrap()
+                .set_len(10_000)
+                .unwrap()
+        },
+        &|disk| disk.flip_bit(&extents, 8 * 32 * 20 + 150).unwrap(),
+    ];
+    for (number, corrupt) in corruptions.into_iter().enumerate() {
+        let disk = written.fork();
+        corrupt(&disk);
+        assert_ne!(
+            verify_dir(&disk, Path::new(DIR)).unwrap().findings,
+            [],
+            "{number}"
+        );
+        let store = open(&disk);
+        if !store.is_damaged(id(0)) {
+            let error = read_all(&store.get(id(0)).unwrap()).unwrap_err();
+            assert!(error.is_damage(), "{number}: {error}");
+            assert!(store.scrub(id(0), &mut |_| true).is_some(), "{number}");
+        }
+    }
+}
+
+#[test]
+fn an_extent_proves_that_the_journal_has_lost_its_end() {
+    let disk = SimDisk::new();
+    let (store, mut logs) = (try_open(&disk, retaining()).unwrap(), [vec![]]);
+    append(&store, &mut logs, 30);
+    wait_until_on_disk(&store.get(id(0)).unwrap());
+    let killed = disk.fork();
+    let segment = with_extension(&killed, "partitions", "log").remove(0).0;
+    let last = crate::segment::last_extent(&killed, &segment)
+        .unwrap()
+        .unwrap();
+    let file = crate::wal::file_path(&Path::new(DIR).join("journal"), last.place.file);
+    killed.flip_bit(&file, 8 * (last.place.at + 100)).unwrap();
+    assert!(open(&killed).is_damaged(id(0)));
+}
+
+#[test]
+fn sendfile_takes_the_pieces_of_a_segment_from_their_files() {
+    let disk = SimDisk::new();
+    let config = StoreConfig {
+        journal_file_bytes: 512 * 1024,
+        ..retaining()
+    };
+    let store = try_open(&disk, config).unwrap();
+    let log = store.get_or_create(id(0), LogSettings::default()).unwrap();
+    let batches: Vec<_> = (0..12).map(|base| batch(base, 1, 100_000)).collect();
+    for batch in &batches {
+        log.append(1, batch.clone()).unwrap();
+        log.sync().unwrap();
+    }
+    log.read_blocking(Offset(7), END, 1 << 20).unwrap();
+    let found = log.verified_batches(Offset(7), END, 1 << 20).unwrap();
+    let (mut sent, mut calls) = (Vec::new(), 0);
+    while sent.len() < found.bytes() {
+        let position = found.positions().start + sent.len() as u64;
+        let (file, range) = found.sendable(position).unwrap();
+        sent.extend(
+            file.read_to_vec(range.start, (range.end - range.start) as usize)
+                .unwrap(),
+        );
+        calls += 1;
+    }
+    assert_eq!((sent, calls), (batches[7..].concat(), 5));
+
+    // Another program writes to a retained file.
+    let (file, _) = found.sendable(found.positions().start).unwrap();
+    file.set_modified(TimestampMs(5)).unwrap();
+    assert!(found.sendable(found.positions().start).is_none());
+}
