@@ -223,14 +223,16 @@ impl Worker {
         random: &mut Random,
         steps: &[Step],
     ) -> Result<(), LogError> {
-        let hold = disk.hold(Call::Write, "journal");
-        let is_new = store.get(id(MARKS)).is_none();
-        store.get_or_create(id(MARKS), settings())?;
-        if is_new {
-            store.wait_until("the held journal", || hold.is_reached())?;
+        // Each creation is a group of its own.
+        for n in [MARKS, HEADS] {
+            let (is_new, before) = (store.get(id(n)).is_none(), store.stats().journal_bytes);
+            store.get_or_create(id(n), settings())?;
+            store.wait_until("the creation", || {
+                !is_new || store.stats().journal_bytes > before
+            })?;
         }
-        hold.release();
-        self.settle(store)?;
+        // The first write after a start may begin a file, after which the journal releases others.
+        self.together(store, disk, |_| Ok(()))?;
         let mut rest = steps;
         while !rest.is_empty() {
             let most = 1 + random.below(5) as usize;
