@@ -74,7 +74,7 @@ pub const LEVELS: &[Level] = &[
             "settings of a single broker, and the follower's replication throttle",
             "the balancer leaves partitions alone that are assigned by hand",
             "replication without HTTP/2, which takes less CPU time",
-            "batches of 8 KiB or more are written to the disk once instead of twice",
+            "batches of 4 KiB or more are written to the disk once instead of twice",
         ],
     },
 ];

@@ -238,7 +238,7 @@ impl Default for LogSection {
             dirs: None,
             journal_file_bytes: 64 << 20,
             checkpoint_bytes: 256 << 20,
-            extent_min_bytes: 8 << 10,
+            extent_min_bytes: 4 << 10,
             tail_cache_bytes: None,
             disk_reserve_bytes: 512 << 20,
             scrub_bytes_per_second: 4 << 20,
