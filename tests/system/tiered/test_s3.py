@@ -147,9 +147,10 @@ def test_a_store_with_a_private_ca(cluster, directory, monkeypatch):
 
 @pytest.fixture
 def small_disk(directory):
+    """Has room for the reserve of 576 MiB at which writes resume, the controller, and five journal files."""
     disk = directory / "disk"
     disk.mkdir()
-    run("mount", "-t", "tmpfs", "-o", "size=680m", "tmpfs", disk)
+    run("mount", "-t", "tmpfs", "-o", "size=800m", "tmpfs", disk)
     yield disk
     run("umount", disk)
 
@@ -160,13 +161,15 @@ def test_a_disk_that_fills_during_an_outage_is_freed_after_it(small_disk, start_
     with S3(directory) as s3:
         s3.start().attach(cluster)
         tiers.create(cluster, "t", local_retention_ms=-2, segment_bytes=1 << 20)
-        s3.failing, written = 1, []
+        s3.failing, sent, written = 1, [], []
         producer = Side(cluster.bootstrap).producer(**{
             "on_delivery": lambda error, it: written.append(error or it.offset()), "message.timeout.ms": 0})
 
         def is_full():
-            for number in range(len(written) + len(producer), len(written) + 500):
+            # len(producer) would also count the delivery reports that wait.
+            for number in range(len(sent), len(written) + 500):
                 producer.produce("t", value(number), partition=0)
+                sent.append(number)
             producer.flush(0.5)
             return "out of room" in cluster.attempt("cluster", "health").stdout
 
@@ -175,5 +178,5 @@ def test_a_disk_that_fills_during_an_outage_is_freed_after_it(small_disk, start_
         s3.failing = 0
         assert producer.flush(TIMEOUT) == 0
         wait_for("free space", lambda: tiers.offsets(cluster, "t", "earliest-local") > [0])
-        assert written == list(range(len(written)))
+        assert written == sent
         assert [it[4] for it in Side(cluster.bootstrap).read("t")] == [value(it) for it in written]
