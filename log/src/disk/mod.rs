@@ -130,8 +130,9 @@ pub trait DiskFile: Send + Sync + Debug {
         Ok(buffer)
     }
 
-    /// Reads all these bytes from the page cache. Fails if it would have to wait for the disk.
-    fn read_cached(&self, _offset: u64, _bytes: usize) -> io::Result<Vec<u8>> {
+    /// Appends all these bytes from the page cache to `out`. Fails if the read would have to wait
+    /// for the disk; `out` may have grown then.
+    fn read_cached(&self, _offset: u64, _bytes: usize, _out: &mut Vec<u8>) -> io::Result<()> {
         Err(io::ErrorKind::WouldBlock.into())
     }
 

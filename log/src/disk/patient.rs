@@ -181,8 +181,8 @@ impl DiskFile for PatientFile {
         self.file.read_to_vec(offset, bytes)
     }
 
-    fn read_cached(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
-        self.file.read_cached(offset, bytes)
+    fn read_cached(&self, offset: u64, bytes: usize, out: &mut Vec<u8>) -> io::Result<()> {
+        self.file.read_cached(offset, bytes, out)
     }
 
     fn is_cached(&self, range: Range<u64>) -> bool {

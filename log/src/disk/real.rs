@@ -215,10 +215,9 @@ impl DiskFile for RealFile {
         Ok(buffer)
     }
 
-    fn read_cached(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
-        let read = platform().read_cached(&self.file, offset, bytes)?;
-        match read.len() == bytes {
-            true => Ok(read),
+    fn read_cached(&self, offset: u64, bytes: usize, out: &mut Vec<u8>) -> io::Result<()> {
+        match platform().read_cached(&self.file, offset, bytes, out)? == bytes {
+            true => Ok(()),
             false => Err(io::ErrorKind::WouldBlock.into()),
         }
     }

@@ -120,9 +120,9 @@ impl DiskFile for SegmentFile {
     }
 
     /// A miss starts to load the pages, too.
-    fn read_cached(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+    fn read_cached(&self, offset: u64, bytes: usize, out: &mut Vec<u8>) -> io::Result<()> {
         self.before_load(offset, bytes as u64);
-        self.file.read_cached(offset, bytes)
+        self.file.read_cached(offset, bytes, out)
     }
 
     fn read_ahead(&self, offset: u64, bytes: u64) {

@@ -39,10 +39,12 @@ impl<'a> Source<'a> {
     }
 
     pub(super) fn read(self, offset: u64, bytes: usize) -> std::io::Result<Vec<u8>> {
-        match self.may_block {
-            true => self.file.read_to_vec(offset, bytes),
-            false => self.file.read_cached(offset, bytes),
+        if self.may_block {
+            return self.file.read_to_vec(offset, bytes);
         }
+        let mut out = Vec::new();
+        self.file.read_cached(offset, bytes, &mut out)?;
+        Ok(out)
     }
 }
 

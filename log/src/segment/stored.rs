@@ -11,7 +11,6 @@ use std::sync::Arc;
 use ottla_model::TimestampMs;
 use parking_lot::Mutex;
 
-use super::Source;
 use super::extents::{Extent, ExtentList, extents_path};
 use crate::disk::{AlignedBuffer, BLOCK_BYTES, Disk, DiskFile, OpenMode};
 use crate::planted::{self, Bug};
@@ -61,13 +60,15 @@ impl Piece {
             && self.retained.as_ref().is_none_or(|it| it.is_unchanged())
     }
 
-    fn read_past_cache(&self) -> io::Result<Vec<u8>> {
+    fn read_past_cache(&self, buffer: &mut [u8]) -> io::Result<usize> {
         let skipped = self.range.start as usize % BLOCK_BYTES;
         let end = skipped + self.bytes() as usize;
         let mut blocks = AlignedBuffer::zeroed(end.next_multiple_of(BLOCK_BYTES));
         let from = self.range.start - skipped as u64;
         let read = self.file.read_at(&mut blocks, from)?;
-        Ok(blocks[skipped..read.clamp(skipped, end)].to_vec())
+        let read = &blocks[skipped..read.clamp(skipped, end)];
+        buffer[..read.len()].copy_from_slice(read);
+        Ok(read.len())
     }
 }
 
@@ -202,28 +203,25 @@ impl StoredSegment {
         Ok(pieces)
     }
 
-    fn read(&self, offset: u64, bytes: usize, may_block: bool) -> io::Result<Vec<u8>> {
-        let read = |piece: &Piece| match self.is_past_cache {
-            true => piece.read_past_cache(),
-            false => {
-                Source::new(&*piece.file, may_block).read(piece.range.start, piece.bytes() as usize)
-            }
-        };
-        let pieces = self.pieces(offset..offset + bytes as u64, may_block)?;
-        if let [only] = &pieces[..] {
-            return read(only);
+    /// Reads each piece into its part of `buffer`. Returns the number of bytes up to the last that
+    /// was read.
+    fn read_pieces(&self, pieces: &[Piece], buffer: &mut [u8]) -> io::Result<usize> {
+        if pieces.len() > 1 && !self.is_past_cache {
+            read_ahead(pieces);
         }
-        if may_block && !self.is_past_cache {
-            read_ahead(&pieces);
-        }
-        let (mut out, mut expected) = (Vec::with_capacity(bytes), 0);
-        for piece in &pieces {
+        let (mut at, mut end) = (0, 0);
+        for piece in pieces {
+            let part = &mut buffer[at..][..piece.bytes() as usize];
+            let read = match self.is_past_cache {
+                true => piece.read_past_cache(part)?,
+                false => piece.file.read_at(part, piece.range.start)?,
+            };
             // The own file may end before a hole does.
-            out.resize(expected, 0);
-            out.extend_from_slice(&read(piece)?);
-            expected += piece.bytes() as usize;
+            part[read..].fill(0);
+            end = at + read;
+            at += part.len();
         }
-        Ok(out)
+        Ok(end)
     }
 
     /// Calls `act` with the own file, and with the extents file if there is one.
@@ -263,17 +261,31 @@ impl DiskFile for StoredSegment {
         if self.extents_file(true)?.is_none() {
             return self.own.read_at(buffer, offset);
         }
-        let read = self.read(offset, buffer.len(), true)?;
-        buffer[..read.len()].copy_from_slice(&read);
-        Ok(read.len())
+        let pieces = self.pieces(offset..offset + buffer.len() as u64, true)?;
+        self.read_pieces(&pieces, buffer)
     }
 
     fn read_to_vec(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
-        self.read(offset, bytes, true)
+        let pieces = self.pieces(offset..offset + bytes as u64, true)?;
+        if let [only] = &pieces[..]
+            && !self.is_past_cache
+        {
+            return only.file.read_to_vec(only.range.start, bytes);
+        }
+        let mut buffer = vec![0; bytes];
+        let read = self.read_pieces(&pieces, &mut buffer)?;
+        buffer.truncate(read);
+        Ok(buffer)
     }
 
-    fn read_cached(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
-        self.read(offset, bytes, false)
+    fn read_cached(&self, offset: u64, bytes: usize, out: &mut Vec<u8>) -> io::Result<()> {
+        let pieces = self.pieces(offset..offset + bytes as u64, false)?;
+        out.reserve_exact(bytes);
+        for piece in pieces {
+            let bytes = piece.bytes() as usize;
+            piece.file.read_cached(piece.range.start, bytes, out)?;
+        }
+        Ok(())
     }
 
     fn is_cached(&self, range: Range<u64>) -> bool {

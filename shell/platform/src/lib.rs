@@ -60,8 +60,15 @@ pub trait Platform: Sync {
     fn disable_read_ahead(&self, file: &File);
     /// Starts to read a range into the page cache. Only a hint.
     fn read_ahead(&self, file: &File, offset: u64, bytes: u64);
-    /// Reads as far as the page cache has the bytes. Fails if it has none, or cannot tell.
-    fn read_cached(&self, file: &File, offset: u64, bytes: usize) -> io::Result<Vec<u8>>;
+    /// Appends the bytes to `out` as far as the page cache has them, and returns their number.
+    /// Fails if the page cache has none, or the system cannot tell.
+    fn read_cached(
+        &self,
+        file: &File,
+        offset: u64,
+        bytes: usize,
+        out: &mut Vec<u8>,
+    ) -> io::Result<usize>;
 
     /// Whether the page cache has all of a range. False if the system does not tell.
     fn is_cached(&self, _file: &File, _range: Range<u64>) -> bool {

@@ -63,10 +63,16 @@ impl Platform for Linux {
     }
 
     #[allow(unsafe_code)]
-    fn read_cached(&self, file: &File, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
-        let mut buffer = Vec::<u8>::with_capacity(bytes);
+    fn read_cached(
+        &self,
+        file: &File,
+        offset: u64,
+        bytes: usize,
+        out: &mut Vec<u8>,
+    ) -> io::Result<usize> {
+        out.reserve_exact(bytes);
         let part = libc::iovec {
-            iov_base: buffer.as_mut_ptr().cast(),
+            iov_base: out.spare_capacity_mut().as_mut_ptr().cast(),
             iov_len: bytes,
         };
         let (fd, flags) = (file.as_raw_fd(), libc::RWF_NOWAIT);
@@ -86,8 +92,8 @@ impl Platform for Linux {
         };
         let read = usize::try_from(read).map_err(|_| io::Error::last_os_error())?;
         // SAFETY: the kernel has initialised so many bytes.
-        unsafe { buffer.set_len(read) };
-        Ok(buffer)
+        unsafe { out.set_len(out.len() + read) };
+        Ok(read)
     }
 
     #[allow(unsafe_code)]

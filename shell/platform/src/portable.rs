@@ -67,7 +67,7 @@ impl Platform for Portable {
 
     fn read_ahead(&self, _: &File, _: u64, _: u64) {}
 
-    fn read_cached(&self, _: &File, _: u64, _: usize) -> io::Result<Vec<u8>> {
+    fn read_cached(&self, _: &File, _: u64, _: usize, _: &mut Vec<u8>) -> io::Result<usize> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

@@ -140,8 +140,8 @@ impl DiskFile for SlowDisk<dyn DiskFile> {
         self.inner.read_to_vec(offset, bytes)
     }
 
-    fn read_cached(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
-        self.inner.read_cached(offset, bytes)
+    fn read_cached(&self, offset: u64, bytes: usize, out: &mut Vec<u8>) -> io::Result<()> {
+        self.inner.read_cached(offset, bytes, out)
     }
 
     fn is_cached(&self, range: Range<u64>) -> bool {

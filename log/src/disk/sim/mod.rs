@@ -445,9 +445,9 @@ impl DiskFile for SimFile {
             .is_ok_and(|it| it.is_multiple_of(2) && range.end <= it)
     }
 
-    fn read_cached(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+    fn read_cached(&self, offset: u64, bytes: usize, out: &mut Vec<u8>) -> io::Result<()> {
         match self.is_cached(offset..offset + bytes as u64) {
-            true => self.read_to_vec(offset, bytes),
+            true => self.read_to_vec(offset, bytes).map(|it| out.extend(it)),
             false => Err(io::ErrorKind::WouldBlock.into()),
         }
     }
