@@ -320,7 +320,12 @@ impl Shared {
         let applied = self.lanes.applied().0;
         let since = applied.saturating_sub(self.trim_to.load(Ordering::Acquire));
         let dirty = self.dirty.lock().files.len();
-        self.config.is_checkpoint_due(since, dirty)
+        let retained = self.counters.retained_bytes.load(Ordering::Relaxed);
+        let frees_garbage = self.config.collect_interval.is_some()
+            && self
+                .retained
+                .need_checkpoint(retained, self.config.journal_file_bytes);
+        frees_garbage || self.config.is_checkpoint_due(since, dirty)
     }
 
     pub fn mark_file(&self, serial: u64, path: &Path) {

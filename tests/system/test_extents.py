@@ -118,3 +118,17 @@ def test_a_corrupt_retained_file_is_repaired_and_the_quarantine_can_be_dumped(wr
     assert dumped.returncode == 3
     assert sum(not it.get("record_list") for it in batches) == 1
     assert sum(it["records"] for it in batches) >= RECORDS // PARTITIONS
+
+
+def test_replicas_are_rebuilt_without_a_reader_when_a_retained_file_is_deleted(written):
+    cluster, node = written, written.nodes[0]
+    cluster.stop_node(node["id"])
+    min(store(node).glob("retained/*")).unlink()
+    # At this rate, the scrubber needs hours for the logs.
+    cluster.set_config(node, "scrub_bytes_per_second", 4096)
+    cluster.restart_broker(node)
+    wait_for("all replicas are quarantined",
+             lambda: len(list(store(node).glob("quarantine/*"))) == len(TOPICS) * PARTITIONS, 60, 0.1)
+    cluster.healthy()
+    for topic in TOPICS:
+        read_back(cluster, topic)

@@ -49,6 +49,10 @@ pub struct Pause {
 }
 
 impl Pause {
+    pub fn is_stopped(&self) -> bool {
+        self.stop.is_stopped()
+    }
+
     /// Waits for this long, or until the stop. Returns whether the unit is stopped.
     pub fn wait(&self, how_long: Duration) -> bool {
         if !self.stop.is_stopped() {

@@ -10,7 +10,11 @@ use ottla_broker_replicas::DamageFound;
 use ottla_broker_replicas::dirs::{LogDir, LogDirs};
 use ottla_log::unit::Next;
 
+/// How often an idle scrubber asks the store for lost retained files.
+const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Reads the segments of a directory, one log in each step and round after round, until stopped.
+/// The search for lost retained files does not wait for a round.
 pub fn start(
     dirs: Arc<LogDirs>,
     dir: Arc<LogDir>,
@@ -24,20 +28,29 @@ pub fn start(
             return Next::Never;
         }
         let store = &dir.store;
+        let report = |id, what| {
+            // The replica may be in another directory by now.
+            if dirs.home(id).is_some_and(|home| home.id == dir.id) {
+                found.add(id, what);
+            }
+        };
+        let find_losses = || store.find_lost_extents(&|| !pause.is_stopped(), &mut &report);
+        find_losses();
         let (began, logs) = round.get_or_insert_with(|| (Instant::now(), store.ids().into_iter()));
         let Some(id) = logs.next() else {
             let rest = pace.interval.saturating_sub(began.elapsed());
-            round = None;
-            return Next::OnSignal(Some(rest));
+            if rest.is_zero() {
+                round = None;
+            }
+            return Next::OnSignal(Some(rest.min(LOSS_CHECK_INTERVAL)));
         };
         let corruption = store.scrub(id, &mut |bytes| {
+            find_losses();
             let takes = bytes as f64 / pace.bytes_per_second as f64;
             !pause.wait(Duration::from_secs_f64(takes))
         });
-        // The replica may be in another directory by now.
-        let is_replica = || dirs.home(id).is_some_and(|home| home.id == dir.id);
-        if let Some(what) = corruption.filter(|_| is_replica()) {
-            found.add(id, what);
+        if let Some(what) = corruption {
+            report(id, what);
         }
         Next::Now
     })

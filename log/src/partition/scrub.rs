@@ -20,7 +20,7 @@ const BLOCK_BYTES: usize = 256 * 1024;
 pub(crate) struct Written {
     serial: u64,
     base: Offset,
-    bytes: u64,
+    pub bytes: u64,
     /// The base of the next segment, or the end of the last batch.
     end: Offset,
 }
@@ -46,8 +46,17 @@ impl PartitionLog {
         written: &Written,
         pace: &mut dyn FnMut(usize) -> bool,
     ) -> Option<String> {
+        self.corruption_in(written, |path| self.verify_written(written, path, pace))
+    }
+
+    /// Describes the corruption that `check` finds in the segment's file.
+    pub(crate) fn corruption_in(
+        &self,
+        written: &Written,
+        check: impl FnOnce(&Path) -> Result<(), ReadError>,
+    ) -> Option<String> {
         let path = log_path(&self.dir, written.base);
-        let error = self.verify_written(written, &path, pace).err()?;
+        let error = check(&path).err()?;
         if !error.is_damage() {
             tracing::warn!(path = %path.display(), %error, "could not verify a segment");
             return None;

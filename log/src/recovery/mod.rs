@@ -22,7 +22,7 @@ use crate::entry::{Op, decode, encode};
 use crate::error::{IoContext as _, LogError};
 use crate::partition::{PartitionLog, Physical};
 use crate::planted::{self, Bug};
-use crate::segment::segment_of_extents;
+use crate::segment::segments_with_extents;
 use crate::shared::{Dirs, Shared};
 use crate::wal::{Wal, WalConfig, WalFrame, WalPosition, WalReach};
 pub(crate) use fold::{Fold, Folded};
@@ -85,17 +85,11 @@ fn set_store_aside(shared: &Shared, why: &str) -> Result<(), LogError> {
 fn move_logs_with_extents(shared: &Shared, store: &Path) -> Result<(), LogError> {
     let (disk, from, to) = (&*shared.disk, &shared.dirs, Dirs::new(store));
     for (from, to) in [(&from.stray, &to.stray), (&from.quarantine, &to.quarantine)] {
-        for log in disk
-            .list(from)
-            .or_log("list", from)?
-            .iter()
-            .filter(|it| it.is_dir)
-        {
+        for log in disk.list(from).or_log("list", from)? {
             let dir = from.join(&log.name);
-            let names = disk.list(&dir).or_log("list", &dir)?;
-            if names
-                .iter()
-                .any(|it| segment_of_extents(it.name.as_ref()).is_some())
+            if !segments_with_extents(disk, &dir)
+                .or_log("list", &dir)?
+                .is_empty()
             {
                 create_dir_durably(disk, to)?;
                 shared.move_away(&dir, &to.join(&log.name))?;
@@ -115,6 +109,7 @@ fn recover_logs(shared: &Arc<Shared>) -> Result<Recovered, LogError> {
     let position = checkpoint.position;
     if checkpoint.has_extents || shared.retained.are_used() {
         shared.retained.begin_use()?;
+        shared.retained.suspect_loss();
     }
     let mut fold = Fold::new(checkpoint);
     let mut wal = replay_journal(shared, &mut fold)?;

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
 use std::ops::{Range, RangeInclusive};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use super::victims::{self, FileUse, SinceCount};
 use crate::disk::{DirEntry, DiskFile as _, OpenMode};
 use crate::error::{IoContext as _, LogError, is_of_the_file};
 use crate::planted::{self, Bug};
-use crate::segment::{Extent, StoredSegment, segment_of_extents};
+use crate::segment::{Extent, StoredSegment, segments_with_extents};
 use crate::shared::Shared;
 use crate::unit::{Next, Signal, Unit};
 use crate::wal::{file_numbers, file_path};
@@ -91,7 +91,8 @@ impl Collector {
             return Ok(());
         }
         self.list_files()?;
-        let released = &self.shared.retained.released_bytes;
+        let retained = Arc::clone(&self.shared.retained);
+        let released = &retained.released_bytes;
         let since = SinceCount {
             retained_bytes: self.sizes.values().sum(),
             new_bytes: self.sizes.range(self.counted_to + 1..).map(|it| it.1).sum(),
@@ -127,8 +128,18 @@ impl Collector {
                 .or_log("get the size of", &path)?;
             Ok((number, size))
         };
-        let numbers = file_numbers(&**disk, &dirs.retained)?.into_iter();
-        self.sizes = numbers.map(size_of).collect::<Result<_, _>>()?;
+        let numbers = match file_numbers(&**disk, &dirs.retained) {
+            Err(error) if error.is_not_found() => Vec::new(),
+            listed => listed?,
+        };
+        if self
+            .sizes
+            .keys()
+            .any(|it| numbers.binary_search(it).is_err())
+        {
+            self.shared.retained.suspect_loss();
+        }
+        self.sizes = numbers.into_iter().map(size_of).collect::<Result<_, _>>()?;
         Ok(())
     }
 
@@ -155,11 +166,9 @@ impl Collector {
         let shared = &*self.shared;
         let dirs = &shared.dirs;
         for parent in [&dirs.partitions, &dirs.stray, &dirs.quarantine] {
-            for log in self.list(parent)?.iter().filter(|it| it.is_dir) {
+            for log in self.list(parent)? {
                 let dir = parent.join(&log.name);
-                let names = self.list(&dir)?.into_iter();
-                let paths = names.filter_map(|it| segment_of_extents(&dir.join(it.name)));
-                for path in paths.collect::<Vec<PathBuf>>() {
+                for path in segments_with_extents(&*shared.disk, &dir).or_log("list", &dir)? {
                     self.check_open()?;
                     let (disk, mode) = (&shared.impatient_disk, OpenMode::Existing);
                     match StoredSegment::open(disk, &shared.retained, &path, mode) {
@@ -195,7 +204,7 @@ impl Collector {
         Ok(self.sizes.iter().map(use_of).collect())
     }
 
-    fn remove_garbage(&self, files: Vec<FileUse>) -> Result<(), LogError> {
+    fn remove_garbage(&mut self, files: Vec<FileUse>) -> Result<(), LogError> {
         let logs: Vec<_> = self.shared.catalog.lock().values().cloned().collect();
         let log_bytes = logs.into_iter().map(|it| it.size_bytes()).sum();
         let chosen = victims::choose(files, log_bytes, self.free_bytes()?);
@@ -222,9 +231,9 @@ impl Collector {
         Ok(())
     }
 
-    fn remove(&self, number: u64) -> Result<(), LogError> {
+    fn remove(&mut self, number: u64) -> Result<(), LogError> {
         self.shared.retained.remove(number)?;
-        let bytes = self.sizes.get(&number).copied().unwrap_or(0);
+        let bytes = self.sizes.remove(&number).unwrap_or(0);
         let retained = &self.shared.counters.retained_bytes;
         let _ = retained.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| {
             it.checked_sub(bytes)

@@ -3,6 +3,7 @@
 //! under the same number, and stays until the garbage collector removes it.
 
 mod collector;
+mod losses;
 mod victims;
 
 use std::io;
@@ -20,6 +21,7 @@ use crate::shared::Dirs;
 use crate::unit::Signal;
 use crate::wal::file_path;
 pub(crate) use collector::Collector;
+pub(crate) use losses::find_lost_extents;
 
 /// The retained files of one store.
 #[derive(Debug)]
@@ -29,6 +31,8 @@ pub(crate) struct RetainedFiles {
     dir: PathBuf,
     /// Whether `dir` exists. No segment has extents before that.
     are_used: AtomicBool,
+    /// Whether a file may have been lost since the last check: at a start, or when a file vanished.
+    may_be_lost: AtomicBool,
     /// By number; `None` for a file that is gone.
     open: Mutex<Bounded<Option<Arc<RetainedFile>>>>,
     extent_changes: AtomicU64,
@@ -37,6 +41,8 @@ pub(crate) struct RetainedFiles {
     truncations: Mutex<u64>,
     /// The size of the segments that were removed since the collector last looked.
     released_bytes: AtomicU64,
+    /// The same since the last checkpoint began.
+    released_since_checkpoint: AtomicU64,
     /// Wakes the collector.
     pub released: Arc<Signal>,
 }
@@ -63,10 +69,12 @@ impl RetainedFiles {
             journal: dirs.journal.clone(),
             dir: dirs.retained.clone(),
             are_used: AtomicBool::new(false),
+            may_be_lost: AtomicBool::new(false),
             open: Mutex::new(Bounded::new(open_files_max.max(1))),
             extent_changes: AtomicU64::new(0),
             truncations: Mutex::new(0),
             released_bytes: AtomicU64::new(0),
+            released_since_checkpoint: AtomicU64::new(0),
             released: Arc::default(),
         })
     }
@@ -168,7 +176,24 @@ impl RetainedFiles {
     pub fn note_released(&self, bytes: u64) {
         if bytes > 0 && self.are_used() {
             self.released_bytes.fetch_add(bytes, Ordering::Relaxed);
+            self.released_since_checkpoint
+                .fetch_add(bytes, Ordering::Relaxed);
             self.released.set();
         }
+    }
+
+    /// Whether the journal should release its files early, because they may be mostly garbage.
+    pub fn need_checkpoint(&self, retained_bytes: u64, file_bytes: u64) -> bool {
+        let released = self.released_since_checkpoint.load(Ordering::Relaxed);
+        victims::is_worth_a_checkpoint(released, retained_bytes, file_bytes)
+    }
+
+    pub fn note_checkpoint(&self) {
+        self.released_since_checkpoint.store(0, Ordering::Relaxed);
+    }
+
+    /// Makes the next [`find_lost_extents`] check all logs.
+    pub fn suspect_loss(&self) {
+        self.may_be_lost.store(true, Ordering::Release);
     }
 }

@@ -43,6 +43,16 @@ impl SinceCount {
     }
 }
 
+/// Whether removed segments of this size justify an early checkpoint. The collector sees only the
+/// files that a checkpoint has released. Steady retention in a large store stays below the limit.
+pub(super) fn is_worth_a_checkpoint(
+    released_bytes: u64,
+    retained_bytes: u64,
+    file_bytes: u64,
+) -> bool {
+    released_bytes >= file_bytes.max(retained_bytes / GARBAGE_PER_LOG_BYTES)
+}
+
 /// The files to remove, ascending: all without extents, and those with the most garbage until the
 /// rest is tolerable.
 pub(super) fn choose(mut files: Vec<FileUse>, log_bytes: u64, free_bytes: u64) -> Vec<FileUse> {
@@ -117,6 +127,13 @@ mod tests {
         let victims = files(&[400, 400, 400]);
         let lens = [0, 1_599, 1_600, PLENTY].map(|free| round_len(&victims, free));
         assert_eq!(lens, [1, 1, 2, 3]);
+    }
+
+    #[test]
+    fn an_early_checkpoint_needs_a_file_and_an_eighth_of_the_retained_bytes() {
+        let is_due = |released, retained| is_worth_a_checkpoint(released, retained, 100);
+        assert!(is_due(100, 0) && !is_due(99, 0));
+        assert!(is_due(1_000, 8_000) && !is_due(999, 8_000));
     }
 
     #[test]

@@ -73,9 +73,20 @@ pub(crate) fn extents_path(segment: &Path) -> PathBuf {
     segment.with_extension(EXTENSION)
 }
 
-/// The path of the segment, if this is the path of its extents.
-pub(crate) fn segment_of_extents(path: &Path) -> Option<PathBuf> {
-    (path.extension()? == EXTENSION).then(|| path.with_extension("log"))
+/// The segments in a log's directory that have extents. `dir` may be a symbolic link. A missing
+/// directory and a plain file have no segments.
+pub(crate) fn segments_with_extents(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<PathBuf>> {
+    use io::ErrorKind::{NotADirectory, NotFound};
+    let entries = match disk.list(dir) {
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Vec::new(),
+        listed => listed?,
+    };
+    let segment_of =
+        |path: PathBuf| (path.extension()? == EXTENSION).then(|| path.with_extension("log"));
+    Ok(entries
+        .iter()
+        .filter_map(|it| segment_of(dir.join(&it.name)))
+        .collect())
 }
 
 /// The last extent of the segment at this path.

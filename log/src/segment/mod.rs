@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use ottla_model::batch::{BatchError, BatchHeader, HEADER_BYTES, next_batch};
 use ottla_model::{LeaderEpoch, Offset, TimestampMs};
 
-pub(crate) use extents::{Extent, extents_path, last_extent, segment_of_extents};
+pub(crate) use extents::{Extent, extents_path, last_extent, segments_with_extents};
 pub(crate) use file::SegmentFile;
 pub(crate) use index::{Floor, SparseIndex, TimeFloor};
 pub(crate) use scan::{Scanner, Source, check_batch, read_batches};

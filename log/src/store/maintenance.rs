@@ -146,6 +146,7 @@ impl Begun {
         if position == shared.trim_to.load(Ordering::Acquire) {
             return None;
         }
+        shared.retained.note_checkpoint();
         let logs: Vec<_> = shared.catalog.lock().values().cloned().collect();
         let outlines: BTreeMap<_, _> = logs
             .iter()

@@ -33,7 +33,7 @@ use crate::entry::Op;
 use crate::error::{IoContext as _, LogError};
 use crate::partition::{PartitionLog, Physical};
 use crate::recovery::{self, Recovered};
-use crate::retained::Collector;
+use crate::retained::{Collector, find_lost_extents};
 use crate::shared::{CommitObserver, Done, Outcome, Shared};
 use crate::unit::{Next, Signal, Started, Unit};
 use crate::wal::WalPosition;
@@ -274,6 +274,17 @@ impl LogStore {
             }
         }
         None
+    }
+
+    /// Calls `found` with each log that has extents in a lost or truncated retained file, until
+    /// `continues` returns false. Blocks, but reads only in the first call and after the garbage
+    /// collector has missed a file.
+    pub fn find_lost_extents(
+        &self,
+        continues: &dyn Fn() -> bool,
+        found: &mut dyn FnMut(TopicIdPartition, String),
+    ) {
+        find_lost_extents(&self.shared, continues, found);
     }
 
     /// The free space of the store's file system, in bytes.

@@ -1,7 +1,7 @@
 //! Large appends that stay in the journal's files, and the garbage in those files.
 
 use super::*;
-use crate::disk::{Call, Fault, OpenMode};
+use crate::disk::{Call, Fault, OpenMode, RealDisk};
 use crate::dump::dump_segment;
 use crate::verify::verify_dir;
 
@@ -14,6 +14,21 @@ fn retaining() -> StoreConfig {
         collect_interval: None,
         cache_bytes: 0,
         ..config()
+    }
+}
+
+fn collecting() -> StoreConfig {
+    StoreConfig {
+        collect_interval: Some(Duration::from_millis(10)),
+        ..retaining()
+    }
+}
+
+fn wait_until(what: &str, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out: {what}");
+        std::thread::sleep(Duration::from_millis(1));
     }
 }
 
@@ -200,11 +215,7 @@ fn a_deletion_frees_its_space_unasked_and_the_other_log_stays_whole() {
     let disk = SimDisk::new();
     let (store, logs) = two_logs(&disk);
     drop(store);
-    let config = StoreConfig {
-        collect_interval: Some(Duration::from_millis(10)),
-        ..retaining()
-    };
-    let store = try_open(&disk, config).unwrap();
+    let store = try_open(&disk, collecting()).unwrap();
     store.delete(id(0)).unwrap();
     let deadline = Instant::now() + PATIENCE;
     while disk.list(&Path::new(DIR).join("retained")).unwrap().len() > 1 {
@@ -351,6 +362,94 @@ fn corruption_in_a_retained_file_or_in_the_extents_is_reported_and_never_served(
             assert!(store.scrub(id(0), &mut |_| true).is_some(), "{number}");
         }
     }
+}
+
+/// The partitions that the check for lost retained files reports.
+fn with_lost_extents(store: &LogStore) -> Vec<i32> {
+    let mut found = Vec::new();
+    store.find_lost_extents(&|| true, &mut |id, _| found.push(id.partition.0));
+    found
+}
+
+#[test]
+fn lost_extents_are_found_after_a_start_without_a_reader() {
+    let written = SimDisk::new();
+    drop(two_logs(&written));
+    let file = retained(&written).remove(2);
+    let shorten = |disk: &SimDisk| disk.open(&file, OpenMode::Existing)?.set_len(10_000);
+    let losses: [&dyn Fn(&SimDisk) -> std::io::Result<()>; 2] = [&|it| it.unlink(&file), &shorten];
+    for lose in losses {
+        let disk = written.fork();
+        lose(&disk).unwrap();
+        let store = try_open(&disk, retaining()).unwrap();
+        assert_eq!(with_lost_extents(&store), [0, 1]);
+    }
+}
+
+#[test]
+fn a_retained_file_that_vanishes_from_an_open_store_is_found() {
+    let disk = SimDisk::new();
+    drop(two_logs(&disk));
+    let store = try_open(&disk, collecting()).unwrap();
+    wait_until("the collector has looked", || {
+        store.stats().retained_bytes > 0
+    });
+    assert_eq!(with_lost_extents(&store), [0; 0]);
+    disk.unlink(&retained(&disk)[2]).unwrap();
+    wait_until("the loss is found", || with_lost_extents(&store) == [0, 1]);
+}
+
+#[test]
+fn a_file_that_the_collector_has_removed_is_no_loss() {
+    let disk = SimDisk::new();
+    let (store, _) = two_logs(&disk);
+    store.delete(id(0)).unwrap();
+    store.collect_garbage().unwrap();
+    assert!(store.stats().collector_copied_bytes > 0);
+    assert_eq!(with_lost_extents(&store), [0; 0]);
+    crash(&disk, store);
+    assert_eq!(with_lost_extents(&open(&disk)), [0; 0]);
+}
+
+#[test]
+fn a_deletion_frees_files_that_the_journal_still_holds() {
+    let disk = SimDisk::new();
+    let (store, mut logs) = (try_open(&disk, collecting()).unwrap(), [vec![]]);
+    append(&store, &mut logs, 300);
+    let count = |dir| disk.list(&Path::new(DIR).join(dir)).unwrap().len();
+    assert!(count("journal") > 14);
+    store.delete(id(0)).unwrap();
+    // The journal's identity, its current file and its spares stay.
+    wait_until("the files are removed", || {
+        count("journal") <= 5 && count("retained") == 0
+    });
+}
+
+#[test]
+fn a_log_behind_a_symbolic_link_keeps_its_extents() {
+    let temporary = tempfile::tempdir().unwrap();
+    let root = temporary.path().join("log");
+    let open = || {
+        let (flushed, fatal) = (Arc::new(|_: &[Flushed]| {}), Arc::new(drop));
+        LogStore::open(Arc::new(RealDisk), &root, retaining(), flushed, fatal).unwrap()
+    };
+    let store = open();
+    let log = store.get_or_create(id(0), LogSettings::default()).unwrap();
+    let batches: Vec<_> = (0..20).map(|base| batch(base, 1, 15_000)).collect();
+    for batch in &batches {
+        log.append(1, batch.clone()).unwrap();
+        log.sync().unwrap();
+    }
+    store.shutdown().unwrap();
+    let (dir, moved) = (store.shared.dirs.of(id(0)), temporary.path().join("moved"));
+    drop(store);
+    std::fs::rename(&dir, &moved).unwrap();
+    std::os::unix::fs::symlink(&moved, &dir).unwrap();
+    std::fs::write(root.join("quarantine/notes.txt"), "no log").unwrap();
+
+    let store = open();
+    store.collect_garbage().unwrap();
+    assert_eq!(read(&store, 0), batches);
 }
 
 #[test]
