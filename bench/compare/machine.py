@@ -4,6 +4,7 @@ import contextlib
 import os
 import platform
 import time
+from collections.abc import Iterable
 from pathlib import Path
 
 TICKS = os.sysconf("SC_CLK_TCK")
@@ -50,6 +51,13 @@ def write_speed(folder: Path) -> float:
     seconds = time.monotonic() - began
     path.unlink()
     return blocks * len(block) / 1e6 / seconds
+
+
+def evict(paths: Iterable[Path | str]) -> None:
+    """Drops files from the page cache."""
+    for path in paths:
+        with open(path, "rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def fill_page_cache(folder):

@@ -3,9 +3,9 @@
 import ctypes
 import os
 import time
-from collections.abc import Iterable
 from dataclasses import dataclass
-from pathlib import Path
+
+import machine
 
 MIB = 2**20
 BLOCK = 4096
@@ -31,13 +31,6 @@ class Batch:
     def parse(line: str) -> "Batch":
         topic, partition, request, at, size, path = line.split(maxsplit=5)
         return Batch(int(topic), int(partition), int(request), int(at), int(size), path)
-
-
-def evict(paths: Iterable[Path | str]) -> None:
-    """Drops files from the page cache."""
-    for path in paths:
-        with open(path, "rb") as file:
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def extents(batches: list[Batch]) -> list[tuple[str, int, int]]:
@@ -67,7 +60,7 @@ def garbage(batches: list[Batch], kept: list[Batch], unit: int) -> float:
 def recovery_seconds(batches: list[Batch]) -> float:
     """The time of a cold read of the newest batches."""
     newest = sorted(batches, key=lambda it: it.request)[-len(batches) * CHECKPOINT_BYTES // size(batches):]
-    evict({it.path for it in newest})
+    machine.evict({it.path for it in newest})
     began = time.monotonic()
     for path, start, end in extents(newest):
         with open(path, "rb", buffering=0) as file:

@@ -92,7 +92,7 @@ def turn(trial: Trial, program: Path, franzload: Path, options: argparse.Namespa
         count = 1 if trial.topics * trial.partitions <= 12 else SMALL_PARTITIONS_READ
         speeds = []
         for _ in range(options.reads):
-            costs.evict(floor.files.iterdir())
+            machine.evict(floor.files.iterdir())
             read = bench.franz("replay", topic, topics=trial.topics, partitions=count)
             speeds.append(read["records"] * KIB / 1e6 / read["seconds"])
         figures["cold read, MB/s"] = statistics.median(speeds)
