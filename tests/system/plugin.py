@@ -1,6 +1,7 @@
 """The options and fixtures of all system tests."""
 
 import contextlib
+import itertools
 import os
 import random
 import shutil
@@ -12,6 +13,7 @@ from unittest import mock
 
 import pytest
 from harness import ROOT, TARGET, Cluster
+from harness.claims import claimed
 
 KEPT = pytest.StashKey[list]()
 
@@ -27,6 +29,7 @@ def pytest_addoption(parser):
     add("--seed", type=int, help="repeats the random choices of a run")
     add("--part", help="only the long tests of this part of .ci/long; use it with -m long")
     add("--prepare", action="store_true", help="only download and build what the tests need from registries")
+    add("--claims", type=path, help="an empty directory through which several runs divide the tests")
     add("--build-releases", action="store_true", help="build the released versions, even if OTTLA_RELEASES has them")
     add("--load", help="test_grow, test_quorum: bytes or records per second, or full")
     add("--old-brokers", type=path, help="test_cut_links: the program that the brokers run, as during an upgrade")
@@ -57,9 +60,25 @@ def pytest_collection_modifyitems(config, items):
 
 
 def pytest_runtestloop(session):
-    """With --prepare, calls `prepare(config)` of the selected modules instead of their tests."""
-    if not session.config.option.prepare or session.testsfailed:
+    option = session.config.option
+    if session.testsfailed or option.collectonly:
         return None
+    if option.prepare:
+        return prepare_modules(session)
+    return run_claimed(session) if option.claims else None
+
+
+def run_claimed(session):
+    for group in claimed(session.items, session.config.option.claims):
+        for item, following in itertools.pairwise([*group, None]):
+            session.config.hook.pytest_runtest_protocol(item=item, nextitem=following)
+            if session.shouldfail:
+                raise session.Failed(session.shouldfail)
+    return True
+
+
+def prepare_modules(session):
+    """Calls `prepare(config)` of the selected modules instead of their tests."""
     for module in dict.fromkeys(item.module for item in session.items):
         if hasattr(module, "prepare"):
             module.prepare(session.config)

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from harness import Writer, audit, audit_order, is_running, wait_for
+from harness import ROOT, Writer, audit, audit_order, is_running, wait_for
 
 
 @pytest.mark.parametrize(("read", "allowance"), [
@@ -49,3 +49,14 @@ def test_a_process_runs_until_its_last_thread_has_ended():
         process.kill()
         wait_for("the end", lambda: not is_running(process.pid))
     assert was_running
+
+
+def test_runs_that_share_claims_run_each_test_once_and_report_a_failure(directory):
+    (directory / "claims").mkdir()
+    for name, result in [("a", False), ("b", True), ("c", True)]:
+        (directory / f"test_{name}.py").write_text(f"def test_{name}(): assert {result}")
+    command = [Path(__file__).with_name("run"), f"--rootdir={directory}", f"--claims={directory}/claims", "--exitfirst",
+               f"--override-ini=pythonpath={Path(__file__).parent} {ROOT} {ROOT}/bench/compare", directory]
+    first, second = (subprocess.run(command, capture_output=True, text=True, check=False) for _ in range(2))
+    assert first.returncode == 1 and " 1 failed in " in first.stdout, first
+    assert second.returncode == 0 and " 2 passed in " in second.stdout, second

@@ -6,11 +6,10 @@ from pathlib import Path
 import pytest
 from harness import free_ports, run
 
-pytestmark = pytest.mark.alone
-
 HERE = Path(__file__).resolve().parent
 
 
+@pytest.mark.alone
 def test_main_command(ottla):
     run(HERE / "readme_dev.sh", ottla)
 
@@ -21,5 +20,6 @@ def test_main_command_with_its_build():
     run(HERE / "readme_dev.sh")
 
 
+@pytest.mark.quiet
 def test_examples(ottla):
     run(HERE / "examples.sh", ottla, env=os.environ | {"PORT": str(free_ports(2)[0])})
