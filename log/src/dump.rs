@@ -1,5 +1,6 @@
 //! Reads a segment file for `ottla log dump`. Changes nothing.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use ottla_model::{LeaderEpoch, Offset};
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::{IoContext as _, LogError};
 use crate::retained::RetainedFiles;
-use crate::segment::{StoredSegment, base_of};
+use crate::segment::{Extent, StoredSegment, base_of};
+use crate::wal::file_path;
 
 /// The largest batch that is read. A header with a larger size counts as damaged.
 const BATCH_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -24,6 +26,8 @@ pub struct DumpedBatch {
     pub bytes: Bytes,
     /// Whether its checksum, its structure, its offset and its leader epoch are right.
     pub validity: Result<(), BatchFault>,
+    /// Whether an [`UnreadableRange`] ends at this batch.
+    pub follows_unreadable: bool,
 }
 
 /// What is wrong with a batch in a segment file.
@@ -84,19 +88,76 @@ impl Place {
     }
 }
 
+/// Bytes of a segment that are no batches, in or before an extent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnreadableRange {
+    pub bytes: Range<u64>,
+    /// The number of the journal file that should have the first byte.
+    journal_file: Option<u64>,
+}
+
+impl UnreadableRange {
+    /// From this position to the next edge of an extent, where a batch begins.
+    fn at(position: u64, extents: &[Extent]) -> Option<UnreadableRange> {
+        let extent = extents.get(extents.partition_point(|it| it.end() <= position))?;
+        let is_inside = extent.position <= position;
+        let end = if is_inside {
+            extent.end()
+        } else {
+            extent.position
+        };
+        (position < end).then_some(UnreadableRange {
+            bytes: position..end,
+            journal_file: is_inside.then_some(extent.place.file),
+        })
+    }
+}
+
+impl std::fmt::Display for UnreadableRange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Range { start, end } = self.bytes;
+        write!(f, "bytes {start} to {end} cannot be read: ")?;
+        match self.journal_file.map(|it| file_path(Path::new(""), it)) {
+            Some(name) => write!(
+                f,
+                "the retained journal file {} is missing or corrupt",
+                name.display()
+            ),
+            None => write!(f, "the segment or its .extents file is corrupt"),
+        }
+    }
+}
+
 /// The contents of a segment file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SegmentSummary {
     pub batches: u64,
     pub invalid: u64,
-    /// Bytes of whole batches, from the start of the file.
+    /// Bytes of whole batches.
     pub bytes: u64,
-    /// Bytes after the last whole batch.
+    /// Bytes after the last whole batch and the last extent.
     pub trailing_bytes: u64,
+    /// Ascending.
+    pub unreadable: Vec<UnreadableRange>,
 }
 
-/// Calls `visit` with each batch of a segment file, up to the first bytes that cannot be a batch.
-/// Extents are read from the journal files of the store that the segment is in.
+impl SegmentSummary {
+    fn add_unreadable(&mut self, range: UnreadableRange) {
+        match self.unreadable.last_mut() {
+            Some(last)
+                if last.bytes.end == range.bytes.start
+                    && last.journal_file == range.journal_file =>
+            {
+                last.bytes.end = range.bytes.end;
+            }
+            _ => self.unreadable.push(range),
+        }
+    }
+}
+
+/// Calls `visit` with each batch of a segment file. After bytes that cannot be a batch, it
+/// continues at the next edge of an extent, or ends. Extents are read from the journal files of the
+/// store that the segment is in.
 pub fn dump_segment(
     disk: &(impl Disk + Clone),
     path: &Path,
@@ -104,14 +165,20 @@ pub fn dump_segment(
 ) -> Result<SegmentSummary, LogError> {
     let file = open_segment(Arc::new(disk.clone()), path).or_log("open", path)?;
     let size = file.size().or_log("get the size of", path)?;
-    let mut summary = SegmentSummary::default();
+    let extents = file.with_extents(|list| list.read_from(0, |it| it.end() >= size));
+    let mut extents = extents
+        .or_log("read the extents of", path)?
+        .unwrap_or_default();
+    // A running broker may have added extents.
+    extents.retain(|it| it.end() <= size);
+    let (mut summary, mut position) = (SegmentSummary::default(), 0);
     let mut place = Place {
         least: base_of(path).unwrap_or(Offset::ZERO),
         last_epoch: None,
     };
     let mut waiting: Option<Read> = None;
     loop {
-        let next = read_batch(&file, path, size, summary.bytes)?;
+        let next = read_batch(&file, path, size, position)?;
         if let Some(read) = waiting.take() {
             let behind = next.as_ref().filter(|next| next.content.is_ok());
             let behind = behind.map(|next| &next.header);
@@ -124,14 +191,23 @@ pub fn dump_segment(
                 header: read.header,
                 bytes: Bytes::from(read.bytes),
                 validity,
+                follows_unreadable: summary
+                    .unreadable
+                    .last()
+                    .is_some_and(|it| it.bytes.end == read.position),
             });
         }
-        let Some(next) = next else {
-            summary.trailing_bytes = size - summary.bytes;
+        if let Some(next) = next {
+            summary.bytes += next.header.size as u64;
+            position += next.header.size as u64;
+            waiting = Some(next);
+        } else if let Some(range) = UnreadableRange::at(position, &extents) {
+            position = range.bytes.end;
+            summary.add_unreadable(range);
+        } else {
+            summary.trailing_bytes = size - position;
             return Ok(summary);
-        };
-        summary.bytes += next.header.size as u64;
-        waiting = Some(next);
+        }
     }
 }
 

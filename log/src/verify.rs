@@ -185,7 +185,14 @@ impl<D: Disk + Clone> Verification<'_, D> {
         };
         self.verified.segments += 1;
         self.verified.bytes += summary.bytes;
-        let is_short = self.knows_all && cut_at.is_none() && summary.bytes < segment.bytes;
+        let must_be_whole = self.knows_all && cut_at.is_none();
+        if let Some(range) = summary.unreadable.first()
+            && must_be_whole
+            && range.bytes.start < segment.bytes
+        {
+            return Ok(Some(range.to_string()));
+        }
+        let is_short = must_be_whole && summary.bytes < segment.bytes;
         Ok(match first_at {
             None => is_short.then(|| {
                 format!(

@@ -123,7 +123,13 @@ def test_a_corrupt_retained_file_is_repaired_and_the_quarantine_can_be_dumped(wr
 def test_replicas_are_rebuilt_without_a_reader_when_a_retained_file_is_deleted(written):
     cluster, node = written, written.nodes[0]
     cluster.stop_node(node["id"])
-    min(store(node).glob("retained/*")).unlink()
+    lost = min(store(node).glob("retained/*"))
+    lost.unlink()
+    dumped = subprocess.run([cluster.ottla, "log", "dump", "-o", "json", min(store(node).glob("partitions/*/*.log"))],
+                            check=False, capture_output=True, text=True)
+    assert dumped.returncode == 3 and f"{lost.name} is missing" in dumped.stderr
+    assert json.loads(dumped.stdout.splitlines()[-1])["last_offset"] + 1 >= RECORDS // PARTITIONS
+
     # At this rate, the scrubber needs hours for the logs.
     cluster.set_config(node, "scrub_bytes_per_second", 4096)
     cluster.restart_broker(node)

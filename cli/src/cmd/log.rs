@@ -157,10 +157,15 @@ fn committed_in(files: &[PathBuf]) -> CommandResult<CommittedTransactions> {
     let mut found = CommittedTransactions::default();
     for path in files {
         check_readable(path)?;
+        let mut end = 0;
         let summary = dump_segment(&RealDisk, path, &mut |it| {
-            found.observe(&it.header, it.validity.is_ok())
+            if it.follows_unreadable {
+                found.skip_unreadable();
+            }
+            end = it.position + it.bytes.len() as u64;
+            found.observe(&it.header, it.validity.is_ok());
         })?;
-        if summary.trailing_bytes > 0 {
+        if summary.trailing_bytes > 0 || summary.unreadable.iter().any(|it| it.bytes.end > end) {
             found.skip_unreadable();
         }
     }
@@ -182,6 +187,10 @@ fn dump(args: &DumpArgs) -> CommandResult {
     for path in &args.files {
         let summary = dump_file(args, path, committed.as_ref())?;
         damaged |= summary.invalid > 0 || !is_segment(path, &summary);
+        for range in &summary.unreadable {
+            damaged = true;
+            output::note(format_args!("{}: {range}", path.display()));
+        }
         output::note(format_args!(
             "{}: {}",
             path.display(),
@@ -424,10 +433,11 @@ fn verify_segments(log: &Path) -> anyhow::Result<verify::Verified> {
                 Ok(summary) => {
                     seen.segments += 1;
                     seen.bytes += summary.bytes;
-                    let Some(at) = first_at else {
-                        continue;
-                    };
-                    verify::damaged_batches(summary.invalid, at)
+                    match (summary.unreadable.first(), first_at) {
+                        (Some(range), _) => range.to_string(),
+                        (None, Some(at)) => verify::damaged_batches(summary.invalid, at),
+                        (None, None) => continue,
+                    }
                 }
                 Err(_) if !path.exists() => "the file is missing".to_owned(),
                 Err(error) => return Err(error.into()),

@@ -71,6 +71,9 @@ pub fn run(arguments: &[String]) -> CommandResult {
             }
         })?;
         outcome?;
+        for range in &summary.unreadable {
+            print_text(&format!("Found invalid bytes in {name}: {range}\n"))?;
+        }
         if summary.trailing_bytes > 0 {
             print_text(&format!(
                 "Found {} invalid bytes at the end of {name}\n",

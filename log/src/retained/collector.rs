@@ -173,7 +173,10 @@ impl Collector {
                     let (disk, mode) = (&shared.impatient_disk, OpenMode::Existing);
                     match StoredSegment::open(disk, &shared.retained, &path, mode) {
                         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                        opened => visit(&path, &opened.or_log("open", &path)?)?,
+                        opened => {
+                            let action = "open the segment or the .extents file of";
+                            visit(&path, &opened.or_log(action, &path)?)?;
+                        }
                     }
                 }
             }

@@ -416,7 +416,12 @@ fn check_aside(disk: &SimDisk, aside: &Aside) -> Result<(), String> {
         let path = path.join(&name.name);
         if ottla_log::dump::is_segment(&path) {
             let summary = dump_segment(disk, &path, &mut |it| bytes.extend(&it.bytes)).unwrap();
-            bytes.resize(bytes.len() + summary.trailing_bytes as usize, 0);
+            let unreadable = summary
+                .unreadable
+                .iter()
+                .map(|it| it.bytes.end - it.bytes.start);
+            let skipped = summary.trailing_bytes + unreadable.sum::<u64>();
+            bytes.resize(bytes.len() + skipped as usize, 0);
         }
     }
     if !bytes.ends_with(&aside.batches.concat()) {

@@ -364,6 +364,38 @@ fn corruption_in_a_retained_file_or_in_the_extents_is_reported_and_never_served(
     }
 }
 
+#[test]
+fn a_dump_continues_after_lost_extents_and_names_their_file() {
+    let written = SimDisk::new();
+    let [batches, _] = two_logs(&written).1;
+    let segment = with_extension(&written, "partitions", "log").remove(0).0;
+    let check = |disk: SimDisk, named: &str| {
+        let (mut dumped, mut resumed) = (Vec::new(), Vec::new());
+        let summary = dump_segment(&disk, &segment, &mut |it| {
+            dumped.extend(it.bytes.clone());
+            resumed.extend(it.follows_unreadable.then_some(it.position));
+        });
+        let [range] = &summary.unwrap().unreadable[..] else {
+            panic!("one range should be unreadable");
+        };
+        let mut expected = batches.concat();
+        let lost = expected
+            .drain(range.bytes.start as usize..range.bytes.end as usize)
+            .count();
+        assert!(dumped == expected && lost < FILE_BYTES as usize);
+        assert_eq!(resumed, [range.bytes.end]);
+        let findings = verify_dir(&disk, Path::new(DIR)).unwrap().findings;
+        assert!(findings[0].what.contains(named), "{findings:?}");
+    };
+    let (disk, file) = (written.fork(), retained(&written).remove(2));
+    disk.unlink(&file).unwrap();
+    check(disk, file.file_name().unwrap().to_str().unwrap());
+    let disk = written.fork();
+    disk.flip_bit(&segment.with_extension("extents"), 8 * 32 * 20)
+        .unwrap();
+    check(disk, ".extents");
+}
+
 /// The partitions that the check for lost retained files reports.
 fn with_lost_extents(store: &LogStore) -> Vec<i32> {
     let mut found = Vec::new();
