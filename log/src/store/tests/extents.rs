@@ -409,7 +409,7 @@ fn lost_extents_are_found_after_a_start_without_a_reader() {
     drop(two_logs(&written));
     let file = retained(&written).remove(2);
     let shorten = |disk: &SimDisk| disk.open(&file, OpenMode::Existing)?.set_len(10_000);
-    let losses: [&dyn Fn(&SimDisk) -> std::io::Result<()>; 2] = [&|it| it.unlink(&file), &shorten];
+    let losses: [&dyn Fn(&SimDisk) -> _; 2] = [&|it| it.unlink(&file), &shorten];
     for lose in losses {
         let disk = written.fork();
         lose(&disk).unwrap();
