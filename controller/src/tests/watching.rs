@@ -1,10 +1,16 @@
 use ottla_metadata::{MetadataDelta, MetadataImage, MetadataRecord, decode_snapshot};
+use ottla_model::MetadataOffset;
 use ottla_proto::v1;
 use ottla_proto::v1::watch_metadata_response::Message;
 use std::sync::Arc;
 
 use crate::tests::harness::Cluster;
 use crate::tests::sessions::{FakeBroker, create_topic};
+
+/// The end of what a controller has applied. Its status follows only a moment later.
+fn applied(cluster: &Cluster, id: i32) -> MetadataOffset {
+    cluster.running[&id].node().feed().current().image.offset
+}
 
 /// Follows the metadata from an offset on until its image reaches `end`. Says whether a snapshot
 /// came first.
@@ -61,7 +67,7 @@ fn every_controller_pushes_what_is_committed_and_a_snapshot_to_who_is_too_far_ba
     cluster.start_all();
     cluster.wait_founded();
     let active = cluster.wait_active();
-    let early = cluster.status(active).applied.0;
+    let early = applied(&cluster, active).0;
     for id in 1..=3 {
         let (image, with_snapshot) = watch(&cluster, id, 0, early);
         assert!(!with_snapshot, "everything is in memory yet");
@@ -78,7 +84,7 @@ fn every_controller_pushes_what_is_committed_and_a_snapshot_to_who_is_too_far_ba
         create_topic(&cluster, active, 5_000).unwrap();
         broker.beat(&cluster, 0);
     }
-    let end = cluster.status(active).applied.0;
+    let end = applied(&cluster, active).0;
     for id in 1..=3 {
         let (image, with_snapshot) = watch(&cluster, id, 0, end);
         assert!(with_snapshot, "the beginning is no longer in memory");
@@ -105,7 +111,7 @@ fn a_node_that_was_away_for_long_gets_a_snapshot_and_the_log_stays_short() {
     crate::tests::harness::wait_for("two snapshots", || {
         (std::fs::read_dir(&snapshots).unwrap().count() >= 2).then_some(())
     });
-    let end = cluster.status(active).applied;
+    let end = applied(&cluster, active);
     cluster.start(away);
     crate::tests::harness::wait_for("the node to catch up", || {
         broker.beat(&cluster, 0);
