@@ -21,7 +21,7 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::task::Waker;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ottla_metadata::MetadataImage;
 use ottla_model::{MetadataOffset, TimestampMs};
@@ -46,6 +46,8 @@ const QUEUE_MAX: usize = 1_024;
 /// So many written batches are written again after a full disk, because sled reports errors late.
 const REPEATED_MAX: usize = 64;
 const REOPEN_INTERVAL: Duration = Duration::from_millis(500);
+/// How long after a write the database is synced.
+const SYNC_DELAY: Duration = Duration::from_secs(1);
 /// The priority of the thread, as `nice` has it.
 const NICENESS: i32 = 10;
 
@@ -66,6 +68,7 @@ enum Work {
     Batch(CommittedBatch, Arc<MetadataImage>),
     SkipTo(MetadataOffset),
     Flush(SyncSender<()>),
+    Sync,
 }
 
 impl History {
@@ -82,6 +85,7 @@ impl History {
             images: None,
             is_paused: false,
             repeated: VecDeque::new(),
+            sync_at: None,
             written,
             _lock: lock.clone(),
         };
@@ -194,6 +198,8 @@ struct Writer {
     is_paused: bool,
     /// The latest work, and all work since the pause began.
     repeated: VecDeque<Work>,
+    /// `None` if all writes are synced.
+    sync_at: Option<Instant>,
     written: watch::Sender<MetadataOffset>,
     _lock: Option<DirLock>,
 }
@@ -207,10 +213,10 @@ impl Writer {
         }
         tasks::step(env, THREAD, Waker::noop(), || self.open());
         loop {
-            let wait = if self.is_paused {
-                REOPEN_INTERVAL
-            } else {
-                Duration::MAX
+            let wait = match self.sync_at {
+                _ if self.is_paused => REOPEN_INTERVAL,
+                Some(at) => at.saturating_duration_since(Instant::now()),
+                None => Duration::MAX,
             };
             let work = match receiver.recv_timeout(wait) {
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -227,6 +233,9 @@ impl Writer {
                 .clone()
                 .into_iter()
                 .for_each(|it| self.perform(it));
+        }
+        if self.sync_at.take_if(|at| *at <= Instant::now()).is_some() {
+            self.perform(Work::Sync);
         }
         let Some(work) = work else { return };
         if let Work::Batch(..) = work {
@@ -268,12 +277,14 @@ impl Writer {
                 None
             }
             (_, None) => None,
+            (Work::Sync, Some(store)) => store.sync(&self.dir).err().map(Err),
             (Work::SkipTo(offset), Some(store)) => Some(self.skip_to(store, offset)),
             (Work::Batch(batch, base), Some(store)) => Some(self.write(store, &batch, &base)),
         }));
         let error = match written {
             Ok(None) => return,
             Ok(Some(Ok(applied))) => {
+                self.sync_at.get_or_insert(Instant::now() + SYNC_DELAY);
                 self.written.send_replace(applied);
                 return;
             }

@@ -98,7 +98,8 @@ impl Store {
             sled::Config::new()
                 .path(dir)
                 .cache_capacity(CACHE_BYTES)
-                .flush_every_ms(Some(1_000))
+                // sled's flusher thread can corrupt memory: docs/adr/0001-own-write-ahead-log.md
+                .flush_every_ms(None)
                 .open()
         });
         let db = opened.unwrap_or_else(|_| {
@@ -116,6 +117,15 @@ impl Store {
             gaps: db.open_tree("gaps")?,
             state: db.open_tree("state")?,
         })
+    }
+
+    /// Writes sled's buffer to its file in `dir`, and syncs that file.
+    pub fn sync(&self, dir: &Path) -> Result<(), sled::Error> {
+        // Without the guard, a reader could free the buffer that the flush uses.
+        let guard = sled::pin();
+        self.state.flush()?;
+        drop(guard);
+        Ok(std::fs::File::open(dir.join("db"))?.sync_all()?)
     }
 
     /// The offset up to which events are written or missing.

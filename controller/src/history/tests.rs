@@ -33,6 +33,33 @@ fn a_directory_that_cannot_be_read_is_set_aside() {
 }
 
 #[test]
+fn an_idle_history_reaches_its_file_without_the_flusher_thread_of_sled() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("history");
+    let history = History::open(&path, i64::MAX, None);
+    let mut log = Log::default();
+    add(&history, &mut log, 1_000, topic(1, "t", 1));
+    history.flush();
+    let applied_after_a_kill = || {
+        let copy = tempfile::tempdir().unwrap();
+        for name in ["conf", "db"] {
+            std::fs::copy(path.join(name), copy.path().join(name)).unwrap();
+        }
+        Store::open(copy.path()).and_then(|it| it.applied()).ok()
+    };
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while applied_after_a_kill() != Some(log.end()) {
+        assert!(Instant::now() < deadline, "the last batch stays in memory");
+        thread::sleep(Duration::from_millis(50));
+    }
+    #[cfg(target_os = "linux")]
+    for task in std::fs::read_dir("/proc/self/task").unwrap() {
+        let name = std::fs::read_to_string(task.unwrap().path().join("comm"));
+        assert_ne!(name.unwrap_or_default(), "log flusher\n");
+    }
+}
+
+#[test]
 fn the_metadata_of_each_time_is_as_it_was_then() {
     let dir = tempfile::tempdir().unwrap();
     let history = History::open(&dir.path().join("history"), i64::MAX, None);
