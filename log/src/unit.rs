@@ -49,7 +49,8 @@ impl Signal {
 
     /// Clears the signal, and returns whether it was set.
     pub fn take(&self) -> bool {
-        self.is_set.swap(false, Ordering::AcqRel)
+        // The simulation polls all signals in each millisecond, and a load is cheaper than a swap.
+        self.is_set.load(Ordering::Acquire) && self.is_set.swap(false, Ordering::AcqRel)
     }
 
     fn block(&self, timeout: Option<Duration>) {
