@@ -14,7 +14,7 @@ use crate::error::ReadError;
 use crate::segment::{Boundary, Piece, Scanner, SegmentFile, Source, log_path, read_batches};
 
 /// Fewer bytes are cheaper to read again.
-const BYTES_MIN: usize = 4096;
+const BYTES_MIN: u64 = 4096;
 /// Each piece of a segment takes a `sendfile` and its checks. Smaller pieces are cheaper to read.
 const PIECE_BYTES_MIN: u64 = 64 * 1024;
 /// The most [`FileBatches`] of a store at once. Each may keep a file descriptor.
@@ -60,10 +60,8 @@ impl PartitionLog {
             std::iter::from_fn(|| scanner.next().ok()?).find(|it| it.1.next_offset() > from)?;
         let most = (place.bytes - at).min(max_bytes as u64);
         let end = file.verified_end(at, |it| it.at - at <= most && it.offset <= place.limit)?;
-        let pieces = file.pieces(at..end.at)?;
-        let is_enough = end.at - at >= (most / 2).max(BYTES_MIN as u64)
-            && pieces.len() as u64 <= 2 + (end.at - at) / PIECE_BYTES_MIN
-            && pieces.iter().all(Piece::is_cached);
+        let pieces = pieces_worth_sending(&file, at..end.at)?;
+        let is_enough = end.at - at >= most / 2 && pieces.iter().all(Piece::is_cached);
         // Only a read tells a gap of compaction from a corrupt header before it.
         (is_enough && first.base_offset <= from && self.is_current(&place).ok()?).then(|| {
             FileBatches {
@@ -81,7 +79,8 @@ impl PartitionLog {
         })
     }
 
-    /// Makes a read that verifies batches, and remembers its outcome.
+    /// Makes a read that verifies batches, and remembers them if `sendfile` can use them. Each
+    /// later read of remembered batches asks the kernel whether their pieces are still cached.
     pub(super) fn remembering(
         &self,
         place: &Place,
@@ -93,7 +92,9 @@ impl PartitionLog {
         };
         let (modified, read) = (file.modified(), read());
         match (modified, &read) {
-            (Ok(modified), Ok(Some((at, batches)))) if batches.len() >= BYTES_MIN => {
+            (Ok(modified), Ok(Some((at, batches))))
+                if pieces_worth_sending(&file, *at..at + batches.len() as u64).is_some() =>
+            {
                 handles.limit_verified(
                     file.remember(modified, *at, batches),
                     self.shared.config.scheduler.now(),
@@ -104,6 +105,13 @@ impl PartitionLog {
         }
         read
     }
+}
+
+/// The pieces of a range, unless a read of the range is cheaper than `sendfile`.
+fn pieces_worth_sending(file: &SegmentFile, range: Range<u64>) -> Option<Vec<Piece>> {
+    let bytes = Some(range.end - range.start).filter(|it| *it >= BYTES_MIN)?;
+    let pieces = file.pieces(range)?;
+    (pieces.len() as u64 <= 2 + bytes / PIECE_BYTES_MIN).then_some(pieces)
 }
 
 impl FileBatches {

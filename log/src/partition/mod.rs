@@ -17,7 +17,7 @@ mod swap;
 mod tail;
 
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -50,6 +50,8 @@ pub struct PartitionLog {
     /// Locked before the state, and held while index files change.
     index_files: Mutex<()>,
     state: Mutex<State>,
+    /// By how many bytes the recent frames exceed the minimum of an extent. Only the journal uses it.
+    pub(crate) extent_surplus: AtomicUsize,
 }
 
 impl PartitionLog {
@@ -67,6 +69,7 @@ impl PartitionLog {
             saved_producers: Mutex::default(),
             index_files: Mutex::default(),
             state: Mutex::new(State::new(physical, settings)),
+            extent_surplus: AtomicUsize::new(0),
         })
     }
 

@@ -1,11 +1,13 @@
-//! Which appends reach the disk once. Pure.
+//! Which appends reach the disk once.
 //!
 //! The appends of a group to one log share a frame of the journal. A large frame in a retained file
 //! becomes an extent of the log's segment. All other batches are copied to their segment, so that a
-//! segment of small appends is read in one piece.
+//! segment of small appends is read in one piece. A small frame among large frames counts as large:
+//! its copy would take a block of the segment's file and a read of its own.
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use crate::entry::{Op, encoded_bytes};
 use crate::shared::Queued;
@@ -14,6 +16,8 @@ use crate::shared::Queued;
 /// if the next frame does not fit.
 const FRAMES_PER_FILE_MIN: u64 = 4;
 const JOINED_BYTES_MAX: u64 = 1024 * 1024;
+/// The surplus of a log is at most this many times the minimum of an extent.
+const SURPLUS_EXTENTS_MAX: usize = 4;
 /// The mix of appends is judged after each such fraction of a file.
 const SAMPLES_PER_FILE: u64 = 4;
 /// Retaining begins when at most this fraction of the bytes is outside of large frames. Those bytes
@@ -64,9 +68,21 @@ pub(super) fn frames(group: &mut [Queued], extent_bytes_min: usize, file_bytes: 
         }
     }
     for frame in &mut frames {
-        frame.large_bytes.take_if(|it| *it < extent_bytes_min);
+        let surplus = &group[frame.changes.start].log.extent_surplus;
+        frame.large_bytes.take_if(|bytes| {
+            let left = surplus_after(surplus.load(Ordering::Relaxed), *bytes, extent_bytes_min);
+            surplus.store(left.unwrap_or(0), Ordering::Relaxed);
+            left.is_none()
+        });
     }
     frames
+}
+
+/// The surplus of a log after a frame of this size. `None` if the frame is small, because the
+/// log's recent extents would then fall below the minimum on average.
+fn surplus_after(surplus: usize, bytes: usize, extent_bytes_min: usize) -> Option<usize> {
+    let left = (surplus + bytes).checked_sub(extent_bytes_min)?;
+    Some(left.min(extent_bytes_min.saturating_mul(SURPLUS_EXTENTS_MAX)))
 }
 
 /// The recent share of large frames, which decides whether the journal retains its next files.
@@ -110,6 +126,15 @@ mod tests {
 
     fn retains_after(mix: &mut AppendMix, groups: usize, bytes: u64, large_bytes: u64) -> bool {
         (0..groups).fold(false, |_, _| mix.add(bytes, large_bytes, FILE_BYTES))
+    }
+
+    #[test]
+    fn only_a_few_small_frames_after_a_large_frame_become_extents() {
+        let extents = |first| {
+            let next = |surplus: &usize| surplus_after(*surplus, 100, 4_000);
+            std::iter::successors(surplus_after(0, first, 4_000), next).count()
+        };
+        assert_eq!([3_999, 4_000, 7_900, 1 << 20].map(extents), [0, 1, 2, 5]);
     }
 
     #[test]

@@ -176,6 +176,29 @@ fn the_appends_of_one_group_to_a_log_are_one_extent() {
 }
 
 #[test]
+fn a_small_append_between_large_appends_is_an_extent_too() {
+    let disk = SimDisk::new();
+    let (store, mut logs) = (try_open(&disk, retaining()).unwrap(), [vec![], vec![]]);
+    append(&store, &mut logs, 12);
+    let segments = || {
+        (0..2).for_each(|it| store.get(id(it)).unwrap().sync().unwrap());
+        with_extension(&disk, "partitions", "log")
+    };
+    let before = segments();
+    let hold = disk.hold(Call::Write, "journal");
+    store.get_or_create(id(2), settings()).unwrap();
+    assert!(hold.wait_until_reached());
+    for ((number, bytes), expected) in (0..).zip([200, 3_000]).zip(&mut logs) {
+        expected.push(batch(12, 1, bytes));
+        let log = store.get(id(number)).unwrap();
+        log.append(100, expected[12].clone()).unwrap();
+    }
+    hold.release();
+    assert_eq!(segments(), before);
+    assert_eq!([read(&store, 0), read(&store, 1)], logs);
+}
+
+#[test]
 fn small_appends_return_to_recycled_files() {
     let disk = SimDisk::new();
     let (store, mut logs) = two_logs(&disk);
@@ -250,6 +273,33 @@ fn a_copy_does_not_overwrite_what_follows_a_truncation() {
         collector.join().unwrap().unwrap();
     });
     assert_eq!(read(&store, 1), logs[1]);
+}
+
+#[test]
+fn a_collector_that_waits_for_the_disk_delays_no_append_read_or_deletion() {
+    for call in [Call::Write, Call::Sync] {
+        let disk = SimDisk::new();
+        let (store, mut logs) = two_logs(&disk);
+        store.delete(id(0)).unwrap();
+        logs[0].clear();
+        let mut segments = with_extension(&disk, "partitions", "log");
+        let (copied, _) = segments.pop().unwrap();
+        std::thread::scope(|scope| {
+            let hold = disk.hold(call, copied.to_str().unwrap());
+            let collector = scope.spawn(|| store.collect_garbage());
+            assert!(hold.wait_until_reached());
+            append(&store, &mut logs[..1], 40);
+            assert_eq!([read(&store, 0), read(&store, 1)], logs);
+            store.delete(id(1)).unwrap();
+            assert!(!collector.is_finished());
+            hold.release();
+            collector.join().unwrap().unwrap();
+        });
+        crash(&disk, store);
+        let store = open(&disk);
+        assert_eq!(read(&store, 0), logs[0]);
+        assert!(store.get(id(1)).is_none());
+    }
 }
 
 #[test]
@@ -498,6 +548,17 @@ fn an_extent_proves_that_the_journal_has_lost_its_end() {
     let file = crate::wal::file_path(&Path::new(DIR).join("journal"), last.place.file);
     killed.flip_bit(&file, 8 * (last.place.at + 100)).unwrap();
     assert!(open(&killed).is_damaged(id(0)));
+}
+
+#[test]
+fn a_read_of_many_small_extents_is_not_remembered_for_sendfile() {
+    let disk = SimDisk::new();
+    let (store, _) = two_logs(&disk);
+    let log = store.get(id(0)).unwrap();
+    log.read_blocking(Offset(20), END, 1 << 20).unwrap();
+    let serial = log.lock().physical.segments[0].serial;
+    let file = store.shared.handles.open_segment(serial).unwrap();
+    assert!(!file.has_verified());
 }
 
 #[test]
