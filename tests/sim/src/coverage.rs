@@ -5,7 +5,7 @@ use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 105] = [
+const RARE_PATHS: [&str; 107] = [
     "publisher: repeated",
     "publisher: other content refused",
     "subscriber: acknowledged",
@@ -103,6 +103,8 @@ const RARE_PATHS: [&str; 105] = [
     "log: the journal is full",
     "log: removed retained journal files",
     "log: copied the extents",
+    "retained file deleted",
+    "retained file truncated",
     "log: a replica is corrupt",
     "log: the store is corrupt",
     "log: a log directory is offline",

@@ -26,6 +26,8 @@ pub enum Fault {
     PowerLossOfAll,
     LostDisk,
     CorruptDisk,
+    /// A retained journal file is deleted or truncated, which corrupts many replicas at once.
+    LostRetainedFile,
     FailedSync,
     /// One of three disks fails, and is back after a restart.
     FailedLogDir,
@@ -40,13 +42,14 @@ pub enum Fault {
 }
 
 impl Fault {
-    pub const ALL: [Fault; 16] = [
+    pub const ALL: [Fault; 17] = [
         Fault::Kill,
         Fault::Restart,
         Fault::PowerLoss,
         Fault::PowerLossOfAll,
         Fault::LostDisk,
         Fault::CorruptDisk,
+        Fault::LostRetainedFile,
         Fault::FailedSync,
         Fault::FailedLogDir,
         Fault::SlowDisk,
@@ -62,7 +65,7 @@ impl Fault {
     pub fn loses_data(self) -> bool {
         matches!(
             self,
-            Fault::LostDisk | Fault::CorruptDisk | Fault::FailedLogDir
+            Fault::LostDisk | Fault::CorruptDisk | Fault::LostRetainedFile | Fault::FailedLogDir
         )
     }
 }
@@ -117,6 +120,7 @@ async fn one(run: Rc<Run>, fault: Fault) {
             machine().replace_disk();
         }
         Fault::CorruptDisk => corrupt(&run, host),
+        Fault::LostRetainedFile => lose_retained_file(&run, host),
         Fault::FailedSync | Fault::FailedLogDir => {
             return fail_disk(&run, fault, host, lasts).await;
         }
@@ -218,6 +222,27 @@ fn corrupt(run: &Run, host: Host) {
     let bit = dice::range(0..size.unwrap_or_default().max(1) * 8);
     trace::note(format_args!("bit {bit} of {} flips", path.display()));
     machine.has_corruption |= machine.disk.flip_bit(&path, bit).is_ok();
+}
+
+fn lose_retained_file(run: &Run, host: Host) {
+    let mut machine = run.world.machine(host);
+    let mut all = files(&machine.disk, DATA_DIR.as_ref());
+    all.retain(|it| it.parent().is_some_and(|dir| dir.ends_with("retained")));
+    let Some(path) = (!all.is_empty()).then(|| pick(&all)) else {
+        return;
+    };
+    let (how, lost) = if dice::percent(50) {
+        ("deleted", machine.disk.unlink(&path))
+    } else {
+        let file = machine.disk.open(&path, OpenMode::Existing);
+        let truncated = file.and_then(|it| it.set_len(dice::range(0..=it.size()? / 2)));
+        ("truncated", truncated)
+    };
+    if lost.is_ok() {
+        trace::count(&format!("retained file {how}"));
+        trace::note(format_args!("{} is {how}", path.display()));
+        machine.has_corruption = true;
+    }
 }
 
 async fn impair(run: &Run, fault: Fault, host: Host, lasts: u64) {
