@@ -50,7 +50,7 @@ pub struct PartitionLog {
     /// Locked before the state, and held while index files change.
     index_files: Mutex<()>,
     state: Mutex<State>,
-    /// By how many bytes the recent frames exceed the minimum of an extent. Only the journal uses it.
+    /// By how many bytes the recent frames exceed the minimum of an extent. Set by the journal.
     pub(crate) extent_surplus: AtomicUsize,
 }
 
