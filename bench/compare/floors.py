@@ -7,8 +7,8 @@ from pathlib import Path
 import peers
 from systems import Node, System
 
-# Its options, by the name of the system.
-WRITING = {"floor": ["log", "depth=2"], "floor-twice": ["log", "files", "depth=2"]}
+# Its options.
+WRITING = ["log", "depth=2"]
 READING = ["files"]
 BASE_PORT = 24_900
 

@@ -6,8 +6,7 @@ from dataclasses import dataclass
 from profiles import KINDS
 from rows import Row, Turn
 
-LABELS = {"kafka": "Kafka", "kafka-flush": "Kafka, syncing", "floor": "floor", "floor-twice": "floor, twice",
-          "ottla": "Ottla"}
+LABELS = {"kafka": "Kafka", "kafka-flush": "Kafka, syncing", "floor": "floor", "ottla": "Ottla"}
 
 
 @dataclass(frozen=True)
@@ -57,7 +56,7 @@ def table(results: list[Result]) -> str:
     # A row in percent has two loads, so it has no cost for one record.
     costs = [it for it in results if it.row.unit != "%"]
     text = "\n".join([compared(results, "", "value", ["kafka", "kafka-flush"]),
-                      compared(costs, "CPU, µs", "cpu_us_per_record", ["kafka", "floor", "floor-twice"]), disk(costs)])
+                      compared(costs, "CPU, µs", "cpu_us_per_record", ["kafka", "floor"]), disk(costs)])
     text += "".join(f"\n{it.row.label}: {LABELS[system]}'s consumer read {number(it.median(system, 'mb_per_second'))} MB/s"
                     for it in results if it.row.unit == "%" for system in it.turns) + "\n"
     if shares := [[it.row.label, *(f"{100 * it.profile[kind]:.1f}" for kind in KINDS)]

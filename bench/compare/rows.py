@@ -139,13 +139,11 @@ ROWS = {
     "tls": Row("batches of 128 KiB, TLS", franz("produce"), tls=True),
 }
 # The rows of each system. The floor serves only franz-go, and only without TLS.
-WRITTEN_TWICE = {"medium", "small", "zstd", "partitions"}
-PLAIN_WRITES = {"single", "singles", "latency", "large", *WRITTEN_TWICE}
+PLAIN_WRITES = {"single", "singles", "latency", "medium", "large", "small", "zstd", "partitions"}
 SYSTEMS = {
     "kafka": ROWS.keys() - {"grpc", "mixed"},
     "kafka-flush": PLAIN_WRITES,
     "floor": {*PLAIN_WRITES, "read"},
-    "floor-twice": WRITTEN_TWICE,
     "ottla": set(ROWS),
 }
 # It is for the shares of threads, and compares nothing.
@@ -220,9 +218,9 @@ def turns(row: Row, bench: Bench) -> Iterator[Run]:
     yield on_new_topic
 
 
-def floor_turns(row: Row, system: str, data: Path, program: Path, franzload: Path) -> Run:
+def floor_turns(row: Row, data: Path, program: Path, franzload: Path) -> Run:
     def on_new_floor(seconds: float, profiled: bool) -> Turn:
-        with floors.Floor(data, program, floors.READING if row.reads else floors.WRITING[system]) as floor:
+        with floors.Floor(data, program, floors.READING if row.reads else floors.WRITING) as floor:
             bench, topic = Bench(floor, franzload, "", None), f"p{row.partitions}"
             # The floor creates the files of a topic at its first write.
             bench.franz("produce", topic, megabytes=1, keys=True)

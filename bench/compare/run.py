@@ -75,7 +75,7 @@ def measure(name: str, benches: dict[str, Bench], tools: dict[str, Any],
     disk = machine.write_speed(options.data)
     with contextlib.ExitStack() as stack:
         run = {system: stack.enter_context(turns(row, benches[system])) if system in benches
-               else floor_turns(row, system, options.data.resolve(), tools["floor"], tools["franzload"])
+               else floor_turns(row, options.data.resolve(), tools["floor"], tools["franzload"])
                for system in options.systems if name in SYSTEMS[system]}
         if "kafka" in run:
             warm_up(name, run["kafka"], options)
@@ -99,7 +99,7 @@ def main() -> None:
     tools: dict[str, Any] = {"ottla": str(options.ottla.resolve()), "cores": options.cores,
                              "kafka": f"{peers.server_jars(downloads)}/*" if needs_java else ""}
     franzload = tools["franzload"] = peers.franzload(downloads)
-    if floors.WRITING.keys() & set(options.systems):
+    if "floor" in options.systems:
         tools["floor"] = floors.build(downloads)
     results: list[report.Result] = []
     for kinds in (PLAIN, TLS):
