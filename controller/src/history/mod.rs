@@ -277,7 +277,7 @@ impl Writer {
                 None
             }
             (_, None) => None,
-            (Work::Sync, Some(store)) => store.sync(&self.dir).err().map(Err),
+            (Work::Sync, Some(store)) => store.sync().err().map(Err),
             (Work::SkipTo(offset), Some(store)) => Some(self.skip_to(store, offset)),
             (Work::Batch(batch, base), Some(store)) => Some(self.write(store, &batch, &base)),
         }));

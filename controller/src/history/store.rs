@@ -1,6 +1,7 @@
 //! The history on disk: events by metadata offset, with indexes by time and by object, in sled. A
 //! record that is missing is part of a gap, so that nobody takes the history for complete.
 
+use std::fs::File;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -44,6 +45,8 @@ pub struct Store {
     gaps: sled::Tree,
     /// "applied" → the offset up to which events are written or missing.
     state: sled::Tree,
+    /// sled's file. It stays open, so that a lack of file descriptors cannot fail a sync.
+    file: Arc<File>,
 }
 
 /// What is written at once.
@@ -116,16 +119,17 @@ impl Store {
             objects: db.open_tree("by_object")?,
             gaps: db.open_tree("gaps")?,
             state: db.open_tree("state")?,
+            file: Arc::new(File::open(dir.join("db"))?),
         })
     }
 
-    /// Writes sled's buffer to its file in `dir`, and syncs that file.
-    pub fn sync(&self, dir: &Path) -> Result<(), sled::Error> {
+    /// Writes sled's buffer to its file, and syncs that file.
+    pub fn sync(&self) -> Result<(), sled::Error> {
         // Without the guard, a reader could free the buffer that the flush uses.
         let guard = sled::pin();
         self.state.flush()?;
         drop(guard);
-        Ok(std::fs::File::open(dir.join("db"))?.sync_all()?)
+        Ok(self.file.sync_all()?)
     }
 
     /// The offset up to which events are written or missing.
