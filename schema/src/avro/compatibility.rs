@@ -29,7 +29,16 @@ impl Avro {
             depth: 0,
             comparisons: 0,
         };
-        checker.check(&self.root, &writer.root, "the top level")
+        // A pair may have passed only because a pair that failed later counted as compatible.
+        // So a pass proves compatibility only if it finds no new failure.
+        loop {
+            let failures = checker.known.len();
+            let found = checker.check(&self.root, &writer.root, "the top level");
+            checker.known.retain(|_, it| !it.is_empty());
+            if !found.is_empty() || checker.known.len() == failures {
+                return found;
+            }
+        }
     }
 }
 

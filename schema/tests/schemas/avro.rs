@@ -58,6 +58,25 @@ fn an_incompatibility_names_the_field_the_reason_and_the_remedy() {
 }
 
 #[test]
+fn a_type_that_contains_an_incompatible_recursive_type_is_incompatible() {
+    let node = |value: &str| {
+        format!(
+            r#"{{"type":"record","name":"Node","fields":[
+            {{"name":"link","type":{{"type":"record","name":"Link","fields":[
+                {{"name":"to","type":["null","Node"]}}]}}}},
+            {{"name":"value","type":"{value}"}}]}}"#
+        )
+    };
+    // `Any` reads the first field, so only the second field shows that `Node` has changed.
+    let any = r#"{"type":"record","name":"Any","aliases":["Node"],"fields":[]}"#;
+    let first = |value| format!(r#"{{"name":"a","type":[{},{any}]}}"#, node(value));
+    let both = |value| record(&(first(value) + r#",{"name":"b","type":"Link"}"#));
+    assert_eq!(problems(&record(&first("int")), &both("string")), "");
+    let found = problems(&both("int"), &both("string"));
+    assert!(found.starts_with("Node.value: old writes"), "{found}");
+}
+
+#[test]
 fn records_are_plain_json() {
     let schema = record(
         r#"{"name":"größe","type":["null","float"]},{"name":"e","type":{"type":"enum","name":"E","symbols":["X","Y"]}},
