@@ -120,7 +120,8 @@ impl std::fmt::Display for UnreadableRange {
         match self.journal_file.map(|it| file_path(Path::new(""), it)) {
             Some(name) => write!(
                 f,
-                "the retained journal file {} is missing or corrupt",
+                "the retained journal file {} is missing or corrupt, or the segment is corrupt, \
+                 or one of the two is from another log directory",
                 name.display()
             ),
             None => write!(f, "the segment or its .extents file is corrupt"),

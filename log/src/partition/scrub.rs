@@ -68,7 +68,7 @@ impl PartitionLog {
         current.then(|| error.to_string())
     }
 
-    fn verify_written(
+    pub(crate) fn verify_written(
         &self,
         written: &Written,
         path: &Path,

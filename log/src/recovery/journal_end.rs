@@ -97,9 +97,10 @@ fn find_lost(
     let end = FilePlace {
         file: journal.end_number,
         at: journal.end_byte,
+        wal: journal.tag,
     };
     let last = last_extent(disk, &path).or_log("read the extents of", &path)?;
-    if let Some(lost) = last.filter(|it| it.place >= end) {
+    if let Some(lost) = last.filter(|it| it.place.wal.matches(end.wal) && it.place >= end) {
         return Ok(Some((path, lost.position)));
     }
     let at = explained_bytes(log, base);

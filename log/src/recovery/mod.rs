@@ -128,6 +128,7 @@ fn recover_logs(shared: &Arc<Shared>) -> Result<Recovered, LogError> {
     let durable = fold.placed_durable;
     open_file_system(shared)?;
     let reach = wal.reach();
+    shared.retained.set_journal_tag(reach.tag);
     check_reach(&shared.dirs, position, &reach)?;
     shared.trim_to.store(position.0, Ordering::Release);
     let threads = shared.recovery_threads();

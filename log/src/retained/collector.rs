@@ -13,11 +13,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use ottla_model::batch::next_batch;
+
 use super::victims::{self, FileUse, SinceCount};
 use crate::disk::{DirEntry, DiskFile as _, OpenMode};
 use crate::error::{IoContext as _, LogError, is_of_the_file};
 use crate::planted::{self, Bug};
-use crate::segment::{Extent, StoredSegment, segments_with_extents};
+use crate::segment::{Extent, StoredSegment, check_batch, segments_with_extents};
 use crate::shared::Shared;
 use crate::unit::{Next, Signal, Unit};
 use crate::wal::{file_numbers, file_path};
@@ -281,7 +283,13 @@ impl Collector {
         found.extents.retain(|it| victims.contains(&it.place.file));
         for (range, files) in runs(&found.extents) {
             self.check_open()?;
-            let bytes = match self.read(segment, &range) {
+            let read = self.read(segment, &range);
+            // Corrupt batches are copied too, so that their journal file can be removed.
+            if !read.as_ref().is_ok_and(|it| are_intact(path, &range, it)) {
+                let suspects = &self.shared.retained.suspect_segments;
+                suspects.lock().insert(path.to_owned());
+            }
+            let bytes = match read {
                 Err(error) if is_of_the_file(&error) => {
                     tracing::warn!(path = %path.display(), %error, "could not read extents of a segment; their journal files stay");
                     victims.retain(|it| !files.contains(it));
@@ -350,6 +358,17 @@ impl Collector {
             scheduler.wait(&Signal::default(), Some(pause));
         }
     }
+}
+
+/// Whether the bytes fill this range of the segment with batches whose checksums are right.
+fn are_intact(path: &Path, range: &Range<u64>, mut bytes: &[u8]) -> bool {
+    let mut at = range.start;
+    while let Ok((_, batch, rest)) = next_batch(bytes)
+        && check_batch(path, at, batch).is_ok()
+    {
+        (at, bytes) = (at + batch.len() as u64, rest);
+    }
+    at == range.end
 }
 
 /// The ranges of the segment that one write copies, each with the numbers of its files.

@@ -3,6 +3,8 @@
 //!
 //! The garbage collector removes files, too. Their extents are in the segments, so one intact
 //! extent tells a collected file from a lost file.
+//!
+//! The same search verifies the segments in which the collector has met corruption.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,7 +16,7 @@ use crate::disk::{DiskFile, OpenMode};
 use crate::error::{IoContext as _, ReadError};
 use crate::segment::read_batches;
 use crate::shared::Shared;
-use crate::wal::file_path;
+use crate::wal::{FilePlace, file_path};
 
 /// What is known of a file that extents refer to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +32,9 @@ pub(crate) fn find_lost_extents(
     continues: &dyn Fn() -> bool,
     found: &mut dyn FnMut(TopicIdPartition, String),
 ) {
-    if !shared.retained.may_be_lost.swap(false, Ordering::AcqRel) {
+    let may_be_lost = shared.retained.may_be_lost.swap(false, Ordering::AcqRel);
+    let suspects = std::mem::take(&mut *shared.retained.suspect_segments.lock());
+    if !may_be_lost && suspects.is_empty() {
         return;
     }
     let logs: Vec<_> = shared.catalog.lock().values().cloned().collect();
@@ -38,7 +42,13 @@ pub(crate) fn find_lost_extents(
     for log in logs.iter().take_while(|_| continues()) {
         let corruption = log.written().iter().find_map(|segment| {
             log.corruption_in(segment, |path| {
-                check_segment(shared, path, segment.bytes, &mut files)
+                if may_be_lost {
+                    check_segment(shared, path, segment.bytes, &mut files)?;
+                }
+                if suspects.contains(path) {
+                    log.verify_written(segment, path, &mut |_| continues())?;
+                }
+                Ok(())
             })
         });
         if let Some(what) = corruption {
@@ -62,13 +72,20 @@ fn check_segment(
         .or_read("read the extents of", path)?
         .unwrap_or_default();
     extents.retain(|it| it.end() <= bytes);
+    if let Some(foreign) = extents
+        .iter()
+        .find(|it| shared.retained.is_foreign(it.place))
+    {
+        let what = "its .extents file was copied from another log directory";
+        return Err(ReadError::damaged(path, foreign.position, what));
+    }
     let by_file = extents.chunk_by(|a, b| a.place.file == b.place.file);
     for extent in by_file.filter_map(<[_]>::last) {
         let number = extent.place.file;
         let file = file_path(&shared.dirs.retained, number);
         let state = match files.get(&number) {
             Some(known) => *known,
-            None => file_state(shared, number).or_read("open", &file)?,
+            None => file_state(shared, extent.place).or_read("open", &file)?,
         };
         files.insert(number, state);
         let fault = match state {
@@ -80,7 +97,7 @@ fn check_segment(
             FileState::Missing => {
                 let (range, source) = (extent.position..extent.end(), &segment as &dyn DiskFile);
                 match read_batches(source, path, range, Offset::ZERO, Offset(i64::MAX), 0) {
-                    Err(ReadError::Damaged { .. }) => "is missing",
+                    Err(ReadError::Damaged { .. }) => "is missing, or from another log directory",
                     read => {
                         read?;
                         files.insert(number, FileState::Collected);
@@ -95,8 +112,8 @@ fn check_segment(
     Ok(())
 }
 
-fn file_state(shared: &Shared, number: u64) -> std::io::Result<FileState> {
-    Ok(match shared.retained.open(number, OpenMode::Existing)? {
+fn file_state(shared: &Shared, place: FilePlace) -> std::io::Result<FileState> {
+    Ok(match shared.retained.file_past_cache(place)? {
         Some(open) => FileState::Present {
             bytes: open.file.size()?,
         },

@@ -6,20 +6,22 @@ mod collector;
 mod losses;
 mod victims;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use ottla_model::TimestampMs;
 use parking_lot::Mutex;
 
-use crate::disk::{Disk, DiskFile, OpenMode, create_dir_durably};
-use crate::error::{IoContext as _, LogError};
+use crate::disk::{AlignedBuffer, BLOCK_BYTES, Disk, DiskFile, OpenMode, create_dir_durably};
+use crate::error::{IoContext as _, LogError, is_of_the_file};
 use crate::handles::Bounded;
+use crate::segment::Source;
 use crate::shared::Dirs;
 use crate::unit::Signal;
-use crate::wal::file_path;
+use crate::wal::{FilePlace, WalTag, file_path};
 pub(crate) use collector::Collector;
 pub(crate) use losses::find_lost_extents;
 
@@ -28,11 +30,15 @@ pub(crate) use losses::find_lost_extents;
 pub(crate) struct RetainedFiles {
     disk: Arc<dyn Disk>,
     journal: PathBuf,
+    /// Unknown until recovery has opened the journal.
+    journal_tag: AtomicU32,
     dir: PathBuf,
     /// Whether `dir` exists. No segment has extents before that.
     are_used: AtomicBool,
     /// Whether a file may have been lost since the last check: at a start, or when a file vanished.
     may_be_lost: AtomicBool,
+    /// The segments in which the collector has met corruption since the last check.
+    suspect_segments: Mutex<BTreeSet<PathBuf>>,
     /// By number; `None` for a file that is gone.
     open: Mutex<Bounded<Option<Arc<RetainedFile>>>>,
     extent_changes: AtomicU64,
@@ -67,9 +73,11 @@ impl RetainedFiles {
         Arc::new(RetainedFiles {
             disk,
             journal: dirs.journal.clone(),
+            journal_tag: AtomicU32::new(WalTag::UNKNOWN.0),
             dir: dirs.retained.clone(),
             are_used: AtomicBool::new(false),
             may_be_lost: AtomicBool::new(false),
+            suspect_segments: Mutex::default(),
             open: Mutex::new(Bounded::new(open_files_max.max(1))),
             extent_changes: AtomicU64::new(0),
             truncations: Mutex::new(0),
@@ -106,8 +114,38 @@ impl RetainedFiles {
         Ok(())
     }
 
+    pub fn set_journal_tag(&self, tag: WalTag) {
+        self.journal_tag.store(tag.0, Ordering::Release);
+    }
+
+    /// Whether this place is in the journal of another store.
+    fn is_foreign(&self, place: FilePlace) -> bool {
+        !WalTag(self.journal_tag.load(Ordering::Acquire)).matches(place.wal)
+    }
+
+    /// The file of this place; `None` if the file is gone, or belongs to another journal. Each call
+    /// reads the file's tag, because an open file can be overwritten.
+    pub fn file(&self, place: FilePlace, may_block: bool) -> io::Result<Option<Arc<RetainedFile>>> {
+        // A foreign number must not be remembered as gone: the journal may use that number later.
+        if self.is_foreign(place) {
+            return Ok(None);
+        }
+        if_tag_matches(self.kept_open(place.file, may_block)?, place, |file| {
+            Source::new(file, may_block).read(0, WalTag::HEADER_BYTES)
+        })
+    }
+
+    /// Like [`RetainedFiles::file`], but opens the file anew, past the page cache. Blocks.
+    pub fn file_past_cache(&self, place: FilePlace) -> io::Result<Option<Arc<RetainedFile>>> {
+        if_tag_matches(self.open(place.file, OpenMode::PastCache)?, place, |file| {
+            let mut block = AlignedBuffer::zeroed(BLOCK_BYTES);
+            file.read_at(&mut block, 0)?;
+            Ok(block[..WalTag::HEADER_BYTES].to_vec())
+        })
+    }
+
     /// The file with this number; `None` if it is gone.
-    pub fn file(&self, number: u64, may_block: bool) -> io::Result<Option<Arc<RetainedFile>>> {
+    fn kept_open(&self, number: u64, may_block: bool) -> io::Result<Option<Arc<RetainedFile>>> {
         if let Some(known) = self.open.lock().get(number) {
             return Ok(known);
         }
@@ -127,7 +165,7 @@ impl RetainedFiles {
     }
 
     /// Opens the file with this number anew; `None` if it is gone. Blocks.
-    pub fn open(&self, number: u64, mode: OpenMode) -> io::Result<Option<Arc<RetainedFile>>> {
+    fn open(&self, number: u64, mode: OpenMode) -> io::Result<Option<Arc<RetainedFile>>> {
         // In the order in which a file moves.
         for dir in [&self.journal, &self.dir] {
             let file = match self.disk.open(&file_path(dir, number), mode) {
@@ -196,4 +234,19 @@ impl RetainedFiles {
     pub fn suspect_loss(&self) {
         self.may_be_lost.store(true, Ordering::Release);
     }
+}
+
+fn if_tag_matches(
+    file: Option<Arc<RetainedFile>>,
+    place: FilePlace,
+    read_header: impl FnOnce(&dyn DiskFile) -> io::Result<Vec<u8>>,
+) -> io::Result<Option<Arc<RetainedFile>>> {
+    let Some(file) = file else {
+        return Ok(None);
+    };
+    let tag = match read_header(&*file.file) {
+        Err(error) if is_of_the_file(&error) => WalTag::UNKNOWN,
+        header => WalTag::of_file(&header?),
+    };
+    Ok(tag.matches(place.wal).then_some(file))
 }

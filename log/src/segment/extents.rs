@@ -8,7 +8,8 @@
 //! |---|---|---|
 //! | 0 | 8 | position in the segment |
 //! | 8 | 8 | number of the journal file |
-//! | 16 | 8 | position in the journal file |
+//! | 16 | 4 | tag of the journal |
+//! | 20 | 4 | position in the journal file |
 //! | 24 | 4 | length |
 //! | 28 | 4 | CRC-32C of the fields before |
 //!
@@ -23,7 +24,7 @@ use ottla_model::checksum::crc32c;
 
 use super::Source;
 use crate::disk::{Disk, DiskFile, OpenMode};
-use crate::wal::FilePlace;
+use crate::wal::{FilePlace, WalTag};
 
 const ENTRY_BYTES: u64 = 32;
 const EXTENSION: &str = "extents";
@@ -47,7 +48,9 @@ impl Extent {
         let mut out = [0; ENTRY_BYTES as usize];
         out[0..8].copy_from_slice(&self.position.to_be_bytes());
         out[8..16].copy_from_slice(&self.place.file.to_be_bytes());
-        out[16..24].copy_from_slice(&self.place.at.to_be_bytes());
+        out[16..20].copy_from_slice(&self.place.wal.0.to_be_bytes());
+        // A journal file has at most 4 GiB.
+        out[20..24].copy_from_slice(&(self.place.at as u32).to_be_bytes());
         out[24..28].copy_from_slice(&self.bytes.to_be_bytes());
         let crc = crc32c(&out[..28]);
         out[28..].copy_from_slice(&crc.to_be_bytes());
@@ -60,7 +63,8 @@ impl Extent {
             position: number(0)?,
             place: FilePlace {
                 file: number(8)?,
-                at: number(16)?,
+                wal: WalTag((number(16)? >> 32) as u32),
+                at: number(20)? >> 32,
             },
             bytes: (number(24)? >> 32) as u32,
         };
@@ -221,6 +225,7 @@ mod tests {
             place: FilePlace {
                 file: 1 + number / 10,
                 at: 7,
+                wal: WalTag(0x0a0b_0c0d),
             },
         }
     }
@@ -231,7 +236,7 @@ mod tests {
         let hex: String = bytes[..28].iter().map(|it| format!("{it:02x}")).collect();
         assert_eq!(
             hex,
-            "00000000000007d0000000000000000300000000000000070000003c"
+            "00000000000007d000000000000000030a0b0c0d000000070000003c"
         );
         assert_eq!(bytes[28..], crc32c(&bytes[..28]).to_be_bytes());
         assert_eq!(Extent::decode(&bytes), Some(extent(20)));

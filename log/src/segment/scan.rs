@@ -28,7 +28,7 @@ pub(crate) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    pub(super) fn new(file: &'a dyn DiskFile, may_block: bool) -> Source<'a> {
+    pub fn new(file: &'a dyn DiskFile, may_block: bool) -> Source<'a> {
         Source { file, may_block }
     }
 
@@ -38,7 +38,7 @@ impl<'a> Source<'a> {
         Source { file, may_block }
     }
 
-    pub(super) fn read(self, offset: u64, bytes: usize) -> std::io::Result<Vec<u8>> {
+    pub fn read(self, offset: u64, bytes: usize) -> std::io::Result<Vec<u8>> {
         if self.may_block {
             return self.file.read_to_vec(offset, bytes);
         }

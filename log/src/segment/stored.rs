@@ -178,13 +178,13 @@ impl StoredSegment {
             retained: None,
         };
         let (mut pieces, mut done) = (Vec::new(), range.start);
-        let mut last: Option<(u64, Option<Arc<RetainedFile>>)> = None;
+        let mut last: Option<(_, Option<Arc<RetainedFile>>)> = None;
         for extent in self.extents_in(&range, may_block)? {
-            let number = extent.place.file;
+            let key = (extent.place.wal, extent.place.file);
             let retained = match last.take() {
-                Some((before, file)) if before == number => file,
-                _ if self.is_past_cache => self.retained.open(number, OpenMode::PastCache)?,
-                _ => self.retained.file(number, may_block)?,
+                Some((before, file)) if before == key => file,
+                _ if self.is_past_cache => self.retained.file_past_cache(extent.place)?,
+                _ => self.retained.file(extent.place, may_block)?,
             };
             let (from, to) = (extent.position.max(done), extent.end().min(range.end));
             if let Some(retained) = retained.as_ref().filter(|_| from < to) {
@@ -197,7 +197,7 @@ impl StoredSegment {
                 });
                 done = to;
             }
-            last = Some((number, retained));
+            last = Some((key, retained));
         }
         pieces.extend((done < range.end).then(|| own(done..range.end)));
         Ok(pieces)

@@ -234,12 +234,12 @@ impl LogStore {
 
     fn keep_in(&self, dir: &Path, id: TopicIdPartition) -> Result<PathBuf, LogError> {
         let path = recovery::free_name(&self.shared, dir, &id.to_string())?;
-        if self.get(id).is_none() {
-            return Err(LogError::Gone { id });
-        }
+        let bytes = self.get(id).ok_or(LogError::Gone { id })?.size_bytes();
         let root = &self.shared.dirs.root;
         let kept = path.strip_prefix(root).unwrap_or(&path).to_string_lossy();
         self.remove(id, Op::SetAside(kept.into_owned()))?.wait()?;
+        // An operator may remove the directory before the collector has seen it there.
+        self.shared.retained.note_released(bytes);
         Ok(path)
     }
 
@@ -278,7 +278,7 @@ impl LogStore {
 
     /// Calls `found` with each log that has extents in a lost or truncated retained file, until
     /// `continues` returns false. Blocks, but reads only in the first call and after the garbage
-    /// collector has missed a file.
+    /// collector has missed a file or met a corrupt extent.
     pub fn find_lost_extents(
         &self,
         continues: &dyn Fn() -> bool,

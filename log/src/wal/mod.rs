@@ -10,6 +10,7 @@ mod files;
 mod frame;
 mod mark;
 mod open;
+mod place;
 mod spares;
 
 use std::iter;
@@ -27,6 +28,7 @@ use block_writer::BlockWriter;
 pub(crate) use files::{file_path, list as file_numbers};
 use frame::{FRAME_HEADER_BYTES, FrameHeader, frame_bytes, padding};
 use mark::Mark;
+pub(crate) use place::{FilePlace, WalTag};
 use spares::Spares;
 
 /// The maximum size of a payload, in bytes.
@@ -35,20 +37,6 @@ pub(crate) const PAYLOAD_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// A position in a write-ahead log: the number of bytes since its creation. It only rises.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct WalPosition(pub u64);
-
-/// A byte in a file of a write-ahead log. Numbers of used files are never reused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct FilePlace {
-    pub file: u64,
-    pub at: u64,
-}
-
-impl FilePlace {
-    pub fn plus(self, bytes: usize) -> FilePlace {
-        let at = self.at + bytes as u64;
-        FilePlace { at, ..self }
-    }
-}
 
 /// The configuration of a write-ahead log.
 #[derive(Debug, Clone, Copy)]
@@ -105,6 +93,7 @@ pub struct WalReach {
     pub end_file: PathBuf,
     pub end_number: u64,
     pub end_byte: u64,
+    pub(crate) tag: WalTag,
 }
 
 impl WalReach {
@@ -115,6 +104,7 @@ impl WalReach {
             end_file: dir.to_owned(),
             end_number: 0,
             end_byte: 0,
+            tag: WalTag::UNKNOWN,
         }
     }
 }
@@ -231,6 +221,7 @@ impl Wal {
             end_file: last.path.clone(),
             end_number: last.number,
             end_byte: self.end.saturating_sub(last.base),
+            tag: WalTag::of_id(self.id),
         }
     }
 
@@ -267,6 +258,7 @@ impl Wal {
         matches!(file.kind, FileKind::Retained(_)).then(|| FilePlace {
             file: file.number,
             at: frame.0 - file.base + FRAME_HEADER_BYTES as u64,
+            wal: WalTag::of_id(self.id),
         })
     }
 

@@ -23,7 +23,7 @@ use super::files;
 use super::frame::{ALIGNMENT, FRAME_HEADER_BYTES, FrameHeader, frame_bytes};
 use super::mark::{self, Mark};
 use super::spares::Spares;
-use super::{Wal, WalConfig, WalFile, WalFrame, WalPosition, WalReach};
+use super::{Wal, WalConfig, WalFile, WalFrame, WalPosition, WalReach, WalTag};
 use crate::disk::{Disk, OpenMode, create_dir_durably};
 use crate::error::{IoContext as _, LogError};
 use crate::planted::{self, Bug};
@@ -118,6 +118,7 @@ pub(super) fn look(
         end_file,
         end_number: reader.live.last().map_or(0, |file| file.number),
         end_byte,
+        tag: WalTag::of_id(id),
     })
 }
 

@@ -5,7 +5,7 @@ use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 107] = [
+const RARE_PATHS: [&str; 108] = [
     "publisher: repeated",
     "publisher: other content refused",
     "subscriber: acknowledged",
@@ -104,6 +104,7 @@ const RARE_PATHS: [&str; 107] = [
     "log: removed retained journal files",
     "log: copied the extents",
     "retained file deleted",
+    "retained file overwritten",
     "retained file truncated",
     "log: a replica is corrupt",
     "log: the store is corrupt",

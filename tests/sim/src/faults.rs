@@ -1,9 +1,10 @@
 //! The faults. Each begins at a random time, may overlap with others, and ends by itself.
 
+use std::io::IoSlice;
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use ottla_log::disk::{self, Call, Disk as _, OpenMode};
+use ottla_log::disk::{self, Call, Disk, OpenMode};
 use tokio::task::spawn_local;
 
 use crate::plan::{CLIENT_HOSTS, DATA_DIR, LOG_DIRS};
@@ -26,7 +27,8 @@ pub enum Fault {
     PowerLossOfAll,
     LostDisk,
     CorruptDisk,
-    /// A retained journal file is deleted or truncated, which corrupts many replicas at once.
+    /// A retained journal file is deleted, truncated, or overwritten with that of another node.
+    /// That corrupts many replicas at once.
     LostRetainedFile,
     FailedSync,
     /// One of three disks fails, and is back after a restart.
@@ -231,7 +233,20 @@ fn lose_retained_file(run: &Run, host: Host) {
     let Some(path) = (!all.is_empty()).then(|| pick(&all)) else {
         return;
     };
-    let (how, lost) = if dice::percent(50) {
+    let mut others = run.plan.machines().into_iter().filter(|it| *it != host);
+    // A fork has none of the disk's faults.
+    let foreign =
+        others.find_map(|it| <dyn Disk>::read(&run.world.machine(it).disk.fork(), &path).ok());
+    let (how, lost) = if let Some(bytes) = foreign.filter(|_| dice::percent(50)) {
+        let file = machine.disk.open(&path, OpenMode::Existing);
+        let written = file.and_then(|it| {
+            it.write_at(&[IoSlice::new(&bytes)], 0)?;
+            it.sync_data()
+        });
+        // The write may have succeeded without the sync.
+        machine.has_corruption = true;
+        ("overwritten", written)
+    } else if dice::percent(50) {
         ("deleted", machine.disk.unlink(&path))
     } else {
         let file = machine.disk.open(&path, OpenMode::Existing);

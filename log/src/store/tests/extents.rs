@@ -1,5 +1,7 @@
 //! Large appends that stay in the journal's files, and the garbage in those files.
 
+mod foreign_files;
+
 use super::*;
 use crate::disk::{Call, Fault, OpenMode, RealDisk};
 use crate::dump::dump_segment;
@@ -361,6 +363,26 @@ fn a_log_that_is_set_aside_keeps_its_extents_until_it_is_removed() {
 }
 
 #[test]
+fn a_log_that_is_set_aside_and_removed_between_two_counts_frees_its_files() {
+    let disk = SimDisk::new();
+    let (store, _) = two_logs(&disk);
+    // A new retained file would cause a count, so the journal releases its files first.
+    for _ in 0..2 {
+        store.get_or_create(id(2), settings()).unwrap();
+        store.delete(id(2)).unwrap();
+    }
+    let mut collector = crate::retained::Collector::new(store.shared.clone());
+    collector.collect().unwrap();
+    let first = retained(&disk).remove(0);
+    let stray = store.set_aside(id(0)).unwrap();
+    for dir in [stray, store.quarantine(id(1), "a test").unwrap()] {
+        disk.remove_dir_all(&dir).unwrap();
+    }
+    collector.collect().unwrap();
+    assert!(!disk.exists(&first).unwrap());
+}
+
+#[test]
 fn a_store_that_is_set_aside_takes_all_extents_along() {
     let disk = SimDisk::new();
     let (store, logs) = two_logs(&disk);
@@ -479,6 +501,24 @@ fn a_retained_file_that_vanishes_from_an_open_store_is_found() {
     assert_eq!(with_lost_extents(&store), [0; 0]);
     disk.unlink(&retained(&disk)[2]).unwrap();
     wait_until("the loss is found", || with_lost_extents(&store) == [0, 1]);
+}
+
+#[test]
+fn corruption_that_the_collector_reads_is_found() {
+    let flip = |disk: &SimDisk| {
+        let file = retained(disk).remove(2);
+        (0..2).for_each(|it| disk.flip_bit(&file, 8 * (1_000 + it * 3_200)).unwrap());
+    };
+    let refuse = |disk: &SimDisk| disk.inject(Fault::new(Call::Read).of("retained").sticky());
+    for corrupt in [flip, refuse] {
+        let disk = SimDisk::new();
+        let (store, _) = two_logs(&disk);
+        assert_eq!(with_lost_extents(&store), [0; 0]);
+        corrupt(&disk);
+        store.delete(id(0)).unwrap();
+        store.collect_garbage().unwrap();
+        assert_eq!(with_lost_extents(&store), [1]);
+    }
 }
 
 #[test]
