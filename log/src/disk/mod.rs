@@ -181,6 +181,21 @@ pub trait DiskFile: Send + Sync + Debug {
     }
 }
 
+/// Like [`DiskFile::read_at`] with any offset and size, for a file opened past the page cache.
+pub(crate) fn read_unaligned(
+    file: &dyn DiskFile,
+    buffer: &mut [u8],
+    offset: u64,
+) -> io::Result<usize> {
+    let skipped = offset as usize % BLOCK_BYTES;
+    let end = skipped + buffer.len();
+    let mut blocks = AlignedBuffer::zeroed(end.next_multiple_of(BLOCK_BYTES));
+    let read = file.read_at(&mut blocks, offset - skipped as u64)?;
+    let read = &blocks[skipped..read.clamp(skipped, end)];
+    buffer[..read.len()].copy_from_slice(read);
+    Ok(read.len())
+}
+
 /// Creates a directory and its missing parents, durably.
 pub(crate) fn create_dir_durably(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
     let mut created = Vec::new();

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use ottla_model::TimestampMs;
 use parking_lot::Mutex;
 
-use crate::disk::{AlignedBuffer, BLOCK_BYTES, Disk, DiskFile, OpenMode, create_dir_durably};
+use crate::disk::{Disk, DiskFile, OpenMode, create_dir_durably, read_unaligned};
 use crate::error::{IoContext as _, LogError, is_of_the_file};
 use crate::handles::Bounded;
 use crate::segment::Source;
@@ -130,17 +130,19 @@ impl RetainedFiles {
         if self.is_foreign(place) {
             return Ok(None);
         }
-        if_tag_matches(self.kept_open(place.file, may_block)?, place, |file| {
-            Source::new(file, may_block).read(0, WalTag::HEADER_BYTES)
+        let file = self.kept_open(place.file, may_block)?;
+        if_tag_matches(file, place, |file, at| {
+            Source::new(file, may_block).read(at, WalTag::HEADER_BYTES)
         })
     }
 
     /// Like [`RetainedFiles::file`], but opens the file anew, past the page cache. Blocks.
     pub fn file_past_cache(&self, place: FilePlace) -> io::Result<Option<Arc<RetainedFile>>> {
-        if_tag_matches(self.open(place.file, OpenMode::PastCache)?, place, |file| {
-            let mut block = AlignedBuffer::zeroed(BLOCK_BYTES);
-            file.read_at(&mut block, 0)?;
-            Ok(block[..WalTag::HEADER_BYTES].to_vec())
+        let file = self.open(place.file, OpenMode::PastCache)?;
+        if_tag_matches(file, place, |file, at| {
+            let mut header = vec![0; WalTag::HEADER_BYTES];
+            read_unaligned(file, &mut header, at)?;
+            Ok(header)
         })
     }
 
@@ -239,14 +241,14 @@ impl RetainedFiles {
 fn if_tag_matches(
     file: Option<Arc<RetainedFile>>,
     place: FilePlace,
-    read_header: impl FnOnce(&dyn DiskFile) -> io::Result<Vec<u8>>,
+    read_header: impl Fn(&dyn DiskFile, u64) -> io::Result<Vec<u8>>,
 ) -> io::Result<Option<Arc<RetainedFile>>> {
     let Some(file) = file else {
         return Ok(None);
     };
-    let tag = match read_header(&*file.file) {
-        Err(error) if is_of_the_file(&error) => WalTag::UNKNOWN,
-        header => WalTag::of_file(&header?),
+    let header_at = |at| match read_header(&*file.file, at) {
+        Err(error) if is_of_the_file(&error) => Ok(Vec::new()),
+        header => header,
     };
-    Ok(tag.matches(place.wal).then_some(file))
+    Ok(place.wal.matches_file(header_at)?.then_some(file))
 }

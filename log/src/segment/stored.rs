@@ -12,7 +12,7 @@ use ottla_model::TimestampMs;
 use parking_lot::Mutex;
 
 use super::extents::{Extent, ExtentList, extents_path};
-use crate::disk::{AlignedBuffer, BLOCK_BYTES, Disk, DiskFile, OpenMode};
+use crate::disk::{Disk, DiskFile, OpenMode, read_unaligned};
 use crate::planted::{self, Bug};
 use crate::retained::{RetainedFile, RetainedFiles};
 
@@ -58,17 +58,6 @@ impl Piece {
     pub fn is_cached(&self) -> bool {
         self.file.is_cached(self.range.clone())
             && self.retained.as_ref().is_none_or(|it| it.is_unchanged())
-    }
-
-    fn read_past_cache(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        let skipped = self.range.start as usize % BLOCK_BYTES;
-        let end = skipped + self.bytes() as usize;
-        let mut blocks = AlignedBuffer::zeroed(end.next_multiple_of(BLOCK_BYTES));
-        let from = self.range.start - skipped as u64;
-        let read = self.file.read_at(&mut blocks, from)?;
-        let read = &blocks[skipped..read.clamp(skipped, end)];
-        buffer[..read.len()].copy_from_slice(read);
-        Ok(read.len())
     }
 }
 
@@ -213,7 +202,7 @@ impl StoredSegment {
         for piece in pieces {
             let part = &mut buffer[at..][..piece.bytes() as usize];
             let read = match self.is_past_cache {
-                true => piece.read_past_cache(part)?,
+                true => read_unaligned(&*piece.file, part, piece.range.start)?,
                 false => piece.file.read_at(part, piece.range.start)?,
             };
             // The own file may end before a hole does.

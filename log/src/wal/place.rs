@@ -1,6 +1,6 @@
 //! References to bytes in the files of a write-ahead log.
 
-use super::frame::{FRAME_HEADER_BYTES, FrameHeader};
+use super::frame::{FRAME_HEADER_BYTES, FrameHeader, frame_bytes};
 
 /// A byte in a file of a write-ahead log. Numbers of used files are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,19 +24,29 @@ pub(crate) struct WalTag(pub u32);
 
 impl WalTag {
     pub const UNKNOWN: WalTag = WalTag(0);
-    /// The number of bytes that [`WalTag::of_file`] needs.
+    /// The number of bytes that [`WalTag::matches_file`] needs of a header.
     pub const HEADER_BYTES: usize = FRAME_HEADER_BYTES;
 
     pub(super) fn of_id(id: u64) -> WalTag {
         WalTag(id as u32)
     }
 
-    /// The tag in the first bytes of a file.
-    pub fn of_file(header: &[u8]) -> WalTag {
-        FrameHeader::peek(header, 0).map_or(WalTag::UNKNOWN, |it| WalTag::of_id(it.wal_id))
+    /// Whether a file may belong to the log with this tag. `header_at` reads at a position.
+    ///
+    /// Corruption of the first header does not cost the whole file: a file with an unreadable
+    /// header is accepted, and so is a file whose second frame has the tag.
+    pub fn matches_file<E>(self, header_at: impl Fn(u64) -> Result<Vec<u8>, E>) -> Result<bool, E> {
+        let has_tag = |header: &FrameHeader| self.matches(WalTag::of_id(header.wal_id));
+        match FrameHeader::peek(&header_at(0)?, 0) {
+            Some(first) if !has_tag(&first) => {
+                let second = header_at(frame_bytes(first.length as usize))?;
+                Ok(FrameHeader::peek(&second, 0).is_some_and(|it| has_tag(&it)))
+            }
+            _ => Ok(true),
+        }
     }
 
-    /// An unknown tag matches every tag, so that a bad sector does not cost a whole file.
+    /// An unknown tag matches every tag.
     pub fn matches(self, other: WalTag) -> bool {
         self == other || self == WalTag::UNKNOWN || other == WalTag::UNKNOWN
     }

@@ -86,3 +86,40 @@ fn a_retained_file_without_its_first_header_keeps_its_extents() {
     file.write_at(&[IoSlice::new(&[0xff; 40])], 0).unwrap();
     assert_eq!(read(&open(&disk), 0).len(), 60);
 }
+
+#[test]
+fn a_flipped_bit_in_the_first_header_of_a_retained_file_costs_no_extent() {
+    let disk = replica(1, &[0, 1]);
+    let (store, path) = (open(&disk), &retained(&disk)[1]);
+    let bytes = (&disk as &dyn Disk).read(path).unwrap();
+    let file = disk.open(path, OpenMode::Existing).unwrap();
+    for at in 0..40 {
+        let mut header = bytes[..40].to_vec();
+        header[at] ^= 0x10;
+        file.write_at(&[IoSlice::new(&header)], 0).unwrap();
+        file.sync_data().unwrap();
+        assert!(!is_refused(&store, 0), "byte {at}");
+        assert!(store.scrub(id(0), &mut |_| true).is_none(), "byte {at}");
+        let findings = verify_dir(&disk, Path::new(DIR)).unwrap().findings;
+        assert!(findings.is_empty(), "byte {at}: {findings:?}");
+    }
+}
+
+#[test]
+fn extents_without_a_tag_are_read() {
+    let disk = replica(1, &[0, 1]);
+    let mut lists = files(&disk, &format!("partitions/{}", id(0)));
+    lists.retain(|(path, _)| path.extension().is_some_and(|it| it == "extents"));
+    assert!(!lists.is_empty());
+    for (path, _) in lists {
+        let mut bytes = (&disk as &dyn Disk).read(&path).unwrap().to_vec();
+        for entry in bytes.chunks_exact_mut(32) {
+            entry[16..20].fill(0);
+            let crc = ottla_model::checksum::crc32c(&entry[..28]);
+            entry[28..].copy_from_slice(&crc.to_be_bytes());
+        }
+        let file = disk.open(&path, OpenMode::Existing).unwrap();
+        file.write_at(&[IoSlice::new(&bytes)], 0).unwrap();
+    }
+    assert_eq!(read(&open(&disk), 0).len(), 60);
+}
