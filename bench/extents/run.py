@@ -10,6 +10,8 @@ import itertools
 import os
 import statistics
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import idle
@@ -22,7 +24,7 @@ from systems import Ottla
 ROOT = Path(__file__).resolve().parents[2]
 PORT = 24_500
 GARBAGE_AFTER_SECONDS = 60
-READS = 5
+READS = 9
 # A cold read takes a twelfth of the partitions, and at most this many.
 PARTITIONS_READ_MAX = 32
 REMOVALS = {"deletion": ["delete", "t-1"], "retention": ["alter", "t-1", "--config", "retention.ms=1"]}
@@ -50,20 +52,26 @@ def garbage(bench: Bench, removal: str) -> float:
     return float(100 * (1 - bench.franz("count", "t-0")["records"] * KIB / used))
 
 
+@contextmanager
+def filled_node(options: argparse.Namespace, partitions: int, has_extents: bool) -> Iterator[Bench]:
+    folder = ROOT / "target" / "compare" / ("extents" if has_extents else "segments")
+    system = Ottla(folder, PORT + 100 * has_extents, {"ottla": str(options.ottla.resolve())}, 1)
+    with open(system.nodes[0].folder / "ottla.toml", "a") as config:
+        config.write("[broker]\nretention_check_interval_ms = 1000\n")
+        config.write("" if has_extents else "[log]\nextent_min_bytes = 0\n")
+    with system:
+        bench = Bench(system, peers.franzload(ROOT / "target"), "", None)
+        bench.franz("create", "t", topics=2, partitions=partitions // 2, replicas=1)
+        bench.franz("produce", "t", topics=2, batch_bytes=16 * KIB, keys=True, megabytes=options.megabytes)
+        yield bench
+
+
 def measure(options: argparse.Namespace, partitions: int, removal: str) -> list[str]:
-    speeds, left = [], 0.0
-    for has_extents in (False, True):
-        system = Ottla(ROOT / "target" / "compare", PORT, {"ottla": str(options.ottla.resolve())}, 1)
-        with open(system.nodes[0].folder / "ottla.toml", "a") as config:
-            config.write("[broker]\nretention_check_interval_ms = 1000\n")
-            config.write("" if has_extents else "[log]\nextent_min_bytes = 0\n")
-        with system:
-            bench = Bench(system, peers.franzload(ROOT / "target"), "", None)
-            bench.franz("create", "t", topics=2, partitions=partitions // 2, replicas=1)
-            bench.franz("produce", "t", topics=2, batch_bytes=16 * KIB, keys=True, megabytes=options.megabytes)
-            speeds.append(statistics.median(cold_read(bench, partitions) for _ in range(READS)))
-            if has_extents:
-                left = garbage(bench, removal)
+    with filled_node(options, partitions, False) as segments, filled_node(options, partitions, True) as extents:
+        # The nodes take turns, because the speed of a shared disk changes from minute to minute.
+        turns = [(cold_read(segments, partitions), cold_read(extents, partitions)) for _ in range(READS)]
+        left = garbage(extents, removal)
+    speeds = [statistics.median(reads) for reads in zip(*turns, strict=True)]
     return [f"{partitions:,}", *map(report.number, speeds), f"{100 * speeds[1] / speeds[0]:.0f} %",
             f"{left:.0f} % after {removal}"]
 
