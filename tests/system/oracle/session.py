@@ -73,7 +73,16 @@ class Session:
                                            [it.connect(self.who) for it in self.servers])
         for one, names in zip(both, self.names):
             one.send(api, version, names.resolve(fields))
-        return lambda: self.finish(api, version, tag, fields, [it.receive(api, version) for it in both])
+        return lambda: self.finish(api, version, tag, fields, self.receive(both, api, version, fields))
+
+    def receive(self, connections, api, version, fields):
+        kafka, ottla = (it.receive(api, version) for it in connections)
+        # Kafka's DelayedRemoteListOffsets checks twice whether a lookup is done. A lookup that ends between
+        # the checks is reported as a timeout, which leaves no result to compare. Ottla is never asked again.
+        if api == "ListOffsets" and "REQUEST_TIMED_OUT" in find(kafka, "ErrorCode"):
+            connections[0].send(api, version, self.names[0].resolve(fields))
+            kafka = connections[0].receive(api, version)
+        return [kafka, ottla]
 
     def finish(self, api, version, tag, fields, answers):
         self.history.append(f"{api} v{version} as {self.who}: {fields}")

@@ -99,3 +99,23 @@ def test_same_answers(directory, start_cluster, pytestconfig, seconds, requests)
 def test_a_topic_id_is_not_taken_for_a_name_of_another_scenario():
     names = Names("s1-", {})
     assert names.foreign({"Name": "s2-t"}) and not names.foreign({"TopicId": b"s2-".ljust(16)})
+
+
+def server_with_errors(*codes):
+    """A server whose responses have these error codes, and then the last code for ever."""
+    responses = ({"ErrorCode": it} for it in itertools.chain(codes, itertools.repeat(codes[-1])))
+    connection = SimpleNamespace(send=lambda *_: None, receive=lambda *_: next(responses))
+    protocol = SimpleNamespace(apis={}, messages={"ListOffsetsRequest": {"validVersions": "11", "fields": []}})
+    return SimpleNamespace(protocol=protocol, log_dirs={}, versions={"ListOffsets": [11]}, connect=lambda _: connection)
+
+
+def test_only_a_single_list_offsets_timeout_of_kafka_is_not_a_difference():
+    def compare(kafka, ottla):
+        pair = server_with_errors(*kafka), server_with_errors(*ottla)
+        return Session("tiered", pair, Tally(False), lambda _, versions: versions[0]).send("ListOffsets")
+
+    timeout = "REQUEST_TIMED_OUT"
+    assert compare([timeout, "NONE"], ["NONE"]) == {"ErrorCode": "NONE"}
+    for kafka, ottla in [(["NONE"], [timeout, "NONE"]), ([timeout], ["NONE"]), (["KAFKA_STORAGE_ERROR", "NONE"], ["NONE"])]:
+        with pytest.raises(Unlisted):
+            compare(kafka, ottla)
