@@ -1,94 +1,89 @@
-"""Takes commands from the manual, and runs them beside a transactional load whose records are audited."""
+"""Takes commands from the manual, runs them, and compares what they print with what the manual shows.
+
+An example is a fenced `sh` block. A fenced `text` block right after it is its output: stdout and stderr, as in a terminal.
+"""
 
 import os
 import re
+import subprocess
 import textwrap
-import threading
-from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from pathlib import Path
 
-from confluent_kafka import KafkaException
-from harness import ROOT, run, wait_for
-from mirror.source import TIMEOUT, Side
+import pytest
+from harness import ROOT
+from manual.outputs import is_shown
 
-PAGES = ["backup.md", "recovery.md", "mirrors.md", "tiered-storage.md", "from-kafka.md"]
-PARTITIONS = 2
+EXAMPLE = re.compile(
+    r"^#+ (?P<heading>[^\n]*)$"
+    r"|^ *```(?P<language>\w*)\n(?P<script>.*?)^ *```$(?:\s*^ *```text\n(?P<output>.*?)^ *```$)?", re.MULTILINE | re.DOTALL)
+# The sections that a test follows, as (page, heading).
+COVERED = set()
 
 
-def blocks(page):
-    """The blocks of commands, by the heading of their section."""
-    parts = re.split(r"(?m)^#+ (.*)\n", (ROOT / "docs" / page).read_text())
-    found = {heading: [textwrap.dedent(it) for it in re.findall(r"(?<=\n)\n((?: {4}.*\n)+)", f"\n{text}")
-                       if re.search(r"(?m)^ *(ottla|kafka-\S+) ", it)] for heading, text in zip(parts[1::2], parts[2::2])}
-    return {heading: it for heading, it in found.items() if it}
+@dataclass
+class Example:
+    script: str
+    output: str | None
+
+
+def examples(page):
+    """The examples of a page, by the heading of their section. The path begins at docs/."""
+    found, heading = {}, None
+    for it in EXAMPLE.finditer((ROOT / "docs" / page).read_text()):
+        heading = it["heading"] or heading
+        if it["language"] == "sh":
+            output = it["output"] and textwrap.dedent(it["output"])
+            found.setdefault(heading, []).append(Example(textwrap.dedent(it["script"]), output))
+        else:
+            assert it["language"] != "text" and not it["output"], f"{page}, {heading}: an output without a command"
+    return found
+
+
+def follows(page, *headings):
+    """Gives a test the fixture `manual` with these sections, or with all sections of the page."""
+    sections = [(page, it) for it in headings or examples(page)]
+    COVERED.update(sections)
+    return pytest.mark.parametrize("manual", [sections], indirect=True, ids=[page])
 
 
 class Manual:
-    """The blocks of some sections. A test must run all of them."""
+    """The examples of some sections. A test must run all of them. They share a working directory."""
 
-    def __init__(self, sections):
-        self.left = {heading: blocks(page)[heading] for page, heading in sections}
+    def __init__(self, sections, ottla, directory):
+        self.left = {heading: examples(page)[heading] for page, heading in sections}
+        self.directory, self.programs = directory / "work", directory / "bin"
+        self.directory.mkdir()
+        self.programs.mkdir()
+        (self.programs / "ottla").symlink_to(Path(ottla).resolve())
 
-    def run(self, heading, cluster, placeholders=None, before=""):
-        """Runs the next block of a section, which must succeed. `before` may define further programs."""
-        script = self.left[heading].pop(0)
+    def run(self, heading, cluster=None, placeholders=None, before="", *, varies=(), status=0, prefix=()):
+        """Runs the next example of a section, and returns what it has printed.
+
+        `placeholders` are replaced in the commands and in the output. `before` may define further programs.
+        `varies` has regular expressions for what differs from run to run. `prefix` is a command that starts the shell.
+        """
+        example = self.left[heading].pop(0)
+        script, shown = example.script, example.output
+        environment = os.environ | {"PATH": f"{self.programs}:{os.environ['PATH']}"}
         for placeholder, value in (placeholders or {}).items():
             assert placeholder in script, script
             script = script.replace(placeholder, str(value))
-        environment = os.environ | {"OTTLA_BOOTSTRAP": cluster.bootstrap, "OTTLA": str(Path(cluster.ottla).resolve())}
-        return run("bash", "-e", "-c", f'ottla() {{ "$OTTLA" "$@"; }}\n{before}\n{script}', env=environment, input="", timeout=300)
+            shown = shown and shown.replace(placeholder, str(value))
+        if cluster:
+            script = script.replace("127.0.0.1:9092", cluster.bootstrap.split(",")[0])
+            environment["OTTLA_BOOTSTRAP"] = cluster.bootstrap
+            if cluster.client_config:
+                environment["OTTLA_CLIENT_CONFIG"] = cluster.client_config
+        done = subprocess.run([*prefix, "bash", "-e", "-c", f"{before}\n{script}"], cwd=self.directory, env=environment,
+                              input="", stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=300, check=False)
+        report = f"{heading}:\n{script}\nended with {done.returncode} and printed:\n{done.stdout}"
+        assert done.returncode == status, report
+        assert shown is None or is_shown(done.stdout, shown, varies), f"{report}\nbut the manual shows:\n{shown}"
+        return done.stdout
 
-
-class Load:
-    """Each transaction writes its number to all partitions, and every third one is aborted."""
-
-    def __init__(self, bootstrap, topic="orders", name="load"):
-        self.side, self.topic, self.name, self.committed = Side(bootstrap), topic, name, []
-        self.stop, self.threads = threading.Event(), ThreadPoolExecutor(1)
-
-    def __enter__(self):
-        self.stop.clear()
-        self.running = self.threads.submit(self.write)
-        self.progress()
-        return self
-
-    def __exit__(self, *_):
-        self.stop.set()
-        self.running.result()
-        wait_for("the last markers", lambda: not self.is_open())
-
-    def is_open(self):
-        return self.side.values(self.topic, True).count(self.committed[-1]) < len(self.side.partitions(self.topic))
-
-    def progress(self):
-        """Waits for further commits, and returns the number of all."""
-        goal = len(self.committed) + 4
-        wait_for("transactions", lambda: self.running.done() and self.running.result() or len(self.committed) >= goal)
-        return len(self.committed)
-
-    def write(self):
-        producer, partitions = self.side.producer(self.name), self.side.partitions(self.topic)
-        while not self.stop.wait(0.02):
-            for commits in False, True, True:
-                value = f"{self.name}-{len(self.committed)}" if commits else "aborted"
-                producer.begin_transaction()
-                for partition in partitions:
-                    producer.produce(self.topic, value, partition=partition)
-                producer.flush(TIMEOUT)
-                try:
-                    (producer.commit_transaction if commits else producer.abort_transaction)(TIMEOUT)
-                    self.committed += [value] * commits
-                except KafkaException as error:
-                    if not error.args[0].txn_requires_abort():
-                        raise
-                    producer.abort_transaction(TIMEOUT)
-
-
-def audit(bootstrap, topic, expected, at_least=None):
-    """All partitions have exactly the expected records, or with `at_least` the same beginning of them."""
-    side = Side(bootstrap)
-    records = side.read(topic, True)
-    first, *others = ([it[4].decode() for it in records if it[0] == index] for index in side.partitions(topic))
-    assert first == (expected if at_least is None else expected[:max(at_least, len(first))])
-    assert all(it == first for it in others)
-    return first
+    def run_sections(self, cluster, *headings, **options):
+        """Runs what is left of these sections, or of all."""
+        for heading in headings or self.left:
+            while self.left[heading]:
+                self.run(heading, cluster, **options)

@@ -10,26 +10,12 @@ from pathlib import Path
 import pytest
 from harness import free_ports, tiers, wait_for
 from harness.s3 import BUCKET, S3
-from manual.pages import PAGES, PARTITIONS, Load, Manual, audit, blocks
+from manual.load import PARTITIONS, Load, audit
+from manual.pages import follows
 from mirror.source import TIMEOUT, Kafka, Mirror, Side
 from tiered.test_audit import QUICK, fails, health, warns
 from tiered.test_directory import folder
 from tiered.test_restore import report, start_empty, wipe
-
-COVERED = set()
-
-
-def follows(page, *headings):
-    sections = [(page, it) for it in headings]
-    COVERED.update(sections)
-    return pytest.mark.parametrize("manual", [sections], indirect=True, ids=[page])
-
-
-@pytest.fixture
-def manual(request):
-    manual, failed = Manual(request.param), request.session.testsfailed
-    yield manual
-    assert request.session.testsfailed > failed or not any(manual.left.values()), manual.left
 
 
 @pytest.fixture
@@ -50,10 +36,6 @@ def roll(cluster, url, read_only):
         cluster.stop_node(node["id"])
         cluster.restart_broker(node)
         cluster.healthy()
-
-
-def test_every_section_with_commands_is_run():
-    assert {(page, heading) for page in PAGES for heading in blocks(page)} == COVERED
 
 
 @follows("backup.md", "Turn on the backup", "Restore one topic", "Restore a cluster", "Test a backup", "Restore a topic of another cluster")
