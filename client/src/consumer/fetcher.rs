@@ -77,6 +77,8 @@ pub(super) struct Fetcher {
     config: ConsumerConfig,
     request_timeout: Duration,
     positions: BTreeMap<TopicIdPartition, Position>,
+    /// The highest generation of an unassigned partition, whose fetch may still be in flight.
+    removed_generation: u64,
     links: Links<AskedOf>,
     /// The partition to start with next time, so that all get their turn.
     first: Option<TopicIdPartition>,
@@ -97,6 +99,7 @@ impl Fetcher {
             config,
             request_timeout,
             positions: BTreeMap::new(),
+            removed_generation: 0,
             links: Links::new(reconnect_backoff),
             first: None,
             in_hand: None,
@@ -110,15 +113,19 @@ impl Fetcher {
         let backoff = Backoff::new(config.retry_backoff_min, config.retry_backoff_max);
         let mut position = Position::new(topic, id.partition, start, backoff);
         // Responses to fetches before this assignment must be ignored.
-        if let Some(old) = self.positions.get(&id) {
-            position.continue_generations(old.generation());
-        }
+        let replaced = self.positions.get(&id).map_or(0, Position::generation);
+        position.continue_generations(replaced.max(self.removed_generation));
         self.positions.insert(id, position);
     }
 
     /// Keeps only the partitions that satisfy `keep`.
     pub(super) fn retain(&mut self, keep: impl Fn(&TopicIdPartition, &Position) -> bool) {
-        self.positions.retain(|id, position| keep(id, position));
+        for (_, removed) in self
+            .positions
+            .extract_if(.., |id, position| !keep(id, position))
+        {
+            self.removed_generation = self.removed_generation.max(removed.generation());
+        }
     }
 
     pub(super) fn position(&self, topic: &str, partition: PartitionIndex) -> Option<&Position> {

@@ -250,3 +250,17 @@ fn paused_partitions_leave_room_for_the_others() {
     let held = fetcher.positions().map(|(_, it)| it.buffered_bytes());
     assert_eq!(held.sum::<usize>(), batch(0, 1).len() * 2);
 }
+
+#[test]
+fn a_response_for_an_earlier_assignment_of_the_partition_is_ignored() {
+    let (mut fetcher, view) = (fetcher_of(1), view([1], 0, &[]));
+    let request_id = sent(&mut fetcher, &view)[0].1;
+    fetcher.retain(|_, _| false);
+    let (at, is_named) = (Offset(0), true);
+    fetcher.assign(id(0), Arc::from("t"), Start { at, is_named });
+    answer(&mut fetcher, request_id, records(&[0]));
+    assert_eq!(fetcher.take_records().unwrap(), []);
+    let request_id = sent(&mut fetcher, &view)[0].1;
+    answer(&mut fetcher, request_id, records(&[0]));
+    assert_ne!(fetcher.take_records().unwrap(), []);
+}
