@@ -16,6 +16,8 @@ pub(super) const JOIN: i32 = 0;
 const LEAVE: i32 = -1;
 /// A static member leaves, and keeps its partitions for its successor.
 const LEAVE_FOR_A_WHILE: i32 = -2;
+/// No group reaches this epoch, so the coordinator must fence the member that sends it.
+const WRONG_EPOCH: i32 = i32::MAX;
 /// The errors after which a member joins again.
 pub(super) const OUTDATED: [E; 2] = [E::UnknownMemberId, E::FencedMemberEpoch];
 
@@ -70,7 +72,18 @@ impl Member {
         let mut assigned = Vec::new();
         self.committer.epoch = JOIN;
         while self.client.think().await {
-            match P::heartbeat(self, &assigned).await {
+            let known_epoch = self.committer.epoch;
+            if known_epoch > JOIN && dice::percent(1) {
+                trace::count("heartbeat with a wrong epoch");
+                self.committer.epoch = WRONG_EPOCH;
+            }
+            let response = P::heartbeat(self, &assigned).await;
+            assert!(
+                self.committer.epoch != WRONG_EPOCH || response.is_err(),
+                "a heartbeat with an epoch that the member never had was accepted"
+            );
+            self.committer.epoch = known_epoch;
+            match response {
                 Ok((epoch, changed)) => {
                     // Heartbeats run in the background, so the application learns of an epoch late.
                     if self.committer.epoch > JOIN && dice::percent(50) {
