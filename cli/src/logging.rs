@@ -15,7 +15,9 @@ use crate::exit::{CommandError, CommandResult};
 
 /// The default filters of a server and of all other commands.
 pub const OF_A_SERVER: &str = "info,openraft=error,sled=warn";
-pub const OF_A_COMMAND: &str = "warn,openraft=error,sled=error";
+/// `ottla dev` says once that its cluster is unsecured, in place of each of its nodes.
+pub const OF_A_COMMAND: &str =
+    "warn,openraft=error,sled=error,ottla_node::node::security::unsecured=off";
 
 /// Modules that log peers that do not answer. While this process stops, that is expected.
 const TELL_OF_PEERS: [&str; 3] = [

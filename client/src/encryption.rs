@@ -124,7 +124,8 @@ pub(crate) fn why_closed(reason: String, own: Option<&Path>) -> String {
         Some(at) if at < now => of_alert("CertificateExpired"),
         Some(_) => format!(
             "{reason}; if this repeats, check that the broker trusts the CA of this \
-             client's certificate, and that the certificate is not revoked"
+             client's certificate, that the certificate is not revoked, and that this is the \
+             broker's client port and not its internal port"
         ),
         None => reason,
     }

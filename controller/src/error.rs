@@ -81,7 +81,7 @@ pub enum FatalError {
         ours: DirectoryId,
     },
     #[error(
-        "this node's directory belongs to cluster {ours}, but most of the configured controllers belong to cluster {theirs}; start this node with its own directory, or configure the controllers of its cluster"
+        "this node's directory belongs to cluster {ours}, but other configured controllers belong to cluster {theirs}; start this node with its own directory, or with an empty directory to join the others, or configure the controllers of its cluster"
     )]
     ForeignCluster { ours: ClusterId, theirs: String },
     #[error(

@@ -29,8 +29,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 pub enum ClusterCommand {
     /// Check whether the cluster is healthy and print what is wrong; exits with 3 if it is not
     Health(HealthArgs),
-    /// Show the cluster's nodes, topics and settings
-    Describe(RequestArgs),
+    /// Show the cluster's nodes, topics and changed settings
+    Describe(DescribeArgs),
     /// Change settings of the whole cluster
     Alter(AlterArgs),
     /// Finish a rolling upgrade: raise the feature level, once every node runs the new version
@@ -47,6 +47,15 @@ pub enum ClusterCommand {
     ///
     /// Never run this on a clone that has the original's store: the clone would delete its objects
     ClaimStore(ClaimArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct DescribeArgs {
+    /// Also list the settings that have their defaults; JSON always has them
+    #[arg(long)]
+    defaults: bool,
+    #[command(flatten)]
+    request: RequestArgs,
 }
 
 #[derive(Debug, Args)]
@@ -299,7 +308,7 @@ impl Described {
     }
 }
 
-async fn describe(request: RequestArgs) -> CommandResult {
+async fn describe(DescribeArgs { defaults, request }: DescribeArgs) -> CommandResult {
     let client = session::open(&request).await?;
     let view = observe::view(&client).await?;
     let mut described = Described::new(&view, observe::quorum(&client).await.as_ref());
@@ -326,7 +335,7 @@ async fn describe(request: RequestArgs) -> CommandResult {
             for setting in &cluster.configs {
                 let key = Scope::Cluster.key(&setting.name).ok();
                 // `ottla topic describe` shows the built-in defaults of topics.
-                if !setting.is_set && key.is_some_and(|it| it.default_of.is_some()) {
+                if !setting.is_set && (!defaults || key.is_some_and(|it| it.default_of.is_some())) {
                     continue;
                 }
                 settings.row([
@@ -351,7 +360,12 @@ async fn describe(request: RequestArgs) -> CommandResult {
                 counted(cluster.partitions, "partition"),
                 controllers.render(),
                 broker::table(&cluster.brokers),
-                settings.render(),
+                settings.render()
+                    + if defaults {
+                        ""
+                    } else {
+                        "(--defaults lists the other settings)\n"
+                    },
             )
         },
     )?)

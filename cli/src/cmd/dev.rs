@@ -112,6 +112,11 @@ pub async fn run(args: DevArgs) -> CommandResult {
             for warning in warnings {
                 output::note(format_args!("warning: {warning}"));
             }
+            if cluster.manifest().client_config.is_none() {
+                output::note(
+                    "the cluster is unsecured: everybody who reaches its ports may do everything",
+                );
+            }
             if let Some(elsewhere) = cluster.elsewhere() {
                 output::note(elsewhere);
             }

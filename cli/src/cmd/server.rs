@@ -86,7 +86,10 @@ impl NodeArgs {
         let usage = |error| CommandError::new(Exit::Usage, error);
         let is_missing = |it: &Path| self.in_image && it == Path::new(IMAGE_FILE) && !it.exists();
         let file = self.config.as_deref().filter(|it| !is_missing(it));
-        if let Some(toml) = file.filter(|it| it.extension().is_none_or(|it| it != "properties")) {
+        if let Some(toml) = file.filter(|it| {
+            it.extension()
+                .is_none_or(|it| !it.eq_ignore_ascii_case("properties"))
+        }) {
             if !self.overrides.is_empty() {
                 return Err(CommandError::usage(
                     "--override is for Kafka's configuration, whose file ends in .properties",

@@ -278,9 +278,12 @@ pub(crate) fn check_replication_factor(
             format!("the replication factor is {factor}; the maximum is {most}")
         }
         _ if factor > registered => {
-            format!(
-                "the replication factor is {factor}, but only {registered} brokers are registered"
-            )
+            let are = if registered == 1 {
+                "broker is"
+            } else {
+                "brokers are"
+            };
+            format!("the replication factor is {factor}, but only {registered} {are} registered")
         }
         _ if usable < majority => format!(
             "the replication factor is {factor}, but only {usable} of {registered} registered \

@@ -89,12 +89,11 @@ impl Founding {
             .map(|answer| &answer.cluster_id)
             .filter(|id| !id.is_empty());
         let (same, other): (Vec<_>, Vec<_>) = named.partition(|id| **id == text);
-        if let Some(theirs) = other.first()
-            && other.len() > same.len() + 1
-        {
+        if other.len() > same.len() + 1 {
+            let theirs = std::collections::BTreeSet::from_iter(other.into_iter().cloned());
             self.member.guard.fatal(FatalError::ForeignCluster {
                 ours,
-                theirs: (*theirs).clone(),
+                theirs: Vec::from_iter(theirs).join(" and to cluster "),
             });
         }
     }

@@ -52,17 +52,24 @@ impl ConfigError {
         let line = position.map_or(1, |position| line_at(text, position));
         let said = error.message().trim().replace('\n', ", ");
         let path = path.to_owned();
+        let is_named_toml = path
+            .extension()
+            .is_some_and(|it| it.eq_ignore_ascii_case("toml"));
+        let hint = match is_named_toml {
+            true => "",
+            false => "; the file is read as TOML, not as Kafka's .properties",
+        };
         match position.and_then(|position| key_at(text, position)) {
             Some(key) => ConfigError::Key {
                 path,
                 line,
-                message: in_words(&said, unit(&key)),
+                message: in_words(&said, unit(&key)) + hint,
                 key,
             },
             None => ConfigError::Syntax {
                 path,
                 line,
-                message: in_words(&said, ""),
+                message: in_words(&said, "") + hint,
             },
         }
     }

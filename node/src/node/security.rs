@@ -177,6 +177,7 @@ impl Security {
                  do everything"
             ),
             None => tracing::warn!(
+                target: "ottla_node::node::security::unsecured",
                 "this node has no [security] section: everybody who reaches its ports may do \
                  everything"
             ),
