@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
-use ottla_model::config::typed_value;
 use ottla_model::limits::ORDINARY_BATCH_BYTES_MAX;
 use ottla_model::units;
 use ottla_model::units::{parse_bytes, show_bytes};
@@ -209,14 +208,7 @@ pub fn key_value(text: &str) -> Result<KeyValue, String> {
 /// bytes, as in Kafka.
 pub fn topic_setting(text: &str) -> Result<KeyValue, String> {
     let KeyValue { key, value } = key_value(text)?;
-    let value = match key.as_str() {
-        "cleanup.policy" => value
-            .split(',')
-            .map(str::trim)
-            .collect::<Vec<_>>()
-            .join(","),
-        _ => typed_value(&key, &value).map_err(|error| format!("{key}: {error}"))?,
-    };
+    let value = ottla_views::topics::typed_setting(&key, &value)?;
     Ok(KeyValue { key, value })
 }
 

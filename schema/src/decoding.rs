@@ -1,12 +1,14 @@
 //! Decodes keys and values with the schemas that they name, and searches them.
 
 use std::borrow::Cow;
+use std::cell::OnceCell;
 use std::str::FromStr;
 
 use bytes::Bytes;
 use serde::ser::SerializeMap as _;
 use serde::{Deserialize, Serialize, Serializer};
 
+use crate::condition::{CONDITIONS_MAX, FieldCondition, any_field};
 use crate::error::Result;
 use crate::json::Json;
 use crate::wire::{Framed, SchemaId};
@@ -106,10 +108,11 @@ pub(crate) fn decode_page(schemas: &Schemas, packed: &[u8]) -> Result<Vec<[Decod
 }
 
 /// What is looked for in decoded records.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Search {
     pub text: Option<String>,
     pub field: Option<FieldFilter>,
+    pub conditions: Vec<FieldCondition>,
 }
 
 /// What a [`Search`] has found in a record.
@@ -117,6 +120,8 @@ pub struct Search {
 pub struct Matches {
     pub text: bool,
     pub field: bool,
+    /// Bit N is set if the record meets condition N.
+    pub conditions: u32,
 }
 
 impl Search {
@@ -127,11 +132,28 @@ impl Search {
             let parts = decoded.key.iter().chain(&decoded.value);
             let mut texts = parts.flat_map(|it| &it.json).map(Json::to_string);
             Matches {
+                conditions: self.conditions_met(record, &decoded),
                 text: (self.text.as_ref()).is_some_and(|text| texts.any(|it| it.contains(text))),
                 field: (self.field.as_ref()).is_some_and(|it| it.matches(value.content, &decoded)),
             }
         };
         Ok(records.into_iter().map(matches).collect())
+    }
+
+    fn conditions_met(&self, [key, value]: [Encoded<'_>; 2], decoded: &Decoded) -> u32 {
+        let key = (key.content, decoded.key.as_ref(), OnceCell::new());
+        let value = (value.content, decoded.value.as_ref(), OnceCell::new());
+        let is_met = |it: &FieldCondition| {
+            let (raw, part, json) = if it.is_key { &key } else { &value };
+            if it.path.is_empty() && part.is_none_or(|part| part.json.is_err()) {
+                return it.predicate.accepts_bytes(*raw);
+            }
+            let accepts = |field: &Json| it.predicate.accepts_json(field);
+            let json = json.get_or_init(|| json_of(*raw, *part)).as_ref();
+            json.is_some_and(|json| any_field(json, &it.path, &accepts))
+        };
+        let numbered = self.conditions.iter().take(CONDITIONS_MAX).enumerate();
+        numbered.map(|(bit, it)| u32::from(is_met(it)) << bit).sum()
     }
 }
 
@@ -157,9 +179,9 @@ impl FromStr for FieldFilter {
     }
 }
 
-/// The decoded value, or one that is plain JSON.
-fn value_of<'a>(raw: Option<&[u8]>, decoded: &'a Decoded) -> Option<Cow<'a, Json>> {
-    match &decoded.value {
+/// A decoded key or value, or one that is plain JSON.
+fn json_of<'a>(raw: Option<&[u8]>, decoded: Option<&'a Part>) -> Option<Cow<'a, Json>> {
+    match decoded {
         Some(part) => part.json.as_ref().ok().map(Cow::Borrowed),
         None => Json::parse_exactly(raw?).ok().map(Cow::Owned),
     }
@@ -167,24 +189,21 @@ fn value_of<'a>(raw: Option<&[u8]>, decoded: &'a Decoded) -> Option<Cow<'a, Json
 
 impl FieldFilter {
     pub fn matches(&self, raw: Option<&[u8]>, decoded: &Decoded) -> bool {
-        value_of(raw, decoded).is_some_and(|it| self.is_in(&it, &self.path))
+        json_of(raw, decoded.value.as_ref())
+            .is_some_and(|it| any_field(&it, &self.path, &|field| self.equals(field)))
     }
 
     /// The name that the path begins with, if the value is an object without it.
     pub fn missing_field(&self, raw: Option<&[u8]>, decoded: &Decoded) -> Option<&str> {
-        let (value, name) = (value_of(raw, decoded)?, self.path.first()?);
+        let (value, name) = (json_of(raw, decoded.value.as_ref())?, self.path.first()?);
         (!value.members().is_empty() && value.get(name).is_none()).then_some(name)
     }
 
-    fn is_in(&self, json: &Json, path: &[String]) -> bool {
-        match (json, path.split_first()) {
-            (Json::Array(all), _) => all.iter().any(|it| self.is_in(it, path)),
-            (_, Some((name, rest))) => json.get(name).is_some_and(|it| self.is_in(it, rest)),
-            (Json::String(text), None) => *text == self.value,
-            (Json::Number(number), None) if number.is_f64() => {
-                self.value.parse().ok() == number.as_f64()
-            }
-            (other, None) => other.to_string() == self.value,
+    fn equals(&self, field: &Json) -> bool {
+        match field {
+            Json::String(text) => *text == self.value,
+            Json::Number(number) if number.is_f64() => self.value.parse().ok() == number.as_f64(),
+            other => other.to_string() == self.value,
         }
     }
 }

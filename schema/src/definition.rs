@@ -43,6 +43,26 @@ pub struct Reference {
     pub version: i32,
 }
 
+/// `NAME=SUBJECT` for the latest version, or `NAME=SUBJECT:VERSION`.
+impl FromStr for Reference {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Reference, String> {
+        let (name, target) = text
+            .split_once('=')
+            .ok_or("write NAME=SUBJECT or NAME=SUBJECT:VERSION")?;
+        let numbered = target
+            .rsplit_once(':')
+            .and_then(|(subject, it)| Some((subject, it.parse().ok()?)));
+        let (subject, version) = numbered.unwrap_or((target, -1));
+        Ok(Reference {
+            name: name.to_owned(),
+            subject: subject.to_owned(),
+            version,
+        })
+    }
+}
+
 /// With the field names of the REST API.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

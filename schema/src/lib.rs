@@ -4,6 +4,7 @@
 
 mod avro;
 mod budget;
+pub mod condition;
 pub mod decoding;
 mod definition;
 mod error;

@@ -187,6 +187,20 @@ impl Schema {
         }
         Ok(out)
     }
+
+    /// Like [`Schema::encode`], for what a user has typed. The error continues "the value".
+    pub fn encode_input(
+        &self,
+        id: i32,
+        json: &[u8],
+        message: Option<&str>,
+    ) -> Result<Vec<u8>, String> {
+        self.encode(id, json, message)
+            .map_err(|why| match Json::parse(json) {
+                Ok(_) => format!("does not match schema {id}: {why}"),
+                Err(why) => format!("must be JSON, where even a string has quotes: {why}"),
+            })
+    }
 }
 
 fn check_payload(framed: &Framed<'_>) -> Result<(), String> {

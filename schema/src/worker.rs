@@ -107,6 +107,12 @@ pub enum Job {
     Decode,
     /// Reads the result of [`decoding::pack`].
     Search(Search),
+    /// Reads a key or a value as JSON, and encodes it with the schema `id`.
+    Encode {
+        id: i32,
+        /// The Protobuf message; by default the schema's first.
+        message: Option<String>,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -124,6 +130,8 @@ pub enum Output {
     /// The key and the value of each record.
     Decoded(Vec<[DecodedText; 2]>),
     Matches(Vec<Matches>),
+    /// See [`Schema::encode_input`].
+    Encoded(Result<Vec<u8>, String>),
 }
 
 /// What a job may use.
@@ -144,7 +152,7 @@ impl Job {
     pub fn record_bytes(&self, records: &[u8]) -> Option<u64> {
         match self {
             Job::Inspect(inspection) => Some(inspection.ids.bytes.max(records.len()) as u64),
-            Job::Decode | Job::Search(_) => Some(records.len() as u64),
+            Job::Decode | Job::Search(_) | Job::Encode { .. } => Some(records.len() as u64),
             _ => None,
         }
     }
@@ -224,6 +232,12 @@ impl Worker {
             Job::Inspect(inspection) => Output::Findings(inspection.run(&self.loaded, records)?),
             Job::Decode => Output::Decoded(decoding::decode_page(&self.loaded, records)?),
             Job::Search(search) => Output::Matches(search.run(&self.loaded, records)?),
+            Job::Encode { id, message } => {
+                Output::Encoded(match self.loaded.get(SchemaId::Number(id)) {
+                    Ok(schema) => schema.encode_input(id, records, message.as_deref()),
+                    Err(why) => Err(format!("cannot be encoded: {why}")),
+                })
+            }
         })
     }
 

@@ -2,7 +2,7 @@
 //! this broker's copy of the metadata.
 
 use bytes::Bytes;
-use ottla_access::Operation;
+use ottla_access::{Operation, Resource};
 use ottla_broker_admin::log_dirs::{self, MoveError};
 use ottla_broker_admin::oversight::Oversight;
 use ottla_broker_admin::{Broker, BrokerCell, brokers, settings, topics};
@@ -380,9 +380,13 @@ fn list_topics(
         Some(last) if has_more => last.name.to_string(),
         _ => String::new(),
     };
-    let topics = topics.into_iter().map(view::topic_summary).collect();
+    let summaries = topics.into_iter().map(|topic| {
+        let resource = Resource::topic(topic.name.as_str());
+        let shows_configs = broker.permits(caller, Operation::DescribeConfigs, resource);
+        view::topic_summary(topic, shows_configs)
+    });
     v1::ListTopicsResponse {
-        topics,
+        topics: summaries.collect(),
         next_page_token,
     }
 }

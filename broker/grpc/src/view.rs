@@ -99,7 +99,7 @@ pub fn topic(image: &MetadataImage, topic: &TopicImage) -> v1::TopicView {
     }
 }
 
-pub fn topic_summary(topic: &TopicImage) -> v1::TopicSummary {
+pub fn topic_summary(topic: &TopicImage, shows_configs: bool) -> v1::TopicSummary {
     let count = |wanted: &dyn Fn(&PartitionImage) -> bool| {
         let matching = topic
             .partitions
@@ -108,7 +108,11 @@ pub fn topic_summary(topic: &TopicImage) -> v1::TopicSummary {
             .count();
         i32::try_from(matching).unwrap_or(i32::MAX)
     };
+    let cleanup = topic.config.cleanup;
+    let policies = [(cleanup.compact, "compact"), (cleanup.delete, "delete")].into_iter();
+    let policies = policies.filter_map(|(is_on, name)| (is_on && shows_configs).then_some(name));
     v1::TopicSummary {
+        cleanup_policy: Vec::from_iter(policies).join(","),
         name: topic.name.to_string(),
         topic_id: Bytes::copy_from_slice(topic.id.as_bytes()),
         partitions: count(&|_| true),

@@ -3,7 +3,6 @@
 mod alter;
 mod create;
 mod describe;
-mod effects;
 mod min_isr;
 mod replication_factor;
 mod restore;

@@ -12,7 +12,7 @@ pub fn text(groups: &[Listed]) -> String {
             group.state.clone(),
             group.protocol.clone(),
             output::or_dash(group.members),
-            output::or_dash(group.lag),
+            output::or_dash(group.lag) + if group.lag_is_partial { "+" } else { "" },
         ]);
     }
     table.render()

@@ -73,6 +73,7 @@ const SEE_QUOTAS: &str = "--operation describe-configs --cluster";
 const CHANGE_ACCESS: &str = "--operation alter --cluster";
 const CHANGE_QUOTAS: &str = "--operation alter-configs --cluster";
 const RULE: &str = "permission=allow&principal=new&operation=read&resource=topic&name=t";
+const SCHEMA: &str = "subject=hidden&format=JSON&schema={}";
 const QUOTA: &str = "user=new&key=request_percentage&limit=50";
 
 /// In the order in which they are tried: what is deleted is not there for the next one.
@@ -95,6 +96,19 @@ fn rows() -> Vec<Row> {
         read("/topics/hidden/messages", Refused, &[READ_TOPIC]),
         read("/topics/hidden/messages/0/0", Refused, &[READ_TOPIC]),
         read("/topics/hidden/messages/0/0/value", Refused, &[READ_TOPIC]),
+        read("/create-topic", Served, &[]),
+        read("/topics/hidden/consumers", Refused, &[SEE_TOPIC]),
+        read("/topics/hidden/settings", Refused, &[SEE_TOPIC]),
+        read("/topics/hidden/partitions", Refused, &[SEE_TOPIC]),
+        read("/topics/hidden/replication-factor", Refused, &[SEE_TOPIC]),
+        read("/topics/hidden/delete", Refused, &[SEE_TOPIC]),
+        read(
+            "/topics/hidden/delete-records?before=end",
+            Refused,
+            &[SEE_TOPIC],
+        ),
+        read("/topics/hidden/produce", Refused, &[SEE_TOPIC]),
+        read("/groups/secret/delete", Refused, &[SEE_GROUP]),
         read("/groups", SeesNothing, &[SEE_GROUP]),
         read("/groups/secret", Refused, &[SEE_GROUP, SEE_TOPIC]),
         read(
@@ -108,6 +122,53 @@ fn rows() -> Vec<Row> {
         read("/brokers/1", SeesNothing, &[SEE_CLUSTER]),
         read("/registry", SeesNothing, &[READ_SUBJECT]),
         read("/registry/hidden", Refused, &[READ_SUBJECT]),
+        read("/registry/hidden/delete", Refused, &[READ_SUBJECT]),
+        read(
+            "/register-schema?subject=hidden&version=1",
+            Refused,
+            &[READ_SUBJECT],
+        ),
+        change("/check-schema", SCHEMA, &[READ_SUBJECT]),
+        change(
+            "/register-schema",
+            SCHEMA,
+            &["--operation write --subject hidden"],
+        ),
+        change(
+            "/schema-compatibility",
+            "subject=hidden&level=NONE",
+            &["--operation alter-configs --subject hidden"],
+        ),
+        change(
+            "/registry/hidden/delete",
+            "",
+            &["--operation delete --subject hidden"],
+        ),
+        read("/reassignments/new?topic=hidden", Refused, &[SEE_TOPIC]),
+        change(
+            "/reassignments/new",
+            "replicas:hidden-0=1",
+            &[CHANGE_ACCESS],
+        ),
+        change("/reassignments/throttle", "rate=1GiB", &[CHANGE_QUOTAS]),
+        change(
+            "/topics/hidden/replication-factor",
+            "replication_factor=1",
+            &[CHANGE_ACCESS, SEE_TOPIC],
+        ),
+        change(
+            "/topics/hidden/delete-records",
+            "name=hidden&offsets=0:1",
+            &["--operation delete --topic hidden"],
+        ),
+        Row {
+            absent: Some(400),
+            ..change(
+                "/restore-topic",
+                "topic=hidden&new_name=copy",
+                &[CHANGE_ACCESS, READ_TOPIC, "--operation create --topic copy"],
+            )
+        },
         read("/drills", Refused, &[SEE_CLUSTER]),
         Row {
             absent: Some(404),

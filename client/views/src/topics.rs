@@ -1,11 +1,15 @@
 //! Topics with their partitions and settings.
 
+pub mod effects;
+pub mod restore;
+pub mod usage;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::v1::{DescribeTopicResponse, DescribedConfig, PartitionView};
 use ottla_client::{Admin, ClientError, ListedOffset, OffsetSpec};
-use ottla_model::config::{Scope, TopicConfig};
+use ottla_model::config::{Scope, TopicConfig, typed_value};
 use ottla_model::{PartitionIndex, TopicId};
 use serde::Serialize;
 
@@ -22,6 +26,14 @@ pub fn in_effect_instead(asked: &str, replicas: usize) -> Option<usize> {
         .min_insync_replicas
         .is_some_and(|asked| asked > effective)
         .then_some(effective)
+}
+
+/// The stored value of a topic's setting that a user has typed, perhaps with a unit.
+pub fn typed_setting(name: &str, typed: &str) -> Result<String, String> {
+    match name {
+        effects::CLEANUP_POLICY => Ok(Vec::from_iter(typed.split(',').map(str::trim)).join(",")),
+        _ => typed_value(name, typed).map_err(|error| format!("{name}: {error}")),
+    }
 }
 
 /// A topic's id as text.

@@ -14,7 +14,8 @@ use ottla_model::error::ApiError;
 use ottla_proto::status::grpc_code;
 use serde::Serialize;
 
-use crate::pages::layout;
+use crate::base_path::LinkRoot;
+use crate::pages::layout::{self, Document, Identity};
 
 /// Scripts, styles and requests of the pages come from this node only, and no other site shows them
 /// in a frame.
@@ -28,12 +29,20 @@ pub trait Page: Serialize {
     fn html(&self) -> Markup;
 }
 
+#[derive(Debug, Clone)]
+enum Content {
+    Bytes(Bytes),
+    Document(Box<Document>),
+    /// A path from the console's root.
+    Redirect(String),
+}
+
 /// An answer.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Answer {
     status: StatusCode,
     kind: &'static str,
-    body: Bytes,
+    content: Content,
     more: Vec<(HeaderName, HeaderValue)>,
 }
 
@@ -42,13 +51,47 @@ impl Answer {
         Answer {
             status,
             kind,
-            body: body.into(),
+            content: Content::Bytes(body.into()),
             more: Vec::new(),
         }
     }
 
-    pub fn html(status: StatusCode, page: Markup) -> Answer {
-        Answer::new(status, "text/html; charset=utf-8", page.into_string())
+    /// The first word of the title selects the entry of the menu.
+    pub fn html(status: StatusCode, title: &str, content: Markup) -> Answer {
+        Answer {
+            content: Content::Document(Box::new(Document::new(title, content))),
+            ..Answer::new(status, "text/html; charset=utf-8", "")
+        }
+    }
+
+    /// A page that only people need.
+    pub fn form(title: &str, content: Markup) -> Answer {
+        Answer::html(StatusCode::OK, title, content)
+    }
+
+    /// The same page, with an error above it.
+    #[must_use]
+    pub fn with_error(mut self, failure: Failure) -> Answer {
+        if let Content::Document(document) = &mut self.content {
+            document.error = Some(failure.error);
+        }
+        Answer {
+            status: failure.status,
+            ..self
+        }
+    }
+
+    /// The status of a page that shows an error above its form.
+    pub fn form_error(&self) -> Option<StatusCode> {
+        matches!(&self.content, Content::Document(it) if it.error.is_some()).then_some(self.status)
+    }
+
+    #[must_use]
+    pub fn with_identity(mut self, identity: Identity) -> Answer {
+        if let Content::Document(document) = &mut self.content {
+            document.identity = identity;
+        }
+        self
     }
 
     pub fn json(status: StatusCode, value: &impl Serialize) -> Answer {
@@ -71,24 +114,22 @@ impl Answer {
     pub fn page(page: &impl Page, wants_json: bool) -> Answer {
         match wants_json {
             true => Answer::json(StatusCode::OK, page),
-            false => Answer::html(StatusCode::OK, layout::page(&page.title(), &page.html())),
+            false => Answer::html(StatusCode::OK, &page.title(), page.html()),
         }
     }
 
     /// Leads a browser to another page, after a change.
     pub fn see(path: &str) -> Answer {
-        let answer = Answer::text(StatusCode::SEE_OTHER, format!("see {path}\n"));
-        match HeaderValue::from_str(path) {
-            Ok(path) => answer.with(LOCATION, path),
-            // Paths are escaped.
-            Err(_) => answer,
+        Answer {
+            content: Content::Redirect(path.to_owned()),
+            ..Answer::text(StatusCode::SEE_OTHER, String::new())
         }
     }
 
     pub fn failed(failure: &Failure, wants_json: bool) -> Answer {
         match wants_json {
             true => Answer::json(failure.status, failure),
-            false => Answer::html(failure.status, layout::failure(failure)),
+            false => Answer::html(failure.status, "Error", layout::failure(failure)),
         }
     }
 
@@ -98,8 +139,17 @@ impl Answer {
         self
     }
 
-    pub fn into_response(self) -> Response<Body> {
-        let mut response = Response::new(Body::from(self.body));
+    pub fn into_response(mut self, root: &LinkRoot) -> Response<Body> {
+        let mut response = Response::new(match self.content {
+            Content::Bytes(bytes) => Body::from(bytes),
+            Content::Document(page) => Body::from(root.rebase(page.render().into_string())),
+            Content::Redirect(path) => {
+                // Paths are escaped.
+                let location = HeaderValue::from_str(&root.link(&path));
+                self.more.extend(location.map(|it| (LOCATION, it)));
+                Body::from(format!("see {path}\n"))
+            }
+        });
         *response.status_mut() = self.status;
         let headers = response.headers_mut();
         for (name, value) in [

@@ -184,7 +184,11 @@ impl UnaryCall {
             .collect();
         match site
             .node
-            .identify(&Visitor::new(self.connection.clone(), &credentials))
+            .identify(&Visitor::new(
+                self.connection.clone(),
+                &credentials,
+                &site.base_path,
+            ))
             .await
         {
             Ok(Some(user)) => Ok(format!("User:{user}")),

@@ -2,24 +2,32 @@
 //! opened by the first page, and closed when the visitor does not look any more. Pages of the same
 //! moment share what takes many calls.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{BoxFuture, join_all};
 use ottla_client::{Client, ClientConfig, ClientError, Proxy};
 use ottla_shell::tasks::Task;
 use ottla_views::clients::{self, Connected};
 use ottla_views::groups::behind::{self, Behind};
+use ottla_views::groups::catch_up::{self, CatchUp};
+use ottla_views::groups::consumers::{self, Consumers};
 use ottla_views::observe::{self, Expected, Look};
 use ottla_views::timeseries::{self, Range, Scope, TimeSeries};
+use ottla_views::topics::usage::{self, TopicUsage};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::visitor::Visitor;
 
+pub const CLIENT_ID: &str = "console";
+/// How old the figures of all topics or of all groups may be. They cost many calls.
+const SURVEY_AGE_MAX: Duration = Duration::from_secs(3);
+const CONSUMERS_TIMEOUT: Duration = Duration::from_secs(2);
 /// After so long without a page, the client is closed.
 const IDLE_MAX: Duration = Duration::from_secs(300);
 /// How old a look may be.
@@ -57,6 +65,13 @@ async fn recent<T, E>(
     let found = Arc::new(find(before).await?);
     *last = Some((Instant::now(), Arc::clone(&found)));
     Ok(found)
+}
+
+/// Like [`recent`], for figures of all topics or of all groups.
+async fn surveyed<T>(shared: &Shared<T>, survey: BoxFuture<'_, T>) -> Arc<T> {
+    let find = async move |_: Option<&T>| Ok(survey.await);
+    let Ok(found) = recent::<_, Infallible>(shared, SURVEY_AGE_MAX, find).await;
+    found
 }
 
 /// The most visitors that have clients of their own at once.
@@ -117,6 +132,9 @@ pub struct Console {
     look: Shared<Look>,
     connected: Shared<Connected>,
     behind: Shared<Behind>,
+    usage: Shared<BTreeMap<String, TopicUsage>>,
+    consumers: Shared<Consumers>,
+    trends: Shared<BTreeMap<String, CatchUp>>,
     /// The oldest first.
     series: parking_lot::Mutex<VecDeque<SharedSeries>>,
 }
@@ -130,6 +148,9 @@ impl Console {
             look: Shared::default(),
             connected: Shared::default(),
             behind: Shared::default(),
+            usage: Shared::default(),
+            consumers: Shared::default(),
+            trends: Shared::default(),
             series: parking_lot::Mutex::default(),
         }
     }
@@ -142,7 +163,7 @@ impl Console {
             return Ok(open.client.clone());
         }
         let config = ClientConfig {
-            client_id: "console".to_owned(),
+            client_id: CLIENT_ID.to_owned(),
             request_timeout: CALL_MAX,
             ..self.config.clone()
         };
@@ -177,6 +198,38 @@ impl Console {
         let find = async |before: Option<&Behind>| Ok(behind::find(client, before).await);
         let Ok(behind) = recent::<_, Infallible>(&self.behind, BEHIND_AGE_MAX, find).await;
         behind
+    }
+
+    pub async fn usage(&self, client: &Client) -> Arc<BTreeMap<String, TopicUsage>> {
+        surveyed(&self.usage, Box::pin(usage::of_topics(client))).await
+    }
+
+    /// After the user's own change, the next page shows the new figures.
+    pub async fn forget_usage(&self) {
+        *self.usage.lock().await = None;
+    }
+
+    pub async fn consumers(&self, client: &Client) -> Arc<Consumers> {
+        surveyed(
+            &self.consumers,
+            Box::pin(consumers::find(client, CONSUMERS_TIMEOUT)),
+        )
+        .await
+    }
+
+    /// Whether the groups that are behind catch up.
+    pub async fn trends(&self, client: &Client) -> Arc<BTreeMap<String, CatchUp>> {
+        let survey = async {
+            let behind = self.behind(client).await.groups.clone().into_iter();
+            let trends = behind.map(|late| async move {
+                let scope = Scope::Group(late.group.clone());
+                let series = timeseries::read(client, &scope, Range::FiveMinutes).await;
+                let trend = series.map_or(CatchUp::Unknown, |it| catch_up::estimate(late.lag, &it));
+                (late.group, trend)
+            });
+            join_all(trends).await.into_iter().collect()
+        };
+        surveyed(&self.trends, Box::pin(survey)).await
     }
 
     /// Metrics over time, from all brokers of the scope.

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -28,6 +28,7 @@ use tower::ServiceExt as _;
 
 use crate::admission::{Admission, SMALL_BODY_BYTES_MAX, is_small};
 use crate::answer::{Answer, Failure};
+use crate::base_path::{BasePath, LinkRoot};
 use crate::connect::{self, Connect};
 use crate::console::Consoles;
 use crate::drills::Drills;
@@ -95,6 +96,16 @@ pub trait Node: Send + Sync {
     fn open_session<'a>(&'a self, visitor: &'a Visitor) -> BoxFuture<'a, Result<Session, Denied>>;
 }
 
+/// How browsers reach a node, and what they call its cluster.
+#[derive(Debug, Default)]
+pub struct SiteSettings {
+    pub advertised_hosts: Vec<String>,
+    /// `console.hosts`.
+    pub proxy_hosts: Vec<String>,
+    pub base_path: BasePath,
+    pub cluster_name: Option<String>,
+}
+
 /// What a port serves over HTTP.
 pub struct Site {
     pub(crate) node: Arc<dyn Node>,
@@ -103,6 +114,10 @@ pub struct Site {
     /// `None` on a cluster whose console runs no drills.
     pub(crate) drills: Option<Arc<dyn Drills>>,
     pub(crate) hosts: Hosts,
+    pub(crate) base_path: BasePath,
+    pub(crate) cluster_name: Option<String>,
+    /// Known from the first page on. Pages that need no cluster show it, too.
+    pub(crate) cluster_id: OnceLock<String>,
     /// Whether requests may change something.
     pub(crate) is_writable: bool,
     /// Whether the port stands in for that of the JMX exporter.
@@ -116,14 +131,16 @@ pub struct Site {
 }
 
 impl Site {
-    /// Health and metrics only. `names` are host names under which people reach the node, in
-    /// addition to those that cannot be foreign.
-    pub fn new(node: Arc<dyn Node>, names: Vec<String>) -> Site {
+    /// Health and metrics only.
+    pub fn new(node: Arc<dyn Node>, settings: SiteSettings) -> Site {
         Site {
             node,
             consoles: None,
             drills: None,
-            hosts: Hosts::new(names),
+            hosts: Hosts::new(&settings.advertised_hosts, settings.proxy_hosts),
+            base_path: settings.base_path,
+            cluster_name: settings.cluster_name,
+            cluster_id: OnceLock::new(),
             is_writable: true,
             is_exporter: false,
             requests: Admission::new(REQUESTS_MAX),
@@ -233,41 +250,34 @@ impl Site {
         self: &Arc<Site>,
         connection: Connection,
         request: hyper::Request<Body>,
-    ) -> axum::response::Response {
+    ) -> Answer {
         if self.is_exporter {
             let _permit = self
                 .scrapes
                 .request(&format!("{:?}", connection.peer()))
                 .await;
             let answer = node::metrics(self, Metrics::kafka_text).await;
-            return answer
-                .unwrap_or_else(|it| Answer::failed(&it, false))
-                .into_response();
+            return answer.unwrap_or_else(|it| Answer::failed(&it, false));
         }
         if let Some(connect) = self
             .connect
             .as_ref()
             .filter(|_| connect::is_meant(&request))
         {
-            return connect
-                .answer(self, connection, request)
-                .await
-                .into_response();
+            return connect.answer(self, connection, request).await;
         }
-        let visitor = Visitor::new(connection, request.headers());
+        let visitor = Visitor::new(connection, request.headers(), &self.base_path);
         if let Some(permits) = self
             .registry_requests
             .as_ref()
             .filter(|_| registry::is_meant(&request))
         {
-            return registry::answer(self, permits, &visitor, request)
-                .await
-                .into_response();
+            return registry::answer(self, permits, &visitor, request).await;
         }
         if !node::is_monitoring(request.method(), request.uri().path())
             && let Err(failure) = self.hosts.check(request.method(), request.headers())
         {
-            return Answer::failed(&failure, false).into_response();
+            return Answer::failed(&failure, false);
         }
         match self.read(&visitor, request).await {
             Ok((request, _permit)) => {
@@ -278,7 +288,7 @@ impl Site {
                 })
                 .await
             }
-            Err(refusal) => refusal.into_response(),
+            Err(refusal) => refusal,
         }
     }
 }
@@ -334,7 +344,7 @@ async fn respond_on(
     response.unwrap_or_else(|| {
         let failure = Failure::unavailable("the request was aborted");
         Answer::failed(&failure, false)
-            .into_response()
+            .into_response(&LinkRoot::default())
             .map(Body::new)
     })
 }
@@ -342,8 +352,9 @@ async fn respond_on(
 async fn respond(
     site: Arc<Site>,
     connection: Connection,
-    request: hyper::Request<Body>,
+    mut request: hyper::Request<Body>,
 ) -> hyper::Response<Body> {
+    let root = site.base_path.strip(request.uri_mut());
     connection.introduce(|| {
         let agent = request.headers().get(USER_AGENT);
         let agent = agent.and_then(|agent| agent.to_str().ok());
@@ -355,9 +366,9 @@ async fn respond(
     let answer = timeout(ANSWER_MAX, site.answer(connection, request)).await;
     let answer = answer.unwrap_or_else(|_| {
         let failure = Failure::too_late("the cluster did not answer in time");
-        Answer::failed(&failure, false).into_response()
+        Answer::failed(&failure, false)
     });
-    answer.map(|body| match omits_body {
+    answer.into_response(&root).map(|body| match omits_body {
         true => Body::empty(),
         false => Body::new(body),
     })

@@ -21,13 +21,16 @@ const PRIVATE: [&str; 7] = [
 #[derive(Debug, Clone, Default)]
 pub struct Hosts {
     names: Vec<String>,
+    /// `console.hosts`: names of proxies, with or without a port.
+    proxies: Vec<String>,
 }
 
 impl Hosts {
-    pub fn new(names: Vec<String>) -> Hosts {
-        let names = names.into_iter().map(|name| name.to_ascii_lowercase());
+    pub fn new(advertised: &[String], proxies: Vec<String>) -> Hosts {
+        let names = advertised.iter().chain(&proxies);
         Hosts {
-            names: names.collect(),
+            names: names.map(|it| name_of(it).to_ascii_lowercase()).collect(),
+            proxies,
         }
     }
 
@@ -42,11 +45,27 @@ impl Hosts {
             )));
         }
         let is_read = method == Method::GET || method == Method::HEAD;
-        if is_read || is_same_site(headers, host) {
+        if is_read || is_same_site(headers, host) || self.is_from_proxy(headers) {
             return Ok(());
         }
-        let message = "a page of another site may not change anything here";
+        let message = "a page of another site may not change anything here; a proxy must pass on \
+                       the header Host with its port, or be listed in console.hosts";
         Err(Failure::refused(message.to_owned()))
+    }
+
+    /// Whether a page of this console has sent the request through a proxy that replaced `Host`.
+    fn is_from_proxy(&self, headers: &HeaderMap) -> bool {
+        let Some((_, origin)) = text(headers, &ORIGIN).and_then(|it| it.split_once("://")) else {
+            return false;
+        };
+        match headers.get("sec-fetch-site") {
+            Some(site) => site == "same-origin" && self.is_own(name_of(origin)),
+            // Browsers send that header only over HTTPS and to localhost.
+            None => self
+                .proxies
+                .iter()
+                .any(|it| it.eq_ignore_ascii_case(origin)),
+        }
     }
 
     /// Whether a foreign site cannot have this name.
@@ -99,7 +118,7 @@ mod tests {
     use super::*;
 
     fn is_allowed(method: Method, headers: &[(&'static str, &str)]) -> bool {
-        let hosts = Hosts::new(vec!["ottla.example.com".to_owned()]);
+        let hosts = Hosts::new(&[], vec!["ottla.example.com".to_owned()]);
         let headers = headers.iter().map(|(name, value)| {
             let value = HeaderValue::from_str(value).unwrap();
             (HeaderName::from_static(name), value)
@@ -127,6 +146,22 @@ mod tests {
             "127.0.0.1.evil.example",
         ] {
             assert!(!is_allowed(Method::GET, &[("host", host)]), "{host}");
+        }
+    }
+
+    #[test]
+    fn forms_work_behind_a_proxy_that_replaces_the_host() {
+        for (origin, site, expected) in [
+            ("https://ottla.example.com:8443", Some("same-origin"), true),
+            ("http://localhost:8080", Some("same-origin"), true),
+            ("http://ottla.example.com", None, true),
+            ("http://ottla.example.com:8000", None, false),
+            ("https://ottla.example.com:8000", Some("same-site"), false),
+            ("https://evil.example", Some("same-origin"), false),
+        ] {
+            let mut headers = vec![("host", "127.0.0.1:9092"), ("origin", origin)];
+            headers.extend(site.map(|it| ("sec-fetch-site", it)));
+            assert_eq!(is_allowed(Method::POST, &headers), expected, "{origin}");
         }
     }
 

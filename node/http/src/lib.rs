@@ -5,6 +5,7 @@
 
 mod admission;
 mod answer;
+mod base_path;
 mod connect;
 mod console;
 mod door;
@@ -19,6 +20,7 @@ mod router;
 mod visit;
 mod visitor;
 
-pub use door::{HttpRuntimes, Node, Site, door, with_http2};
+pub use base_path::BasePath;
+pub use door::{HttpRuntimes, Node, Site, SiteSettings, door, with_http2};
 pub use drills::Drills;
 pub use visitor::{Denied, Session, Visitor};

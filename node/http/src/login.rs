@@ -66,7 +66,7 @@ pub async fn log_in(site: &Site, visitor: &Visitor, request: &Request) -> Result
     match site.node.open_session(&shown).await {
         Ok(session) => {
             let answer = Answer::see(&to);
-            Ok(match keep(Some(&session)) {
+            Ok(match keep(Some(&session), &site.base_path) {
                 Some((name, value)) => answer.with(name, value),
                 None => answer,
             })
@@ -83,12 +83,19 @@ pub async fn log_in(site: &Site, visitor: &Visitor, request: &Request) -> Result
 /// ends.
 fn is_here(link: &str) -> bool {
     let is_path = link.starts_with('/') && !link[1..].starts_with(['/', '\\']);
-    is_path && !link.chars().any(char::is_control)
+    let path = link
+        .split('?')
+        .next()
+        .unwrap_or_default()
+        .to_lowercase()
+        .replace("%2e", ".");
+    let leaves_base_path = path.split(['/', '\\', '#']).any(|it| it == "..");
+    is_path && !leaves_base_path && !link.chars().any(char::is_control)
 }
 
-pub fn log_out() -> Answer {
+pub fn log_out(site: &Site) -> Answer {
     let answer = Answer::see("/login");
-    match keep(None) {
+    match keep(None, &site.base_path) {
         Some((name, value)) => answer.with(name, value),
         None => answer,
     }
@@ -106,6 +113,7 @@ mod tests {
         for link in [
             "",
             "topics",
+            "/../other",
             "https://x.example",
             "//x.example",
             "/\\x.example",

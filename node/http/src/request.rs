@@ -45,6 +45,47 @@ impl Fields {
         parsed.map_err(|_| Failure::invalid(format!("'{value}' is no valid value of {name}")))
     }
 
+    /// A value of another type that must be there.
+    pub fn need_parsed<T: std::str::FromStr>(&self, name: &str) -> Result<T, Failure> {
+        self.parsed(name)?
+            .ok_or_else(|| Failure::invalid(format!("{name} is missing")))
+    }
+
+    /// A checkbox, or a boolean of JSON.
+    pub fn is_on(&self, name: &str) -> Result<bool, Failure> {
+        Ok(self.parsed(name)?.unwrap_or(false))
+    }
+
+    /// Names and values: a line `name=value` for each, or a JSON object.
+    pub fn pairs(&self, name: &str) -> Result<Fields, Failure> {
+        let text = self.get(name).unwrap_or_default();
+        if text.trim_start().starts_with('{') {
+            return Fields::of_json(name, text.as_bytes());
+        }
+        let pair = |line: &str| match line.split_once('=') {
+            Some((key, value)) if !key.trim().is_empty() => {
+                Ok((key.trim().to_owned(), value.trim().to_owned()))
+            }
+            _ => Err(Failure::invalid(format!(
+                "{name}: '{line}' is not of the form name=value"
+            ))),
+        };
+        let lines = text.lines().filter(|it| !it.trim().is_empty());
+        lines.map(pair).collect::<Result<_, _>>().map(Fields)
+    }
+
+    fn of_json(what: &str, json: &[u8]) -> Result<Fields, Failure> {
+        let object: serde_json::Map<String, serde_json::Value> = serde_json::from_slice(json)
+            .map_err(|error| Failure::invalid(format!("{what} is no JSON object: {error}")))?;
+        let text = |value| match value {
+            serde_json::Value::String(text) => text,
+            serde_json::Value::Null => String::new(),
+            other => other.to_string(),
+        };
+        let fields = object.into_iter().map(|(name, value)| (name, text(value)));
+        Ok(Fields(fields.collect()))
+    }
+
     pub fn of<'a>(fields: impl Iterator<Item = (&'a str, &'a str)>) -> Fields {
         Fields(
             fields
@@ -150,15 +191,7 @@ fn form(headers: &HeaderMap, body: &[u8]) -> Result<Fields, Failure> {
     if !kind.is_some_and(|kind| kind.starts_with("application/json")) {
         return Ok(Fields::parse(body));
     }
-    let object: serde_json::Map<String, serde_json::Value> = serde_json::from_slice(body)
-        .map_err(|error| Failure::invalid(format!("the body is no JSON object: {error}")))?;
-    let text = |value| match value {
-        serde_json::Value::String(text) => text,
-        serde_json::Value::Null => String::new(),
-        other => other.to_string(),
-    };
-    let fields = object.into_iter().map(|(name, value)| (name, text(value)));
-    Ok(Fields(fields.collect()))
+    Fields::of_json("the body", body)
 }
 
 #[cfg(test)]

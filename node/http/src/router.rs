@@ -2,11 +2,10 @@
 
 use std::sync::{Arc, LazyLock};
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::RawPathParams;
-use axum::response::Response;
 use axum::routing::{MethodFilter, on};
+use axum::{Extension, Router};
 use futures::future::BoxFuture;
 use http::{Method, StatusCode};
 use ottla_shell::metrics::Metrics;
@@ -18,20 +17,19 @@ use crate::answer::{Answer, Failure};
 use crate::door::Site;
 use crate::login::{ask_to_log_in, log_in, log_out};
 use crate::node::{log, metrics, state};
+use crate::pages::layout::Identity;
 use crate::pages::{
-    brokers, clients, drills, groups, history, layout, leaders, messages, mirrors, quorum,
-    reassignments, schemas, topics, transactions,
+    brokers, clients, drills, groups, history, leaders, mirrors, quorum, reassignments, records,
+    schemas, topic, topics, transactions,
 };
 use crate::request::{Fields, Request};
-use crate::visit::Visit;
+use crate::visit::{Outcome, Visit};
 use crate::visitor::Visitor;
 
 const STYLE: &str = include_str!("assets/console.css");
 const SCRIPT: &str = include_str!("assets/console.js");
 /// What is escaped in a segment, so that a path has one spelling.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.');
-
-type Outcome = Result<Answer, Failure>;
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-');
 
 /// A request that is being served.
 pub struct Call {
@@ -76,7 +74,7 @@ const ROUTES: &[(&[MethodFilter], &[&str], Handler)] = routes! {
     GET "/assets/console.css" => Public |_it| Ok(asset("text/css; charset=utf-8", STYLE));
     GET "/assets/console.js" => Public |_it| Ok(asset("text/javascript; charset=utf-8", SCRIPT));
     GET | POST "/login" => Public |it| log_in(&it.site, &it.visitor, &it.request).await;
-    POST "/logout" => Public |_it| Ok(log_out());
+    POST "/logout" => Public |it| Ok(log_out(&it.site));
     GET | POST "/drills" | "/drills/{*rest}" => Drills |it| drills::answer(it.site.drills.as_ref(), &it.request.rest(), &it.request).await;
 
     GET "/" => Page |it| it.with_charts(Scope::Cluster).await;
@@ -84,16 +82,26 @@ const ROUTES: &[(&[MethodFilter], &[&str], Handler)] = routes! {
     GET "/brokers" => Page |it| it.page(&brokers::list(it.client).await?);
     GET "/brokers/{id}" => Page |it| it.with_charts(Scope::Broker(it.number("id")?)).await;
     GET "/brokers/{id}/charts" => Page |it| it.charts(Scope::Broker(it.number("id")?)).await;
-    GET "/topics" => Page |it| it.page(&topics::list(it.client, it.query())?);
+    GET "/topics" => Page |it| it.page(&topics::list(it).await?);
+    GET "/create-topic" => Page |it| Ok(topics::create::form(it));
+    GET "/restore-topic" => Page |it| it.or_form(topics::restore::plan(it).await, async { Ok(topics::restore::form(it)) }).await;
     GET "/topics/{name}" => Page |it| it.with_charts(Scope::Topic(it.name().into())).await;
     GET "/topics/{name}/charts" => Page |it| it.charts(Scope::Topic(it.name().into())).await;
-    GET "/topics/{name}/messages" => Page |it| it.page(&messages::load(it.client, &*it.workers().await?, it.name(), it.query()).await?);
-    GET "/topics/{name}/messages/{partition}/{offset}" => Page |it| it.page(&it.message().await?);
+    GET "/topics/{name}/consumers" => Page |it| it.page(&groups::list::of_topic(it).await?);
+    GET "/topics/{name}/settings" => Page |it| topic::settings::show(it).await;
+    GET "/topics/{name}/partitions" => Page |it| topic::changes::partitions_form(it).await;
+    GET "/topics/{name}/replication-factor" => Page |it| topic::changes::replication_factor_form(it).await;
+    GET "/topics/{name}/delete" => Page |it| topic::changes::delete_form(it).await;
+    GET "/topics/{name}/delete-records" => Page |it| it.or_form(topic::delete_records::plan(it).await, async { Ok(topic::delete_records::form(it)) }).await;
+    GET "/topics/{name}/produce" => Page |it| records::produce::form(it).await;
+    GET "/topics/{name}/messages" => Page |it| it.or_form(records::search(it).await, async { Ok(records::form(it)) }).await;
+    GET "/topics/{name}/messages/{partition}/{offset}" => Page |it| it.page(&records::one(it).await?);
     GET "/topics/{name}/messages/{partition}/{offset}/value" => Page |it| it.download().await;
-    GET "/groups" => Page |it| it.page(&groups::list(it.client, it.query()).await?);
+    GET "/groups" => Page |it| it.page(&groups::list::all(it).await?);
+    GET "/groups/{name}/delete" => Page |it| groups::delete_form(it).await;
     GET "/groups/{name}" => Page |it| it.with_charts(Scope::Group(it.name().into())).await;
     GET "/groups/{name}/charts" => Page |it| it.charts(Scope::Group(it.name().into())).await;
-    GET "/groups/{name}/reset" => Page |it| it.page(&groups::reset(it.client, it.name(), it.query(), false).await?);
+    GET "/groups/{name}/reset" => Page |it| it.or_form(groups::reset::plan(it).await, async { Ok(groups::reset::form(it)) }).await;
     GET "/clients" => Page |it| it.page(&clients::list(it.console, it.client, it.query()).await);
     GET | POST "/access" | "/access/{*rest}" => Page |it| it.access().await;
     GET "/history" => Page |it| it.page(&history::load(it.client, it.query()).await?);
@@ -101,18 +109,30 @@ const ROUTES: &[(&[MethodFilter], &[&str], Handler)] = routes! {
     GET "/mirrors" => Page |it| it.page(&mirrors::list(it.client, None).await?);
     GET "/mirrors/{name}" => Page |it| it.page(&mirrors::list(it.client, Some(it.name())).await?);
     GET "/quorum" => Page |it| it.page(&quorum::load(it.client).await?);
-    GET "/reassignments" => Page |it| it.page(&reassignments::list(it.client).await?);
+    GET "/reassignments" => Page |it| it.page(&reassignments::list(it).await?);
+    GET "/reassignments/new" => Page |it| reassignments::start::form(it).await;
+    GET "/register-schema" => Page |it| schemas::register::form(it).await;
+    GET "/registry/{name}/delete" => Page |it| schemas::changes::delete_form(it).await;
     GET "/registry" => Page |it| it.page(&schemas::list(it.client, it.query()).await?);
     GET "/registry/{name}" => Page |it| it.page(&schemas::describe(it.client, it.name(), &it.query()).await?);
     GET "/transactions" => Page |it| it.page(&transactions::list(it.client, it.query()).await?);
     GET "/transactions/{name}" => Page |it| it.page(&transactions::describe(it.client, it.name()).await?);
 
-    POST "/topics" => Page |it| it.create_topic().await;
-    POST "/topics/{name}/settings" => Page |it| it.alter_topic().await;
-    POST "/topics/{name}/partitions" => Page |it| it.grow_topic().await;
-    POST "/topics/{name}/delete" => Page |it| it.delete_topic().await;
-    POST "/topics/{name}/messages" => Page |it| it.produce().await;
-    POST "/groups/{name}/reset" => Page |it| it.page(&groups::reset(it.client, it.name(), it.form().clone(), true).await?);
+    POST "/topics" => Page |it| it.or_form(topics::create::create(it).await, async { Ok(topics::create::form(it)) }).await;
+    POST "/restore-topic" => Page |it| it.or_form(topics::restore::restore(it).await, async { Ok(topics::restore::form(it)) }).await;
+    POST "/topics/{name}/settings" => Page |it| it.or_form(topic::settings::alter(it).await, topic::settings::show(it)).await;
+    POST "/topics/{name}/partitions" => Page |it| it.or_form(topic::changes::add_partitions(it).await, topic::changes::partitions_form(it)).await;
+    POST "/topics/{name}/replication-factor" => Page |it| it.or_form(topic::changes::set_replication_factor(it).await, topic::changes::replication_factor_form(it)).await;
+    POST "/topics/{name}/delete" => Page |it| it.or_form(topic::changes::delete(it).await, topic::changes::delete_form(it)).await;
+    POST "/topics/{name}/delete-records" => Page |it| it.or_form(topic::delete_records::delete(it).await, topic::delete_records::plan(it)).await;
+    POST "/topics/{name}/messages" => Page |it| it.or_form(records::produce::produce(it).await, records::produce::form(it)).await;
+    POST "/check-schema" => Page |it| it.or_form(schemas::register::check(it).await, schemas::register::form(it)).await;
+    POST "/register-schema" => Page |it| it.or_form(schemas::register::register(it).await, schemas::register::form(it)).await;
+    POST "/schema-compatibility" => Page |it| schemas::changes::set_compatibility(it).await;
+    POST "/registry/{name}/delete" => Page |it| it.or_form(schemas::changes::delete(it).await, schemas::changes::delete_form(it)).await;
+    POST "/reassignments/new" => Page |it| it.or_form(reassignments::start::start(it).await, reassignments::start::form(it)).await;
+    POST "/reassignments/throttle" => Page |it| reassignments::set_throttle(it).await;
+    POST "/groups/{name}/reset" => Page |it| it.or_form(groups::reset::execute(it).await, async { Ok(groups::reset::form(it)) }).await;
     POST "/groups/{name}/delete" => Page |it| it.delete_group().await;
     POST "/transactions/{name}/abort" => Page |it| it.abort_transaction().await;
     POST "/mirrors/{name}/pause" => Page |it| it.pause_mirror(true).await;
@@ -149,6 +169,14 @@ fn asset(kind: &'static str, content: &'static str) -> Answer {
     Answer::new(StatusCode::OK, kind, content)
 }
 
+/// Whether a route of the console or of the schema registry begins with this segment.
+pub fn is_reserved(segment: &str) -> bool {
+    let mut paths = ROUTES.iter().flat_map(|(_, paths, _)| *paths);
+    paths.any(|it| it.split('/').nth(1) == Some(segment))
+        || segment == "api"
+        || ottla_schema_rest::is_route(segment)
+}
+
 /// The kind of a request, for its metrics.
 pub fn api(request: &Request) -> &'static str {
     match request.path.first().map(String::as_str) {
@@ -160,7 +188,7 @@ pub fn api(request: &Request) -> &'static str {
 }
 
 /// Answers a request.
-pub async fn route(call: Call) -> Response {
+pub async fn route(call: Call) -> Answer {
     let segments = call
         .request
         .path
@@ -171,18 +199,20 @@ pub async fn route(call: Call) -> Response {
         .method(&call.request.method)
         .uri(path);
     let Ok(request) = request.extension(Arc::new(call)).body(Body::empty()) else {
-        return Answer::failed(&Failure::invalid("the path is too long".to_owned()), false)
-            .into_response();
+        return Answer::failed(&Failure::invalid("the path is too long".to_owned()), false);
     };
-    let Ok(response) = ROUTER.clone().oneshot(request).await;
+    let Ok(mut response) = ROUTER.clone().oneshot(request).await;
     response
+        .extensions_mut()
+        .remove()
+        .expect("`handle` serves every route")
 }
 
 async fn handle(
     handler: Handler,
     path: Result<RawPathParams, axum::extract::rejection::RawPathParamsRejection>,
     request: axum::extract::Request,
-) -> Response {
+) -> Extension<Answer> {
     let call: Arc<Call> = request
         .extensions()
         .get()
@@ -191,15 +221,24 @@ async fn handle(
     let path = Fields::of(path.iter().flatten());
     let (requests, api) = (call.site.node.metrics().requests(), api(&call.request));
     requests.of("http", api).inc();
-    let answer = admit(handler, &call, path).await.unwrap_or_else(|failure| {
-        requests.failed("http", api, failure.status.as_str());
-        Answer::failed(&failure, call.request.wants_json)
-    });
-    answer.into_response()
+    let mut identity = Identity {
+        cluster: call.site.cluster_name.clone(),
+        user: None,
+    };
+    let answer = admit(handler, &call, path, &mut identity)
+        .await
+        .unwrap_or_else(|failure| {
+            requests.failed("http", api, failure.status.as_str());
+            Answer::failed(&failure, call.request.wants_json)
+        });
+    if let Some(status) = answer.form_error() {
+        requests.failed("http", api, status.as_str());
+    }
+    Extension(answer.with_identity(identity))
 }
 
-/// Runs a handler for those that it is meant for.
-async fn admit(handler: Handler, call: &Call, path: Fields) -> Outcome {
+/// Runs a handler for those that it is meant for, and fills in the identity of its page.
+async fn admit(handler: Handler, call: &Call, path: Fields, identity: &mut Identity) -> Outcome {
     let Call {
         site,
         visitor,
@@ -227,9 +266,15 @@ async fn admit(handler: Handler, call: &Call, path: Fields) -> Outcome {
         Ok(user) => user,
         Err(denied) => return ask_to_log_in(request, &denied),
     };
+    identity.user.clone_from(&user);
+    identity.cluster = site
+        .cluster_name
+        .as_ref()
+        .or(site.cluster_id.get())
+        .cloned();
     let serve = match page {
         Ok(serve) => serve,
-        Err(drills) => return layout::for_user(user, drills(call)).await,
+        Err(drills) => return drills(call).await,
     };
     let unknown = Visitor {
         connection: visitor.connection.clone(),
@@ -248,16 +293,18 @@ async fn admit(handler: Handler, call: &Call, path: Fields) -> Outcome {
     };
     let console = &consoles.of(visitor, address);
     let client = &console.client().await?;
-    layout::for_user(
+    let cluster_id = site
+        .cluster_id
+        .get_or_init(|| client.cluster().cluster_id.clone());
+    identity.cluster.get_or_insert_with(|| cluster_id.clone());
+    serve(&Visit {
+        node: &*site.node,
+        console,
+        client,
+        visitor,
         user,
-        serve(&Visit {
-            node: &*site.node,
-            console,
-            client,
-            visitor,
-            request,
-            path,
-        }),
-    )
+        request,
+        path,
+    })
     .await
 }

@@ -13,28 +13,24 @@ use crate::answer::{Answer, Failure, Page};
 use crate::console::Console;
 use crate::door::Node;
 use crate::node::state;
-use crate::pages::layout::segment;
 use crate::pages::{
-    access, brokers, charts, groups, messages, mirrors, overview, reassignments, topic, topics,
-    transactions,
+    access, brokers, charts, groups, mirrors, overview, reassignments, records, topic, transactions,
 };
 use crate::request::{Fields, Request};
 use crate::visitor::{Denied, Visitor};
 
-type Outcome = Result<Answer, Failure>;
+pub type Outcome = Result<Answer, Failure>;
 
 pub struct Visit<'a> {
     pub node: &'a dyn Node,
     pub console: &'a Console,
     pub client: &'a Client,
     pub visitor: &'a Visitor,
+    /// `None` for an anonymous user.
+    pub user: Option<String>,
     pub request: &'a Request,
     /// The parameters of the route.
     pub path: Fields,
-}
-
-fn topic_path(name: &str) -> String {
-    format!("/topics/{}", segment(name))
 }
 
 impl Visit<'_> {
@@ -57,12 +53,55 @@ impl Visit<'_> {
         &self.request.form
     }
 
+    /// What a form is filled with: the posted fields, or else the query.
+    pub fn fields(&self) -> &Fields {
+        match self.request.method {
+            Method::POST => &self.request.form,
+            _ => &self.request.query,
+        }
+    }
+
+    /// After an error, a browser gets its form again, with the error and with what was typed.
+    pub async fn or_form(&self, outcome: Outcome, form: impl Future<Output = Outcome>) -> Outcome {
+        match outcome {
+            Err(failure) if !self.request.wants_json => match form.await {
+                Ok(form) => Ok(form.with_error(failure)),
+                Err(_) => Err(failure),
+            },
+            outcome => outcome,
+        }
+    }
+
+    /// Data is only deleted for a user who has typed its name.
+    pub fn check_typed_name(&self, what: &str) -> Result<(), Failure> {
+        let name = self.name();
+        match self.form().get("name") == Some(name) {
+            true => Ok(()),
+            false => Err(Failure::invalid(format!(
+                "nothing was deleted; to delete {what}, type the name {name}"
+            ))),
+        }
+    }
+
+    /// Writes a change to the audit log that brokers do not log for other clients.
+    pub fn audit(&self, change: &str) {
+        let user = self.user.as_deref().unwrap_or("ANONYMOUS");
+        tracing::info!(
+            target: "ottla::audit",
+            user = %format_args!("User:{user}"),
+            address = self.visitor.connection.peer().map(tracing::field::display),
+            client_id = ?crate::console::CLIENT_ID,
+            change,
+            "changed"
+        );
+    }
+
     pub fn page(&self, page: &impl Page) -> Outcome {
         Ok(Answer::page(page, self.request.wants_json))
     }
 
     /// A program gets the result of a change, and a browser is led to the page that shows it.
-    fn changed(&self, shown_at: &str) -> Outcome {
+    pub fn changed(&self, shown_at: &str) -> Outcome {
         Ok(if self.request.wants_json {
             state(Ok(()))
         } else {
@@ -99,7 +138,7 @@ impl Visit<'_> {
                 self.page(&page?.with(charts?))
             }
             Scope::Topic(name) => {
-                let (page, charts) = tokio::join!(topic::describe(client, name), charts);
+                let (page, charts) = tokio::join!(topic::overview(self, name), charts);
                 self.page(&page?.with(charts?))
             }
             Scope::Group(name) => {
@@ -120,19 +159,8 @@ impl Visit<'_> {
         }
     }
 
-    pub async fn message(&self) -> Result<messages::Message, Failure> {
-        messages::one(
-            self.client,
-            &*self.workers().await?,
-            self.name(),
-            self.number("partition")?,
-            self.number("offset")?,
-        )
-        .await
-    }
-
     pub async fn download(&self) -> Outcome {
-        let record = self.message().await?.record;
+        let record = records::one(self).await?.record;
         let file = format!(
             "attachment; filename=\"{}-{}-{}\"",
             self.name(),
@@ -160,49 +188,6 @@ impl Visit<'_> {
             access::Outcome::Made(shown_at) => self.changed(shown_at),
             access::Outcome::Refused(answer) => Ok(answer),
         }
-    }
-
-    pub async fn create_topic(&self) -> Outcome {
-        self.changed(&topic_path(
-            &topics::create(self.client, self.form()).await?,
-        ))
-    }
-
-    pub async fn alter_topic(&self) -> Outcome {
-        topic::alter(self.client, self.name(), self.form()).await?;
-        self.changed(&topic_path(self.name()))
-    }
-
-    pub async fn grow_topic(&self) -> Outcome {
-        topic::grow(self.client, self.name(), self.form()).await?;
-        self.changed(&topic_path(self.name()))
-    }
-
-    /// Records are only deleted by somebody who typed the topic's name.
-    pub async fn delete_topic(&self) -> Outcome {
-        let name = self.name();
-        if self.form().get("name") != Some(name) {
-            return Err(Failure::invalid(format!(
-                "nothing was deleted; to delete the topic, type its name, {name}"
-            )));
-        }
-        self.client.admin().delete_topic(name).await?;
-        self.changed("/topics")
-    }
-
-    pub async fn produce(&self) -> Outcome {
-        let produced = messages::produce(self.client, self.name(), self.form()).await?;
-        let at = format!(
-            "{}/messages/{}/{}",
-            topic_path(self.name()),
-            produced.partition,
-            produced.offset
-        );
-        Ok(if self.request.wants_json {
-            Answer::json(StatusCode::OK, &produced)
-        } else {
-            Answer::see(&at)
-        })
     }
 
     pub async fn delete_group(&self) -> Outcome {

@@ -8,6 +8,8 @@ use http::{HeaderName, HeaderValue};
 use ottla_client::Credentials;
 use ottla_shell::Connection;
 
+use crate::base_path::BasePath;
+
 /// The prefix makes browsers refuse the cookie from another host, or over a connection that is not
 /// encrypted.
 const SESSION: &str = "__Host-ottla-session";
@@ -39,9 +41,10 @@ pub struct Session {
 }
 
 impl Visitor {
-    pub fn new(connection: Connection, headers: &HeaderMap) -> Visitor {
+    pub fn new(connection: Connection, headers: &HeaderMap, base_path: &BasePath) -> Visitor {
         let given = headers.get(AUTHORIZATION).and_then(|it| it.to_str().ok());
-        let kept = || cookie(headers).map(|session| format!("Session {session}"));
+        let kept =
+            || cookie(headers, &cookie_name(base_path)).map(|session| format!("Session {session}"));
         Visitor {
             connection,
             authorization: given.map(str::to_owned).or_else(kept),
@@ -69,19 +72,25 @@ impl Visitor {
     }
 }
 
-fn cookie(headers: &HeaderMap) -> Option<&str> {
+/// Clusters under different paths of one host keep their sessions apart.
+fn cookie_name(base_path: &BasePath) -> String {
+    format!("{SESSION}{}", base_path.as_str().replace('/', "."))
+}
+
+fn cookie<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
     let all = headers.get_all(COOKIE).iter();
     let pairs = all.filter_map(|it| it.to_str().ok());
     let mut pairs = pairs.flat_map(|it| it.split(';')).map(str::trim);
-    pairs.find_map(|pair| pair.strip_prefix(SESSION)?.strip_prefix('='))
+    pairs.find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
 }
 
 /// Has the browser keep a session, or forget it. No script can read it, and no other site can use
 /// it.
-pub fn keep(session: Option<&Session>) -> Option<(HeaderName, HeaderValue)> {
+pub fn keep(session: Option<&Session>, base_path: &BasePath) -> Option<(HeaderName, HeaderValue)> {
     let (token, seconds) = session.map_or(("", 0), |it| (&it.token, it.lasts_seconds));
+    let name = cookie_name(base_path);
     let text =
-        format!("{SESSION}={token}; Path=/; Max-Age={seconds}; Secure; HttpOnly; SameSite=Strict");
+        format!("{name}={token}; Path=/; Max-Age={seconds}; Secure; HttpOnly; SameSite=Strict");
     Some((SET_COOKIE, HeaderValue::from_str(&text).ok()?))
 }
 
@@ -92,7 +101,7 @@ mod tests {
     fn visitor(name: HeaderName, value: &str) -> Visitor {
         let mut headers = HeaderMap::new();
         headers.insert(name, value.parse().unwrap());
-        Visitor::new(Connection::new(None), &headers)
+        Visitor::new(Connection::new(None), &headers, &BasePath::default())
     }
 
     #[test]
@@ -101,7 +110,7 @@ mod tests {
             token: "7.YQ.x".to_owned(),
             lasts_seconds: 60,
         };
-        let (_, kept) = keep(Some(&session)).unwrap();
+        let (_, kept) = keep(Some(&session), &BasePath::default()).unwrap();
         let sent = kept.to_str().unwrap().split(';').next().unwrap();
         let browser = visitor(COOKIE, &format!("other=1; {sent}"));
         assert_eq!(browser.authorization.as_deref(), Some("Session 7.YQ.x"));

@@ -38,6 +38,16 @@ fn problem<T>(key: impl Into<String>, message: impl Into<String>) -> Result<T, P
     })
 }
 
+fn console(console: &super::file::ConsoleSection) -> Result<(), Problem> {
+    if console.drills.as_deref() == Some(Path::new("")) {
+        return problem("console.drills", "must not be empty; leave it out instead");
+    }
+    match console.base_path.as_deref().map(ottla_http::BasePath::new) {
+        Some(Err(why)) => problem("console.base_path", why),
+        _ => Ok(()),
+    }
+}
+
 /// Checks the whole file. A broker with bootstrap servers need not list the controllers.
 pub(super) fn check(file: &ConfigFile, has_bootstrap_servers: bool) -> Result<NodeConfig, Problem> {
     let id = node_id("node.id", file.node.id)?;
@@ -55,9 +65,7 @@ pub(super) fn check(file: &ConfigFile, has_bootstrap_servers: bool) -> Result<No
     if rack.as_deref() == Some("") {
         return problem("node.rack", "must not be empty; leave it out instead");
     }
-    if file.console.drills.as_deref() == Some(Path::new("")) {
-        return problem("console.drills", "must not be empty; leave it out instead");
-    }
+    console(&file.console)?;
     let security = file.security.as_ref().map(security::check).transpose()?;
     let listeners = listeners::check(file, roles, security.as_ref())?;
     let listen = listen(file, roles, listeners[0].listen)?;

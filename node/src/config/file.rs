@@ -281,6 +281,12 @@ pub struct ConsoleSection {
     pub enabled: bool,
     /// Public names under which browsers reach this node, such as that of a proxy.
     pub hosts: Vec<String>,
+    /// The name that the console shows for the cluster, instead of its id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster_name: Option<String>,
+    /// A path under which the console is served, too, such as `/ottla`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub base_path: Option<String>,
     /// The directory of the cluster of `ottla dev` that this node belongs to. It allows the console
     /// to kill the cluster's nodes, for drills. A relative path is relative to the directory of
     /// this file.
@@ -293,6 +299,8 @@ impl Default for ConsoleSection {
         ConsoleSection {
             enabled: true,
             hosts: Vec::new(),
+            cluster_name: None,
+            base_path: None,
             drills: None,
         }
     }

@@ -217,9 +217,16 @@ fn denied(error: &ApiError) -> Denied {
 pub fn of_node(state: Arc<dyn ottla_http::Node>, config: &NodeConfig) -> Site {
     let advertised = config.listeners.iter().map(|it| &it.advertise);
     let advertised = advertised.chain([&config.advertise.internal]);
-    let mut names = config.console.hosts.clone();
-    names.extend(advertised.map(|it| it.host().to_owned()));
-    Site::new(state, names)
+    let console = &config.console;
+    let base_path = console.base_path.as_deref().map(ottla_http::BasePath::new);
+    let settings = ottla_http::SiteSettings {
+        advertised_hosts: advertised.map(|it| it.host().to_owned()).collect(),
+        proxy_hosts: console.hosts.clone(),
+        // The configuration is checked.
+        base_path: base_path.and_then(Result::ok).unwrap_or_default(),
+        cluster_name: console.cluster_name.clone(),
+    };
+    Site::new(state, settings)
 }
 
 /// What a listener for clients serves.

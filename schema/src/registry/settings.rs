@@ -17,6 +17,16 @@ pub enum Level {
 }
 
 impl Level {
+    pub const ALL: [Level; 7] = [
+        Level::Backward,
+        Level::BackwardTransitive,
+        Level::Forward,
+        Level::ForwardTransitive,
+        Level::Full,
+        Level::FullTransitive,
+        Level::None,
+    ];
+
     /// Whether a new schema must read old records.
     pub(super) fn is_backward(self) -> bool {
         !matches!(

@@ -2,9 +2,8 @@
 // reassignments. test_console.py starts it with three controllers and three brokers.
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
-import { join } from "node:path";
 import kafkajs from "kafkajs";
-import { EVIL, Visitor, ask, json, startBrowser, step } from "./visitor.mjs";
+import { EVIL, Visitor, ask, json, startBrowser, step, takeScreenshots } from "./visitor.mjs";
 
 const options = JSON.parse(process.argv[2]);
 const TOPIC = "orders";
@@ -55,17 +54,7 @@ async function startTraffic() {
   return { consumer, stop };
 }
 
-/** Pictures for people to look at. No page may be wider than a phone. */
-async function screenshots(page, name) {
-  for (const [look, colorScheme, width] of
-    [["dark", "dark", 1280], ["phone", "light", 390], ["light", "light", 1280]]) {
-    await page.emulateMedia({ colorScheme });
-    await page.setViewportSize({ width, height: 800 });
-    const wide = await page.evaluate(() => document.documentElement.scrollWidth);
-    assert(wide <= width, `${name} is ${wide} pixels wide`);
-    await page.screenshot({ path: join(options.screenshots, `${name}-${look}.png`), fullPage: true });
-  }
-}
+const screenshots = (page, name) => takeScreenshots(page, options.screenshots, name);
 
 /** Waits until the end of the drawn curve of the lag rises, or falls, over so many steps. */
 function lagCurve(page, direction, steps) {
@@ -76,8 +65,19 @@ function lagCurve(page, direction, steps) {
   }, [direction === "rises" ? 1 : -1, steps], { ...SAMPLES, polling: 100 });
 }
 
+/** A healthy cluster, once its charts have four minutes of traffic. */
+async function pictureOverview(visitor) {
+  const page = await visitor.open("/");
+  await page.waitForFunction(() => document.querySelector(".curve")?.getAttribute("d").split(",").length > 48,
+    null, { timeout: 600_000, polling: 1_000 });
+  await page.getByText("The cluster is healthy").waitFor();
+  await visitor.picture(page, "console-overview");
+  await page.close();
+}
+
 async function stallAndKillController(page, visitor, { consumer }) {
   await page.locator("#chart-consumed .key b", { hasText: /^[1-9]/ }).waitFor(SAMPLES);
+  if (options.pictures) await pictureOverview(visitor);
   consumer.pause([{ topic: TOPIC }]);
   await lagCurve(page, "rises", 2);
   const { leader } = await api("/quorum");
@@ -85,6 +85,9 @@ async function stallAndKillController(page, visitor, { consumer }) {
   await ask("kill", leader);
   await page.getByText("It is stalled: its offsets have not advanced").waitFor(SAMPLES);
   await lagCurve(page, "rises", 4);
+  const list = await visitor.open(`/topics/${TOPIC}/consumers`);
+  await list.locator(".badge.bad", { hasText: "stalled" }).waitFor(SAMPLES);
+  await list.close();
 
   const { marks, steps } = await api(`/groups/${GROUP}/charts`);
   const mark = marks.findLast((it) => it.kind === "controller_election");

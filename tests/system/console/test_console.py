@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from console.proxy import start_nginx
 from harness import TARGET, fail
 
 pytestmark = pytest.mark.alone
@@ -102,3 +103,33 @@ def test_charts(options, cluster):
     brokers = {node["id"]: node["client"] for node in cluster.with_role("broker")}
     walk(cluster, install(TARGET / "console") / "charts.mjs",
          options | {"brokers": brokers, "moved": topic}, reassign=reassign)
+
+
+@pytest.mark.long("console")
+@pytest.mark.shape("--nodes", "1", "--secure")
+@pytest.mark.parametrize(("keyboard", "strips_path"), [(False, True), (True, False)], ids=["mouse", "keyboard"])
+def test_daily_work_behind_nginx(options, cluster, directory, keyboard, strips_path):
+    node, password = cluster.node(1), "correct horse"
+    cluster.stop_node(1)
+    cluster.set_config(node, "hosts", '[]\ncluster_name = "production"' + '\nbase_path = "/ottla"' * (not strips_path))
+    cluster.restart_broker(node)
+    for user in "admin", "viewer":
+        cluster.run("user", "add", user, input=password)
+    for resource in ["--topic", "orders"], ["--group", "billing"]:
+        cluster.run("acl", "add", "--allow", "User:viewer", "--operation", "describe", *resource)
+
+    def fill(count):
+        orders = (f'{{"number": {it}, "note": "delivery to the front desk"}}' for it in range(count))
+        cluster.produce("orders", orders, "--subject", "orders-value", timeout=600)
+        cluster.run("consume", "orders", "--group", "billing", "--from-beginning", "-n", "1", "-o", "json")
+
+    walk(cluster, install(TARGET / "console") / "daily.mjs", options | {
+        "proxy": start_nginx(cluster, directory, strips_path), "password": password, "keyboard": keyboard,
+        "records": 1_000_000, "screenshots": None if keyboard else options["screenshots"]}, fill=fill)
+    audited = [it for it in (cluster.data_dir / "restarted-1.log").read_text().splitlines() if "ottla::audit" in it]
+    for change in "topic orders created", "has version 1", "record produced to orders", "group billing", "records deleted":
+        assert any(change in it and "User:admin" in it for it in audited), change
+    for operation, name in [("create", "orders"), ("write", "orders-value"), ("write", "orders"), ("read", "orders"),
+                            ("read", "billing"), ("delete", "orders")]:
+        wanted = "denied", "User:viewer", f"operation={operation} ", f'name="{name}"'
+        assert any(all(part in it for part in wanted) for it in audited), wanted

@@ -77,8 +77,6 @@ export class Visitor {
   async picture(page, name) {
     if (!this.pictures) return;
     await mkdir(this.pictures, { recursive: true });
-    const height = await page.evaluate(() => document.querySelector("main").scrollHeight);
-    await page.setViewportSize({ width: 1280, height: Math.min(height + 60, 800) });
     await page.screenshot({ path: join(this.pictures, `${name}.png`) });
   }
 
@@ -114,6 +112,18 @@ export async function tabOrder(page) {
     reached = await page.evaluate("window.reached");
   }
   return { expected, reached };
+}
+
+/** Pictures for people to look at. No page may be wider than a phone. */
+export async function takeScreenshots(page, folder, name) {
+  for (const [look, colorScheme, width] of
+    [["dark", "dark", 1280], ["phone", "light", 390], ["light", "light", 1280]]) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize({ width, height: 800 });
+    const wide = await page.evaluate(() => document.documentElement.scrollWidth);
+    assert(wide <= width, `${name} is ${wide} pixels wide`);
+    await page.screenshot({ path: join(folder, `${name}-${look}.png`), fullPage: true });
+  }
 }
 
 /** Does something, and tells how long it took. */

@@ -44,8 +44,8 @@ async function readAll(clientId, groupId, topic, count) {
 }
 
 const heading = (page, name) => page.getByRole("heading", { level: 1, name, exact: true }).waitFor();
-const rows = (page) => page.locator("#records tbody tr");
-const show = (page) => page.getByRole("button", { name: "Show", exact: true }).click();
+const rows = (page) => page.locator("#records summary");
+const show = (page) => page.getByRole("button", { name: /^(Show|Search)$/ }).click();
 
 async function createTopic(page) {
   await page.goto("/");
@@ -62,11 +62,11 @@ async function createTopic(page) {
 }
 
 async function produce(page) {
-  await page.getByRole("link", { name: "Messages" }).click();
   await page.getByText("Produce a record").click();
-  await page.getByLabel("Key").fill("customer-1");
+  await page.getByLabel("Key", { exact: true }).fill("customer-1");
   await page.getByLabel("Value", { exact: true }).fill(EVIL);
   await page.getByRole("button", { name: "Produce" }).click();
+  await page.getByRole("link", { name: "Show the record" }).click();
   await page.getByText("Value (").waitFor();
   assert.equal(await page.locator("pre").nth(1).textContent(), EVIL);
 }
@@ -99,7 +99,7 @@ async function findRecords(page) {
   await page.getByLabel("From (").fill("start");
   await page.getByLabel("Contains").fill("A-1042");
   await show(page);
-  await page.getByText("1 record,").waitFor();
+  await page.getByText("1 found,").waitFor();
   assert.match(await rows(page).innerText(), /A-1042/);
   // Forms are not hidden below long tables.
   await page.goto(`/topics/${TOPIC}/messages`);
@@ -164,12 +164,12 @@ async function resetGroup(page, visitor) {
   await member.disconnect();
   await page.getByText("Empty, protocol").waitFor();
 
+  await page.getByRole("link", { name: "Reset offsets" }).click();
   const position = page.getByLabel("Position");
   await position.fill("yesterday");
   await page.getByRole("button", { name: "Show the plan" }).click();
-  // An error leads back to what was typed.
-  await page.getByRole("link", { name: "Back to the form" }).click();
-  await heading(page, GROUP);
+  // The form shows the error, and still has what was typed.
+  await page.getByRole("alert").getByText("is not a position").waitFor();
   assert.equal(await position.inputValue(), "yesterday");
   visitor.forgive("status of 400");
   await position.fill("start");
@@ -194,7 +194,7 @@ async function showTexts(page, { host }) {
   const member = await readAll(EVIL, EVIL, TEXTS, 1);
   const group = `/groups/${encodeURIComponent(EVIL)}`;
   for (const [path, times] of [
-    [`/topics/${TEXTS}/messages`, 4],
+    [`/topics/${TEXTS}/messages`, 6],
     [`/topics/${TEXTS}/messages/0/0`, 4],
     ["/groups", 1],
     // Its name, and its member with its client, once more beside each partition.
@@ -203,6 +203,7 @@ async function showTexts(page, { host }) {
     [`/topics?search=${encodeURIComponent(EVIL)}`, 0],
   ]) {
     await page.goto(path);
+    for (const row of await rows(page).all()) await row.click();
     const shown = (await page.locator("body").innerText()).split(EVIL).length - 1;
     assert(shown >= times, `${path} shows the text ${shown} times, not ${times}`);
     assert.equal(await page.locator("body script, body img").count(), 0, path);
@@ -273,7 +274,7 @@ async function readWithoutScript(page, { host }) {
   };
   for (const [path, named] of Object.entries(facts)) {
     const names = named(await json(host, `/api/v1${path}`));
-    await page.locator(`header a[href="${path}"]`).click();
+    await page.locator(`header a[href$=".${path}"]`).click();
     await page.waitForURL((url) => url.pathname === path);
     const text = await page.locator("main").innerText();
     assert(names.length > 0 && names.every((name) => text.includes(name)), `${path}: ${names}`);
@@ -342,8 +343,8 @@ async function deleteTopic(browser, page, visitor, topic) {
   const other = await Visitor.arrive(browser, visitor.host);
   const watched = await other.open(`/topics/${topic}`);
   await page.goto(`/topics/${topic}`);
+  await page.getByRole("link", { name: "Delete topic" }).click();
   await page.getByLabel("Type the topic's name").fill(topic);
-  visitor.question = `Delete ${topic} with all its records?`;
   await page.getByRole("button", { name: "Delete the topic" }).click();
   await heading(page, "Topics");
   await watched.locator("#state", { hasText: `Not current: ` }).waitFor();
@@ -369,7 +370,7 @@ async function killBroker(browser, visitor, plain, victim) {
   const strandedPage = await stranded.open("/");
   const overview = await visitor.open("/");
   // Somebody is about to follow a link.
-  await overview.locator('#live a[href="/brokers/1"]').focus();
+  await overview.locator('#live a[href="./brokers/1"]').focus();
   const [leaders, history, quorum] =
     await Promise.all(["/leaders", "/history", "/quorum"].map((path) => visitor.open(path)));
   const began = Date.now();
@@ -389,7 +390,7 @@ async function killBroker(browser, visitor, plain, victim) {
   ]);
   console.error(`a broker died; told after ${JSON.stringify(told)} ms`);
   assert(Object.values(told).every((ms) => ms <= TOLD_WITHIN_MS), "too late");
-  assert.equal(await overview.locator(":focus").getAttribute("href"), "/brokers/1");
+  assert.equal(await overview.locator(":focus").getAttribute("href"), "./brokers/1");
   await strandedPage.getByText("No answer from this broker; trying again.").waitFor();
 
   await plain.goto("/");
@@ -404,9 +405,6 @@ async function killBroker(browser, visitor, plain, victim) {
   await strandedPage.locator("#state:empty").waitFor({ state: "attached" });
   await stranded.context.close();
   await visitor.picture(quorum, "console-quorum");
-  await overview.locator(":focus").blur();
-  await overview.evaluate(() => scrollTo(0, 0));
-  await visitor.picture(overview, "console-overview");
 }
 
 /** A person has the active controller killed, each time with the broker in its process. */

@@ -68,7 +68,7 @@ impl Impact {
             lag_peak: listed.lag,
             ..GroupImpact::default()
         };
-        let listed = list::details(client, groups.clone()).await;
+        let listed = list::details(client, groups.clone(), None).await;
         let lags = Arc::new(Mutex::new(Vec::from_iter(listed.into_iter().map(first))));
         let mut sampler = JoinSet::new();
         let sampled = (client.clone(), groups.clone(), Arc::clone(&lags));
@@ -111,7 +111,7 @@ impl Impact {
 }
 
 async fn sample(client: &Client, groups: &[GroupSummary], lags: &Mutex<Vec<GroupImpact>>) {
-    let listed = list::details(client, groups.to_vec()).await;
+    let listed = list::details(client, groups.to_vec(), None).await;
     for (group, listed) in lags.lock().iter_mut().zip(listed) {
         group.lag_peak = group.lag_peak.max(listed.lag);
         group.lag_after = listed.lag;

@@ -3,7 +3,7 @@
 use anyhow::anyhow;
 use clap::Args;
 use ottla_client::{Client, ProducerRecord};
-use ottla_schema::{Json, Schema};
+use ottla_schema::Schema;
 use ottla_views::schemas::registry;
 
 use crate::exit::CommandResult;
@@ -73,14 +73,8 @@ impl Encoding {
         );
         for (name, content, schema, message) in [key, value] {
             if let (Some(content), Some((id, schema))) = (content, schema) {
-                let encoded = schema.encode(*id, content, message);
-                let refusal = |why| match Json::parse(content) {
-                    Ok(_) => anyhow!("the {name} does not match schema {id}: {why}"),
-                    Err(why) => {
-                        anyhow!("the {name} must be JSON, where even a string has quotes: {why}")
-                    }
-                };
-                *content = encoded.map_err(refusal)?.into();
+                let encoded = schema.encode_input(*id, content, message);
+                *content = encoded.map_err(|why| anyhow!("the {name} {why}"))?.into();
             }
         }
         Ok(())

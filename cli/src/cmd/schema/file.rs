@@ -21,23 +21,8 @@ pub struct FileArgs {
     format: Option<Format>,
     /// A schema that the file uses: the name of its import, type or $ref, and its subject; by
     /// default the latest version. Can be given several times
-    #[arg(long = "reference", value_name = "NAME=SUBJECT[:VERSION]", value_parser = reference)]
+    #[arg(long = "reference", value_name = "NAME=SUBJECT[:VERSION]")]
     references: Vec<Reference>,
-}
-
-fn reference(text: &str) -> Result<Reference, String> {
-    let (name, target) = text
-        .split_once('=')
-        .ok_or("write NAME=SUBJECT or NAME=SUBJECT:VERSION")?;
-    let numbered = target
-        .rsplit_once(':')
-        .and_then(|(subject, it)| Some((subject, it.parse().ok()?)));
-    let (subject, version) = numbered.unwrap_or((target, -1));
-    Ok(Reference {
-        name: name.to_owned(),
-        subject: subject.to_owned(),
-        version,
-    })
 }
 
 /// UTF-8, or UTF-16 with a byte-order mark.

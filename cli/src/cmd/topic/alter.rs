@@ -6,11 +6,10 @@ use clap::Args;
 use ottla_client::{Client, ClientError};
 use ottla_model::config::REMOTE_STORAGE;
 use ottla_views::topics::Described;
+use ottla_views::topics::effects::{CLEANUP_POLICY, State, warnings};
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::describe;
-use super::effects::{CLEANUP_POLICY, State, warnings};
 use super::{min_isr, names, pairs, refused};
 use crate::args::{KeyValue, RequestArgs, at_least_one, topic_setting};
 use crate::cmd::reassign::limit;
@@ -82,7 +81,7 @@ pub async fn alter(args: AlterArgs) -> CommandResult {
         true => state(&client, &args.name).await,
         false => State::default(),
     };
-    let mut after = before.changed(&args.configs, &args.delete_configs);
+    let mut after = before.changed(&pairs(args.configs.clone()), &args.delete_configs);
     if !args.configs.is_empty() || !args.delete_configs.is_empty() {
         let admin = client.admin();
         let set = pairs(args.configs);
@@ -161,7 +160,7 @@ async fn state(client: &Client, topic: &str) -> State {
         Ok::<_, ClientError>(described)
     };
     match timeout(STATE_PATIENCE, describing).await {
-        Ok(Ok(described)) => describe::state(described),
+        Ok(Ok(described)) => State::from(described),
         Ok(Err(_)) | Err(_) => State::default(),
     }
 }

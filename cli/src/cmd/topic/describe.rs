@@ -5,9 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use futures::future::join_all;
 use ottla_model::config::shown_value;
-use ottla_views::topics::{Described, DescribedPartition};
+use ottla_views::topics::Described;
 
-use super::effects::State;
 use crate::args::RequestArgs;
 use crate::exit::{CommandResult, Several};
 use crate::output::{self, Table, joined, or_dash};
@@ -24,20 +23,6 @@ pub struct NamesArgs {
     names: Vec<String>,
     #[command(flatten)]
     request: RequestArgs,
-}
-
-/// The state that the effects of a change depend on.
-pub fn state(topic: Described) -> State {
-    let is_empty = |partition: &DescribedPartition| {
-        let offsets = partition.start_offset.zip(partition.end_offset);
-        offsets.is_some_and(|(start, end)| start >= end)
-    };
-    let configs = topic.configs.into_iter();
-    State {
-        partitions: Some(topic.partitions.len()),
-        has_records: !topic.partitions.iter().all(is_empty),
-        configs: configs.map(|config| (config.name, config.value)).collect(),
-    }
 }
 
 /// Shows topics. A missing one does not prevent the others from being shown.

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use ottla_client::{Client, v1};
+use ottla_views::topics::restore;
 
 use crate::args::{KeyValue, RequestArgs, at_least_one, topic_setting};
 use crate::cmd::backup::{PointArgs, when};
@@ -74,13 +75,9 @@ pub async fn restore(args: RestoreArgs) -> CommandResult {
 }
 
 async fn refuse_active_groups(client: &Client, offsets: &[v1::RestoredOffset]) -> CommandResult {
-    let mut groups = client.groups().list().await?.into_iter();
-    match groups
-        .find(|group| group.state != "Empty" && offsets.iter().any(|it| it.group == group.group))
-    {
-        Some(active) => Err(anyhow::anyhow!(
-            "the group '{}' has members; stop them, or leave out --group-offsets",
-            active.group
+    match restore::active_group(client, offsets).await? {
+        Some(group) => Err(anyhow::anyhow!(
+            "the group '{group}' has members; stop them, or leave out --group-offsets"
         )
         .into()),
         None => Ok(()),
@@ -92,26 +89,16 @@ async fn commit_offsets(
     topic: &str,
     offsets: &[v1::RestoredOffset],
 ) -> CommandResult {
-    let mut result = Ok(());
-    for of_group in offsets.chunk_by(|one, next| one.group == next.group) {
-        let commits = of_group.iter().map(|it| v1::CommittedOffset {
-            topic: topic.to_owned(),
-            partition: it.partition,
-            offset: it.offset,
-            leader_epoch: None,
-            metadata: it.metadata.clone(),
-        });
-        let group = &of_group[0].group;
-        if let Err(error) = client.groups().set_offsets(group, commits.collect()).await {
-            output::note(format_args!(
-                "error: group '{group}' did not get its offsets: {error}"
-            ));
-            result = Err(CommandError::condition_told(
-                "some groups lack their offsets",
-            ));
-        }
+    let failures = restore::commit_offsets(client, topic, offsets).await;
+    for failure in &failures {
+        output::note(format_args!("error: {failure}"));
     }
-    result
+    match failures.is_empty() {
+        true => Ok(()),
+        false => Err(CommandError::condition_told(
+            "some groups lack their offsets",
+        )),
+    }
 }
 
 fn text(verb: &str, restored: &v1::RestoreTopicResponse, commits_offsets: bool) -> String {

@@ -2,6 +2,7 @@
 
 pub mod behind;
 pub mod catch_up;
+pub mod consumers;
 pub mod describe;
 pub mod list;
 mod oldest;

@@ -149,7 +149,7 @@ pub fn lag(partitions: &[v1::SharePartition]) -> Option<i64> {
     started.map(|it| it.lag).sum()
 }
 
-fn at(partition: &v1::SharePartition) -> At {
+pub(super) fn at(partition: &v1::SharePartition) -> At {
     (partition.topic.clone(), partition.partition)
 }
 

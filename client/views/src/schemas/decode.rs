@@ -114,6 +114,17 @@ impl Decoder {
         }
     }
 
+    /// The registry's error, if an ACL has denied a schema.
+    pub fn denial(&self) -> Option<String> {
+        let mut errors = self.bundles.values().filter_map(|it| it.as_ref().err());
+        Some(
+            errors
+                .find(|it| it.error_code.status() == 403)?
+                .message
+                .clone(),
+        )
+    }
+
     fn has_schemas(&self) -> bool {
         self.bundles.values().any(Result::is_ok)
     }
@@ -173,7 +184,7 @@ impl Decoder {
         search: Search,
         records: &[ConsumedRecord],
     ) -> Result<Vec<Matches>> {
-        if search.field.is_none() && !self.has_schemas() {
+        if search.field.is_none() && search.conditions.is_empty() && !self.has_schemas() {
             return Ok(vec![Matches::default(); records.len()]);
         }
         match workers

@@ -8,8 +8,9 @@ const pause = (ms) => new Promise((done) => setTimeout(done, ms));
 // The broker answered, but has no such page now; the message says why.
 class Refused extends Error {}
 
-async function load(url) {
-  const response = await fetch(url, { headers: { accept: "text/html" } });
+async function load(url, signal) {
+  const response = await fetch(url, { headers: { accept: "text/html" }, signal });
+  if (response.redirected) throw new Refused("the session has ended; reload the page to log in");
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
   if (!response.ok) throw new Refused(page.querySelector(".verdict")?.textContent);
   return page;
@@ -105,26 +106,85 @@ async function refresh() {
   }
 }
 
-// A table with data-tail gets the rows of the page behind its link "newer", as they arrive.
-async function follow(table) {
-  const rows = table.tBodies[0];
-  let next = table.dataset.tail;
-  while (next) {
+const TAIL_RECORDS_MAX = 500;
+
+// Puts new records at the top of the list, as they arrive.
+async function follow(records) {
+  for (let next = records.dataset.newer; ; ) {
     try {
-      const page = await load(next + "&wait=1");
+      const found = (await load(`${next}&wait=1`)).getElementById(records.id);
       while (isPressed()) await pause(CLICK_MS);
-      const found = page.getElementById(table.id);
-      next = found.dataset.tail;
-      for (const row of [...found.tBodies[0].rows].reverse()) {
-        row.classList.add("new");
-        rows.prepend(document.adoptNode(row));
+      next = found.dataset.newer;
+      for (const record of [...found.children]) {
+        record.classList.add("new");
+        records.prepend(record);
       }
-      while (rows.rows.length > 500) rows.lastElementChild.remove();
+      while (records.children.length > TAIL_RECORDS_MAX) records.lastElementChild.remove();
       tell("");
     } catch (error) {
       tellFailure(error);
       await pause(PAUSE_MS);
     }
+  }
+}
+
+// After this time, a search waits for the user to continue it.
+const SEARCH_MS_MAX = 60_000;
+
+// Asks for the steps of a search, until the page is full or the topic is searched.
+class Search {
+  constructor(bar, records) {
+    Object.assign(this, { bar, records, ...bar.dataset, examined: Number(bar.dataset.examined) });
+    this.button = Object.assign(document.createElement("button"), { className: "small" });
+    this.button.addEventListener("click", () => (this.running ? this.running.abort() : this.run()));
+    document.getElementById("step").replaceWith(this.button);
+  }
+
+  get isDone() {
+    return !this.step || this.records.children.length >= Number(this.limit);
+  }
+
+  async run() {
+    this.running = new AbortController();
+    this.button.textContent = "Stop";
+    tell("");
+    try {
+      for (const end = performance.now() + SEARCH_MS_MAX; !this.isDone && performance.now() < end; ) {
+        const asked = this.step;
+        this.add(await load(asked, this.running.signal));
+        if (this.step === asked) throw new Refused("a partition did not answer in time");
+      }
+    } catch (error) {
+      if (!this.running.signal.aborted) tell(`The search has stopped: ${error.message}`);
+    }
+    this.running = null;
+    this.button.textContent = "Continue the search";
+    this.button.hidden = this.bar.querySelector("progress").hidden = this.isDone;
+  }
+
+  add(page) {
+    const { step, examined, remaining } = page.getElementById(this.bar.id).dataset;
+    this.step = step;
+    this.examined += Number(examined);
+    for (const record of [...page.getElementById(this.records.id).children]) this.insert(record);
+    const figures = { found: this.records.children.length, examined: this.examined, remaining };
+    for (const [id, figure] of Object.entries(figures)) {
+      document.getElementById(id)?.replaceChildren(String(figure).replace(/\B(?=(\d{3})+$)/g, "\u202f"));
+    }
+    const progress = { max: this.examined + Number(remaining), value: this.examined };
+    Object.assign(this.bar.querySelector("progress"), progress);
+    for (const fresh of page.querySelectorAll(`#${this.direction}, #undecoded:not([hidden])`)) {
+      document.getElementById(fresh.id).replaceWith(fresh);
+    }
+  }
+
+  // By time, but the records of a partition keep their order.
+  insert(record) {
+    const { time, partition } = record.dataset;
+    const sign = this.direction === "older" ? 1 : -1;
+    const isAbove = ({ dataset }) => dataset.partition === partition || sign * (dataset.time - time) >= 0;
+    const above = [...this.records.children].findLast(isAbove);
+    this.records.insertBefore(record, above ? above.nextSibling : this.records.firstChild);
   }
 }
 
@@ -157,11 +217,17 @@ document.addEventListener("keydown", (event) => {
   isGoing = event.key === "g";
 });
 
-// Changes that cannot be undone are asked about.
+// A form with data-ask needs a confirmation. A double click posts a form once.
+const DOUBLE_CLICK_MS = 2000;
+const postedAt = new WeakMap();
 document.addEventListener("submit", (event) => {
-  const question = event.target.dataset.ask;
-  if (question && !confirm(question)) event.preventDefault();
+  const form = event.target;
+  const isRepeated = performance.now() - postedAt.get(form) < DOUBLE_CLICK_MS;
+  if (isRepeated || (form.dataset.ask && !confirm(form.dataset.ask))) event.preventDefault();
+  else if (form.method === "post") postedAt.set(form, performance.now());
 });
+
+document.getElementById("insecure")?.toggleAttribute("hidden", isSecureContext);
 
 // An error leads back to the form, which still has what was typed.
 const back = document.getElementById("back");
@@ -174,5 +240,7 @@ if (back && document.referrer.startsWith(`${location.origin}/`) && history.lengt
 }
 
 refresh();
-const tail = document.querySelector("[data-tail]");
-if (tail) follow(tail);
+const records = document.getElementById("records");
+const unfinished = document.querySelector("#search[data-step]");
+if (records?.hasAttribute("data-tail")) follow(records);
+if (unfinished) new Search(unfinished, records).run();

@@ -11,7 +11,6 @@ use ottla_client::{Client, ClientError};
 use ottla_views::access::{alter, needs_force};
 use serde::Serialize;
 
-use super::layout;
 use crate::answer::{Answer, Failure, Page};
 use crate::request::{Fields, Request};
 use crate::visitor::Visitor;
@@ -91,10 +90,7 @@ pub async fn show(
         // Whoever may not see one part may see another.
         Err(failure) if failure.status == StatusCode::FORBIDDEN && !json => {
             let content = html! { (tabs(part)) p.verdict.bad { (failure.error) } };
-            Ok(Answer::html(
-                failure.status,
-                layout::page("Access", &content),
-            ))
+            Ok(Answer::html(failure.status, "Access", content))
         }
         shown => shown,
     }
@@ -114,10 +110,10 @@ pub async fn change(client: &Client, part: &[&str], request: &Request) -> Result
                 objection: Some(error.to_string()),
                 ..Question::new(part, &wanted, form)
             };
-            let page = layout::page(&question.title(), &question.html());
             Ok(Outcome::Refused(Answer::html(
                 Failure::from(error).status,
-                page,
+                &question.title(),
+                question.html(),
             )))
         }
         Err(error) => Err(error.into()),

@@ -69,9 +69,9 @@ pub fn table(brokers: &[Broker]) -> Markup {
             tbody { @for broker in brokers { tr {
                 td { a href={ "/brokers/" (broker.id) } { (broker.id) } }
                 td {
-                    @if !broker.up { span.bad { "fenced" } }
-                    @else if broker.degraded { span.bad { "degraded" } }
-                    @else { span.good { "up" } }
+                    @if !broker.up { span.badge.bad { "fenced" } }
+                    @else if broker.degraded { span.badge.bad { "degraded" } }
+                    @else { span.badge.good { "up" } }
                 }
                 td { (broker.address) } td { (broker.rack) } td { (broker.version) }
                 td.n { (number(broker.leads as i128)) }

@@ -261,7 +261,7 @@ impl Page for Charts {
             @match &self.scope {
                 Scope::Cluster => h1 { "Charts of the " a href="/" { "cluster" } },
                 Scope::Broker(id) => h1 { "Charts of " a href=(self.parent()) { "broker " (id) } },
-                Scope::Topic(name) => (topic::tabs(name, "Charts")),
+                Scope::Topic(name) => (topic::header(name, "Charts")),
                 Scope::Group(name) => h1 { "Charts of " a href=(self.parent()) { (name) } },
             }
             div #live data-live {

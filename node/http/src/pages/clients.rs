@@ -104,7 +104,8 @@ fn last_error(last: &LastError) -> Markup {
     html! {
         (last.api)
         @if let Some(topic) = &last.topic {
-            " of " a href={ "/topics/" (segment(topic)) } { (topic) }
+            // The topic may not exist, so the link is a search.
+            " of " a href={ "/topics?internal=true&search=" (segment(topic)) } { (topic) }
         }
         ": " (last.code) ", " span.whole { (last.time) }
     }

@@ -1,6 +1,8 @@
 //! Groups: how far they are behind, who reads what, why they were rebalanced, and where
 //! they are to continue.
 
+pub mod list;
+pub mod reset;
 mod share;
 
 use std::collections::BTreeSet;
@@ -11,78 +13,22 @@ use ottla_client::Client;
 use ottla_model::units::show_duration;
 use ottla_views::groups::catch_up::{self, CatchUp};
 use ottla_views::groups::describe::{self, Described, Partition};
-use ottla_views::groups::list::{self, Listed};
-use ottla_views::groups::reset::{self, Plan, ResetError};
-use ottla_views::position::Position;
 use ottla_views::text::{age, counted};
 use ottla_views::timeseries::{Range, Scope};
 use serde::Serialize;
 
 use super::charts::{Charts, Unit};
-use super::layout::{number, or_dash, segment};
-use crate::answer::{Failure, Page};
+use super::forms;
+use super::layout::{heading, number, or_dash, segment};
+use crate::answer::{Answer, Failure, Page};
 use crate::console::Console;
-use crate::request::Fields;
+use crate::visit::{Outcome, Visit};
 
-/// How many groups a page lists.
-const PAGE: usize = 200;
+/// A record that has waited longer is highlighted.
+const LATE_MS: i64 = 60_000;
 
-/// A page of groups.
-#[derive(Debug, Serialize)]
-pub struct Groups {
-    groups: Vec<Listed>,
-    total: usize,
-    #[serde(skip)]
-    query: Fields,
-}
-
-pub async fn list(client: &Client, query: Fields) -> Result<Groups, Failure> {
-    let search = query.get("search").unwrap_or_default().to_lowercase();
-    let mut groups = client.groups().list().await?;
-    groups.retain(|group| group.group.to_lowercase().contains(&search));
-    let total = groups.len();
-    groups.truncate(PAGE);
-    Ok(Groups {
-        groups: list::details(client, groups).await,
-        total,
-        query,
-    })
-}
-
-impl Page for Groups {
-    fn title(&self) -> String {
-        "Groups".to_owned()
-    }
-
-    fn html(&self) -> Markup {
-        html! {
-            h1 { "Groups" }
-            form.line role="search" {
-                label { "Name contains"
-                    input type="search" name="search" value=[self.query.get("search")];
-                }
-                button { "Show" }
-            }
-            div #live data-live {
-                p.quiet {
-                    (counted(self.total, "group"))
-                    @if self.total > self.groups.len() { ", the first " (self.groups.len()) }
-                }
-                div.scroll { table {
-                    thead { tr {
-                        th { "Group" } th { "State" } th { "Protocol" } th.n { "Members" }
-                        th.n { "Lag (records)" }
-                    } }
-                    tbody { @for group in &self.groups { tr {
-                        td { a href={ "/groups/" (segment(&group.name)) } { (group.name) } }
-                        td { (group.state) } td { (group.protocol) }
-                        td.n { (or_dash(group.members)) }
-                        td.n.warn[group.lag > Some(0)] { (or_dash(group.lag)) }
-                    } } }
-                } }
-            }
-        }
-    }
+pub fn path(name: &str) -> String {
+    format!("/groups/{}", segment(name))
 }
 
 /// A group.
@@ -198,7 +144,7 @@ impl Group {
                     self.catch_up,
                     CatchUp::Stalled { .. } | CatchUp::FallingBehind { .. }
                 );
-                p.verdict.bad[oldest > 60_000 || is_losing] {
+                p.verdict.bad[oldest > LATE_MS || is_losing] {
                     (number(records)) @if records == 1 { " record is" } @else { " records are" }
                     " not " (unread) " yet. The oldest has been waiting for "
                     (age(oldest)) ". " b { (outlook(self.catch_up)) }
@@ -219,8 +165,8 @@ impl Group {
                     td { a href={ "/topics/" (segment(&it.topic)) } { (it.topic) } }
                     td.n { (it.partition) }
                     td.n { (or_dash(it.committed)) } td.n { (or_dash(it.end)) }
-                    td.n.warn[it.lag > Some(0)] { (or_dash(it.lag)) }
-                    td.n { (or_dash(it.lag_ms.map(age))) }
+                    td.n { (or_dash(it.lag)) }
+                    td.n.warn[it.lag_ms > Some(LATE_MS)] { (or_dash(it.lag_ms.map(age))) }
                     td {
                         @match &it.member {
                             Some(member) => (member),
@@ -264,9 +210,12 @@ impl Page for Group {
     }
 
     fn html(&self) -> Markup {
-        let path = format!("/groups/{}", segment(&self.described.name));
+        let path = path(&self.described.name);
         html! {
-            h1 { (self.described.name) }
+            (heading(&self.described.name, &html! {
+                a.button.main href={ (path) "/reset" } { "Reset offsets" }
+                a.button.danger href={ (path) "/delete" } { "Delete group" }
+            }))
             div #live data-live {
                 p {
                     (self.described.state) ", protocol " (self.described.protocol)
@@ -280,94 +229,21 @@ impl Page for Group {
                 @else { (self.partitions()) }
                 (self.members())
             }
-            h2 { "Continue elsewhere" }
-            form.line action={ (path) "/reset" } {
-                label { "Position (start, end, an offset, or a time)"
-                    input name="to" required placeholder="@-1h";
-                }
-                label { "Topic" input name="topic" placeholder="all"; }
-                button { "Show the plan" }
-            }
-            form.line method="post" action={ (path) "/delete" }
-                data-ask={ "Delete the group " (self.described.name) " with its offsets?" } {
-                button.danger { "Delete the group" }
-            }
         }
     }
 }
 
-/// Where a group is to continue. Nothing is changed yet.
-#[derive(Debug, Serialize)]
-pub struct Reset {
-    #[serde(flatten)]
-    plan: Plan,
-    #[serde(skip)]
-    fields: Fields,
-}
-
-/// Plans a reset, and carries it out if `executes`.
-pub async fn reset(
-    client: &Client,
-    group: &str,
-    fields: Fields,
-    executes: bool,
-) -> Result<Reset, Failure> {
-    let to = fields.need("to")?;
-    let position = to.parse::<Position>();
-    let position = position.or_else(|error| format!("@{to}").parse().map_err(|_| error));
-    let topics = fields.get("topic").map(str::to_owned).into_iter().collect();
-    let position = position.map_err(Failure::invalid)?;
-    let plan = reset::plan(client, group.to_owned(), topics, position, false).await;
-    let mut plan = plan.map_err(refused)?;
-    if executes {
-        reset::execute(client, &mut plan).await.map_err(refused)?;
-    }
-    Ok(Reset { plan, fields })
-}
-
-fn refused(error: ResetError) -> Failure {
-    match error {
-        ResetError::Failed(error) => error.into(),
-        other => Failure::conflict(other.to_string()),
-    }
-}
-
-impl Page for Reset {
-    fn title(&self) -> String {
-        format!("Groups: reset {}", self.plan.group)
-    }
-
-    fn html(&self) -> Markup {
-        let path = format!("/groups/{}", segment(&self.plan.group));
-        html! {
-            h1 { "Reset " (self.plan.group) }
-            p.verdict {
-                @if self.plan.executed { "The group continues as listed." }
-                @else { "Nothing has been changed yet." }
-                " Total: " (self.plan.total()) "."
-            }
-            div.scroll { table {
-                thead { tr {
-                    th { "Topic" } th.n { "Partition" } th.n { "From" } th.n { "To" }
-                    th.n { "Records" }
-                } }
-                tbody { @for moved in &self.plan.offsets { tr {
-                    td { (moved.topic) } td.n { (moved.partition) }
-                    td.n { (or_dash(moved.from)) } td.n { (moved.to) }
-                    td.n { (or_dash(moved.effect())) }
-                } } }
-            } }
-            @if !self.plan.executed {
-                form.line method="post" action={ (path) "/reset" } {
-                    @for (name, value) in self.fields.iter() {
-                        input type="hidden" name=(name) value=(value);
-                    }
-                    button.main { "Reset the group" }
-                }
-            }
-            p { a href=(path) { "Back to the group" } }
+pub async fn delete_form(visit: &Visit<'_>) -> Outcome {
+    let name = visit.name();
+    visit.client.groups().describe(name).await?;
+    let content = html! {
+        h1 { "Delete " (name) }
+        form.card method="post" action={ (path(name)) "/delete" } {
+            p.verdict.bad { "This deletes the group with its committed offsets." }
+            (forms::destroy("Delete the group", &path(name)))
         }
-    }
+    };
+    Ok(Answer::form(&format!("Groups: delete {name}"), content))
 }
 
 #[cfg(test)]

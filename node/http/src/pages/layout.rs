@@ -2,85 +2,99 @@
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
+use super::menu::menu;
 use crate::answer::Failure;
 
-/// The pages of the menu: title, path, and the key that leads there after `g`.
-const MENU: [(&str, &str, &str); 14] = [
-    ("Overview", "/", "o"),
-    ("Topics", "/topics", "t"),
-    ("Groups", "/groups", "g"),
-    ("Transactions", "/transactions", "x"),
-    ("Schemas", "/registry", "s"),
-    ("Clients", "/clients", "c"),
-    ("Brokers", "/brokers", "b"),
-    ("Leaders", "/leaders", "l"),
-    ("Reassignments", "/reassignments", "r"),
-    ("Mirrors", "/mirrors", "m"),
-    ("Quorum", "/quorum", "q"),
-    ("History", "/history", "h"),
-    ("Access", "/access", "a"),
-    ("Drills", "/drills", "d"),
-];
-
-tokio::task_local! {
-    /// The visitor's name, for every page that is made meanwhile.
-    static USER: Option<String>;
+/// Which cluster a page shows, and to whom.
+#[derive(Debug, Clone, Default)]
+pub struct Identity {
+    pub cluster: Option<String>,
+    pub user: Option<String>,
 }
 
-/// Makes an answer whose pages show the visitor's name.
-pub async fn for_user<T>(user: Option<String>, making: impl Future<Output = T>) -> T {
-    USER.scope(user, making).await
+/// A whole page.
+#[derive(Debug, Clone)]
+pub struct Document {
+    title: String,
+    content: Markup,
+    pub error: Option<String>,
+    pub identity: Identity,
 }
 
-/// A whole page. The first word of the title selects the entry of the menu.
-pub fn page(title: &str, content: &Markup) -> Markup {
-    let is_here = |name: &str| title.split([' ', ':']).next() == Some(name);
-    let user = USER.try_with(Clone::clone).ok().flatten();
-    html! {
-        (DOCTYPE)
-        html lang="en" {
-            head {
-                meta charset="utf-8";
-                meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (title) " · Ottla" }
-                link rel="icon" href="data:,";
-                link rel="stylesheet" href="/assets/console.css";
-                script src="/assets/console.js" defer {}
-            }
-            body {
-                a.skip href="#content" { "Skip to the content" }
-                header {
-                    strong { "Ottla" }
-                    nav aria-label="Pages" {
-                        @for (name, path, key) in MENU {
-                            a href=(path) data-key=(key) title={ "Keys: g " (key) }
-                                aria-current=[is_here(name).then_some("page")] { (name) }
+impl Document {
+    pub fn new(title: &str, content: Markup) -> Document {
+        Document {
+            title: title.to_owned(),
+            content,
+            error: None,
+            identity: Identity::default(),
+        }
+    }
+
+    pub fn render(&self) -> Markup {
+        let Identity { cluster, user } = &self.identity;
+        html! {
+            (DOCTYPE)
+            html lang="en" {
+                head {
+                    meta charset="utf-8";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    title { (self.title) @if let Some(it) = cluster { " · " (it) } " · Ottla" }
+                    link rel="icon" href="data:,";
+                    link rel="stylesheet" href="/assets/console.css";
+                    script src="/assets/console.js" defer {}
+                }
+                body {
+                    a.skip href="#content" { "Skip to the content" }
+                    header {
+                        div.brand {
+                            strong { "Ottla" }
+                            @if let Some(name) = cluster { span title=(name) { (name) } }
+                        }
+                        (menu(self.title.split([' ', ':']).next().unwrap_or_default()))
+                        @if let Some(user) = user {
+                            form.user method="post" action="/logout" {
+                                span { (user) } " " button { "Log out" }
+                            }
                         }
                     }
-                    span #state.bad role="status" {}
-                    @if let Some(user) = &user {
-                        form.user method="post" action="/logout" {
-                            span { (user) } " " button { "Log out" }
-                        }
+                    div #state role="status" {}
+                    main #content {
+                        @if let Some(error) = &self.error { p.verdict.bad role="alert" { (error) } }
+                        (self.content)
                     }
                 }
-                main #content { (content) }
             }
         }
     }
 }
 
 pub fn failure(failure: &Failure) -> Markup {
-    let content = html! {
+    html! {
         h1 { (failure.status.canonical_reason().unwrap_or("Failed")) }
-        p.verdict.bad { (failure.error) }
+        p.verdict.bad role="alert" { (failure.error) }
         p.pages {
             // The script shows it to people who come from a form.
             a #back href="/" hidden { "Back to the form" }
             a href="/" { "Overview" }
         }
-    };
-    page("Error", &content)
+    }
+}
+
+/// A page's heading, with its main actions beside it.
+pub fn heading(title: &str, actions: &Markup) -> Markup {
+    html! { div.heading { h1 { (title) } div.actions { (actions) } } }
+}
+
+/// Documentation, in which backticks enclose code.
+pub fn prose(text: &str) -> Markup {
+    html! { @for (index, part) in text.split('`').enumerate() {
+        @if index % 2 == 1 { code { (part) } } @else { (part) }
+    } }
+}
+
+pub fn number_or_dash(value: Option<i64>) -> Markup {
+    value.map_or_else(|| or_dash(value), number)
 }
 
 /// A value, or a dash if there is none.

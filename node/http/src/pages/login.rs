@@ -24,19 +24,16 @@ impl Page for Login {
             @if let Some(error) = &self.error {
                 p.verdict.bad role="alert" { (error) }
             }
-            form method="post" action="/login" {
+            p #insecure.verdict.bad hidden {
+                "A login needs HTTPS: the browser does not keep the session over plain HTTP."
+            }
+            form.card.narrow method="post" action="/login" {
                 input type="hidden" name="to" value=(self.to);
-                p {
-                    label { "User " input name="user" autocomplete="username" required autofocus; }
+                label { "User" input name="user" autocomplete="username" required autofocus; }
+                label { "Password"
+                    input type="password" name="password" autocomplete="current-password" required;
                 }
-                p {
-                    label {
-                        "Password "
-                        input type="password" name="password" autocomplete="current-password"
-                            required;
-                    }
-                }
-                button { "Log in" }
+                div.actions { button.main { "Log in" } }
             }
             p.quiet {
                 "A super user gives you a password with "

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::charts::Charts;
 use super::clients::missing;
-use super::layout::{number, segment};
+use super::layout::{number, prose, segment};
 use crate::answer::Page;
 use crate::console::Console;
 use crate::pages::brokers::{self, Broker};
@@ -38,6 +38,9 @@ pub struct Overview {
     groups_missing: Vec<Silent>,
     /// The latest events, newest first; empty if no controller answers.
     events: Vec<Event>,
+    /// As in the list of topics: without the internal topics.
+    #[serde(skip)]
+    user_topics: usize,
     #[serde(skip)]
     charts: Option<Charts>,
 }
@@ -54,6 +57,7 @@ pub async fn load(console: &Console, client: &Client) -> Result<Overview, Client
     events.truncate(EVENTS);
     Ok(Overview {
         events,
+        user_topics: look.view.topics.iter().filter(|it| !it.internal).count(),
         charts: None,
         verdict: look.verdict.clone(),
         throughput: look.throughput,
@@ -72,13 +76,13 @@ pub fn sentence(verdict: &Verdict) -> Markup {
             div.verdict.bad {
                 "The cluster needs attention: "
                 @match verdict.findings.as_slice() {
-                    [only] => { (only.text) "." }
-                    all => { ul { @for finding in all { li { (finding.text) } } } }
+                    [only] => { (prose(&only.text)) "." }
+                    all => { ul { @for finding in all { li { (prose(&finding.text)) } } } }
                 }
             }
         }
         @for warning in &verdict.warnings {
-            p.warn { "Warning: " (warning.text) "." }
+            p.verdict.warn { "Warning: " (prose(&warning.text)) "." }
         }
     }
 }
@@ -155,11 +159,17 @@ impl Page for Overview {
                     }
                 }
                 ul.facts {
-                    li { b { (verdict.brokers_up) " of " (verdict.brokers) } "brokers up" }
-                    li { b { (number(verdict.topics as i128)) } "topics" }
-                    li { b { (number(verdict.partitions as i128)) } "partitions" }
-                    li { b { (number(verdict.under_replicated as i128)) } "under-replicated" }
-                    li { b { (number(verdict.leaderless as i128)) } "without leader" }
+                    li.bad[verdict.brokers_up < verdict.brokers] {
+                        b { (verdict.brokers_up) " of " (verdict.brokers) } "brokers up"
+                    }
+                    li { b { (number(self.user_topics as i128)) } "topics" }
+                    li { b { (number(verdict.partitions as i128)) } "partitions, with internal" }
+                    li.warn[verdict.under_replicated > 0] {
+                        b { (number(verdict.under_replicated as i128)) } "under-replicated"
+                    }
+                    li.bad[verdict.leaderless > 0] {
+                        b { (number(verdict.leaderless as i128)) } "without leader"
+                    }
                 }
                 (throughput(&self.throughput))
                 @if let Some(charts) = &self.charts { (charts.section()) }

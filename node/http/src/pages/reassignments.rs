@@ -1,15 +1,19 @@
-//! Running reassignments: how far each is, and how one is cancelled.
+//! Running reassignments: how far each is, and how one is throttled or cancelled.
+
+pub mod start;
 
 use maud::{Markup, html};
 use ottla_client::{Client, v1};
+use ottla_model::config::{REFILL_RATE, shown_value, typed_value};
 use ottla_model::error::ApiError;
 use ottla_model::units::show_bytes_about;
 use ottla_views::text::joined;
 use serde::Serialize;
 
-use super::layout::{number, or_dash, partition_link, segment};
+use super::layout::{heading, number, or_dash, partition_link, segment};
 use crate::answer::{Failure, Page};
 use crate::request::Fields;
+use crate::visit::{Outcome, Visit};
 
 /// How many partitions a page lists.
 const PAGE: usize = 500;
@@ -51,13 +55,26 @@ pub struct Reassignments {
     total: usize,
     bytes: u64,
     bytes_copied: u64,
+    #[serde(skip)]
+    throttle: Option<v1::DescribedConfig>,
 }
 
-pub async fn list(client: &Client) -> Result<Reassignments, Failure> {
-    let ongoing = client.operations().reassignments().await?.into_iter();
+pub async fn list(visit: &Visit<'_>) -> Result<Reassignments, Failure> {
+    let ongoing = visit.client.operations().reassignments().await?.into_iter();
     let mut all: Vec<_> = ongoing.map(Reassignment::from).collect();
     all.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    let configs = match visit.request.wants_json {
+        true => Vec::new(),
+        // A user may see the moves without the settings.
+        false => visit
+            .client
+            .admin()
+            .cluster_configs()
+            .await
+            .unwrap_or_default(),
+    };
     Ok(Reassignments {
+        throttle: configs.into_iter().find(|it| it.name == REFILL_RATE),
         total: all.len(),
         bytes: all.iter().filter_map(|it| it.bytes).sum(),
         bytes_copied: all.iter().filter_map(|it| it.bytes_copied).sum(),
@@ -65,11 +82,45 @@ pub async fn list(client: &Client) -> Result<Reassignments, Failure> {
     })
 }
 
+/// Sets the cluster's replication throttle; without a rate, the default applies again.
+pub async fn set_throttle(visit: &Visit<'_>) -> Outcome {
+    let name = REFILL_RATE.to_owned();
+    let (set, unset) = match visit
+        .form()
+        .get("rate")
+        .map(|it| typed_value(REFILL_RATE, it))
+    {
+        Some(Ok(rate)) => (vec![(name, rate)], Vec::new()),
+        Some(Err(error)) => return Err(Failure::invalid(error.to_string())),
+        None => (Vec::new(), vec![name]),
+    };
+    visit.client.admin().alter_cluster(set, unset).await?;
+    visit.changed("/reassignments")
+}
+
+fn throttle_form(throttle: &v1::DescribedConfig) -> Markup {
+    let rate = shown_value(REFILL_RATE, &throttle.value);
+    html! {
+        h2 { "Throttle" }
+        @if throttle.is_set {
+            p.verdict.warn {
+                "The throttle stays after the reassignments, and also applies to replicas that \
+                 catch up after a failure. To remove the throttle, save an empty field."
+            }
+        }
+        form.line method="post" action="/reassignments/throttle" {
+            label { "Bytes a second from each broker, such as 50MiB"
+                input name="rate" value=[throttle.is_set.then_some(&rate)]
+                    placeholder=[(!throttle.is_set).then_some(&rate)];
+            }
+            button { "Save" }
+        }
+    }
+}
+
 /// Leaves a partition on the replicas that it had before.
 pub async fn cancel(client: &Client, form: &Fields) -> Result<(), Failure> {
-    let Some(partition) = form.parsed("partition")? else {
-        return Err(Failure::invalid("partition is missing".to_owned()));
-    };
+    let partition = form.need_parsed("partition")?;
     let cancelled = v1::Reassignment {
         partition: Some(v1::TopicPartition {
             topic: form.need("topic")?.to_owned(),
@@ -124,14 +175,12 @@ impl Page for Reassignments {
     fn html(&self) -> Markup {
         let left = self.bytes.saturating_sub(self.bytes_copied);
         html! {
-            h1 { "Reassignments" }
+            (heading("Reassignments", &html! {
+                a.button.main href="/reassignments/new" { "Start a reassignment" }
+            }))
             div #live data-live {
                 @if self.total == 0 {
                     p.verdict { "No partition is being reassigned." }
-                    p.quiet {
-                        code { "ottla partition reassign plan" }
-                        " shows which moves would balance the brokers."
-                    }
                 } @else {
                     ul.facts {
                         li { b { (number(self.total as i128)) } "moving" }
@@ -148,6 +197,7 @@ impl Page for Reassignments {
                     @if self.total > PAGE { p.quiet { "The first " (PAGE) " of " (self.total) "." } }
                 }
             }
+            @if let Some(throttle) = &self.throttle { (throttle_form(throttle)) }
         }
     }
 }

@@ -1,14 +1,18 @@
 //! The schema registry: its subjects, their versions and differences, and clients whose records
 //! fail validation.
 
+pub mod changes;
+pub mod register;
+
 use maud::{Markup, html};
 use ottla_client::Client;
-use ottla_schema::registry::{Config, Policy, Version};
+use ottla_schema::registry::{Config, GLOBAL, Level, Policy, Version};
 use ottla_views::schemas::{self, Listed, Violations, registry};
 use ottla_views::timestamp;
 use serde::Serialize;
 
-use super::layout::{number, segment};
+use super::forms;
+use super::layout::{heading, number, segment};
 use crate::answer::{Failure, Page};
 use crate::request::Fields;
 
@@ -23,6 +27,9 @@ pub struct Subjects {
     next: Option<usize>,
     #[serde(flatten)]
     violations: Violations,
+    /// Absent if the user may not read the default.
+    #[serde(skip)]
+    default_level: Option<Level>,
     #[serde(skip)]
     query: Fields,
 }
@@ -42,7 +49,9 @@ pub async fn list(client: &Client, query: Fields) -> Result<Subjects, Failure> {
     let mut subjects = subjects?;
     let next = (subjects.len() > PAGE).then_some(offset + PAGE);
     subjects.truncate(PAGE);
+    let defaults = registry(client).config(GLOBAL).await.ok();
     Ok(Subjects {
+        default_level: defaults.map(|it| it.compatibility_level.unwrap_or_default()),
         subjects,
         next,
         violations,
@@ -84,18 +93,18 @@ impl Page for Subjects {
     fn html(&self) -> Markup {
         let query = &self.query;
         html! {
-            h1 { "Schemas" }
+            (heading("Schemas", &html! {
+                a.button.main href="/register-schema" { "Register a schema" }
+            }))
             form.line role="search" {
                 label { "Subject begins with"
                     input type="search" name="prefix" value=[query.get("prefix")];
                 }
-                label { "With deleted ones"
-                    input type="checkbox" name="deleted" checked[query.get("deleted").is_some()];
-                }
-                button.main { "Show" }
+                (forms::checkbox(query, "deleted", "Soft-deleted subjects"))
+                button { "Show" }
             }
             @if self.subjects.is_empty() {
-                p.quiet { "No subjects. Set schema.registry.url of a serializer to a broker's address, or run " code { "ottla schema register" } "." }
+                p.quiet { "No subjects. Set schema.registry.url of a serializer to a broker's address, or register a schema here." }
             } @else {
                 div.scroll { table #subjects {
                     thead { tr {
@@ -113,6 +122,9 @@ impl Page for Subjects {
             @if let Some(next) = self.next {
                 p.pages { a href=(query.with("offset", Some(&next.to_string()))) rel="next" { "More" } }
             }
+            @if self.default_level.is_some() {
+                (changes::compatibility_form(None, self.default_level))
+            }
             @if !self.violations.violations.is_empty() { (self.violations()) }
         }
     }
@@ -126,6 +138,8 @@ pub struct Subject {
     shown: Version,
     compared_with: Option<i32>,
     diff: Option<String>,
+    #[serde(skip)]
+    own_level: Option<Level>,
 }
 
 /// The version `version` or the latest, and how it differs from `from` or the one before.
@@ -148,7 +162,9 @@ pub async fn describe(client: &Client, name: &str, query: &Fields) -> Result<Sub
         let old = registry.version(name, compared_with).await?;
         diff = Some(schemas::diff(&old.definition, &shown.definition));
     }
+    let own_config = registry.own_config(name).await?;
     Ok(Subject {
+        own_level: own_config.and_then(|it| it.compatibility_level),
         config: registry.config(name).await?,
         versions,
         shown,
@@ -171,7 +187,15 @@ impl Page for Subject {
         } = &self.shown;
         let newest = &self.versions[self.versions.len().saturating_sub(SHOWN_MAX)..];
         html! {
-            h1 { (subject) }
+            (heading(subject, &html! {
+                a.button.main href={ "/register-schema?subject=" (segment(subject)) "&version=" (version) } {
+                    "New version"
+                }
+                a.button.danger href={ (path(subject)) "/delete?version=" (version) } {
+                    "Delete version " (version)
+                }
+                a.button.danger href={ (path(subject)) "/delete" } { "Delete subject" }
+            }))
             nav.tabs.versions aria-label="Versions" { @for it in newest {
                 a href={ "?version=" (it) } aria-current=[(it == version).then_some("page")] {
                     "Version " (it)
@@ -185,6 +209,7 @@ impl Page for Subject {
                 @if self.config.compatibility_policy == Some(Policy::Lenient) { ", lenient" } "."
                 @if self.shown.deleted { " " strong.warn { "Soft-deleted." } }
             }
+            (changes::compatibility_form(Some(subject), self.own_level))
             @for it in &definition.references {
                 p { "Refers to " (it.name) ": " a href={ (path(&it.subject)) "?version=" (it.version) } {
                     (it.subject) " version " (it.version)

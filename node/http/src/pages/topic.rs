@@ -1,12 +1,17 @@
-//! A topic: its partitions and settings, and how they are changed.
+//! A topic: its figures and partitions, and what its pages have in common.
+
+pub mod changes;
+pub mod delete_records;
+pub mod settings;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use maud::{Markup, html};
 use ottla_client::{Client, HistoryOf, HistoryQuery, v1};
-use ottla_model::config::{shown_value, typed_value};
+use ottla_model::config::shown_value;
 use ottla_model::replicas::is_under_replicated;
+use ottla_model::units::show_bytes_about;
 use ottla_views::text::joined;
 use ottla_views::timestamp;
 use ottla_views::topics::Described;
@@ -14,9 +19,9 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use super::charts::Charts;
-use super::layout::{number, or_dash, partition_link, segment};
+use super::layout::{heading, number, number_or_dash, or_dash, partition_link, segment};
 use crate::answer::{Failure, Page};
-use crate::request::Fields;
+use crate::visit::Visit;
 
 /// How long the leaders may take to tell the offsets of their partitions.
 const OFFSETS_PATIENCE: Duration = Duration::from_secs(2);
@@ -33,6 +38,8 @@ pub struct Topic {
     described: Described,
     /// The last change of each setting that the history knows.
     changes: BTreeMap<String, Change>,
+    #[serde(skip)]
+    size_bytes: Option<u64>,
     #[serde(skip)]
     charts: Option<Charts>,
 }
@@ -75,7 +82,7 @@ async fn changes(client: &Client, described: &Described) -> BTreeMap<String, Cha
     changes
 }
 
-pub async fn describe(client: &Client, name: &str) -> Result<Topic, Failure> {
+async fn describe(client: &Client, name: &str) -> Result<Topic, Failure> {
     let admin = client.admin();
     let mut described = Described::from(admin.describe_topic(name).await?);
     described.add_offsets(&admin, OFFSETS_PATIENCE).await;
@@ -83,47 +90,43 @@ pub async fn describe(client: &Client, name: &str) -> Result<Topic, Failure> {
     Ok(Topic {
         described,
         changes,
+        size_bytes: None,
         charts: None,
     })
 }
 
-/// Changes a setting; without a value, the default applies again.
-pub async fn alter(client: &Client, name: &str, form: &Fields) -> Result<(), Failure> {
-    let setting = form.need("setting")?.to_owned();
-    let (set, unset) = match form.get("value") {
-        Some(value) => {
-            let value = typed_value(&setting, value);
-            let value = value.map_err(|error| Failure::invalid(error.to_string()))?;
-            (vec![(setting, value)], Vec::new())
-        }
-        None => (Vec::new(), vec![setting]),
-    };
-    Ok(client.admin().alter_topic(name, set, unset).await?)
+pub async fn overview(visit: &Visit<'_>, name: &str) -> Result<Topic, Failure> {
+    let mut topic = describe(visit.client, name).await?;
+    if !visit.request.wants_json {
+        let usage = visit.console.usage(visit.client).await;
+        topic.size_bytes = usage.get(name).and_then(|it| it.size_bytes);
+    }
+    Ok(topic)
 }
 
-/// Adds partitions up to a number.
-pub async fn grow(client: &Client, name: &str, form: &Fields) -> Result<(), Failure> {
-    let Some(total) = form.parsed("partitions")? else {
-        return Err(Failure::invalid("partitions is missing".to_owned()));
-    };
-    Ok(client.admin().create_partitions(name, total).await?)
+pub fn path(name: &str) -> String {
+    format!("/topics/{}", segment(name))
 }
 
-/// The pages of a topic.
-pub fn tabs(name: &str, here: &str) -> Markup {
-    let path = format!("/topics/{}", segment(name));
+/// The name, the main actions and the tabs of a topic. The page of an action has no current tab.
+pub fn header(name: &str, current_tab: &str) -> Markup {
+    let path = path(name);
     let tabs = [
-        ("Partitions", path.clone()),
-        ("Messages", format!("{path}/messages")),
-        ("Charts", format!("{path}/charts")),
+        ("Overview", ""),
+        ("Records", "/messages"),
+        ("Consumers", "/consumers"),
+        ("Settings", "/settings"),
+        ("Charts", "/charts"),
     ];
     html! {
-        h1 { (name) }
-        nav.tabs aria-label="Topic" {
-            @for (tab, path) in tabs {
-                a href=(path) aria-current=[(tab == here).then_some("page")] { (tab) }
-            }
-        }
+        (heading(name, &html! { @if !current_tab.is_empty() {
+            a.button.main href={ (path) "/produce" } { "Produce a record" }
+            a.button.danger href={ (path) "/delete-records" } { "Delete records" }
+            a.button.danger href={ (path) "/delete" } { "Delete topic" }
+        } }))
+        nav.tabs aria-label="Topic" { @for (tab, rest) in tabs {
+            a href={ (path) (rest) } aria-current=[(tab == current_tab).then_some("page")] { (tab) }
+        } }
     }
 }
 
@@ -168,39 +171,32 @@ impl Topic {
         }
     }
 
-    fn settings(&self, path: &str) -> Markup {
-        if self.described.configs.is_empty() {
-            return html! { p.quiet { "The settings need an ACL for describe-configs." } };
-        }
-        html! {
-            h2 { "Settings" }
-            div.scroll { table {
-                thead { tr { th { "Setting" } th { "Value" } th { "From" } th { "Meaning" } } }
-                tbody { @for it in self.described.configs.iter().filter(|it| it.is_listed()) { tr {
-                    td { code { (it.name) } }
-                    td { (shown_value(&it.name, &it.value)) }
-                    td {
-                        @if it.is_set { b { (it.source()) } } @else { (it.source()) }
-                        @if let Some(change) = self.changes.get(&it.name) {
-                            div.quiet {
-                                (change.time)
-                                @if let Some(author) = &change.author { ", " (author) }
-                            }
-                        }
-                    }
-                    td.quiet { (it.documentation) }
-                } } }
-            } }
-            form.line method="post" action={ (path) "/settings" } {
-                label { "Setting"
-                    select name="setting" {
-                        @for it in &self.described.configs { option { (it.name) } }
-                    }
-                }
-                label { "Value (empty: the default)" input name="value"; }
-                button.main { "Change" }
+    fn facts(&self) -> Markup {
+        let Described {
+            partitions,
+            configs,
+            ..
+        } = &self.described;
+        let records = partitions
+            .iter()
+            .map(|it| Some(it.end_offset? - it.start_offset?))
+            .sum();
+        let is_main = |name: &str| ["cleanup.policy", "retention.ms"].contains(&name);
+        html! { ul.facts {
+            li { b { (or_dash(self.size_bytes.map(show_bytes_about))) } "size of one replica" }
+            li { b { (number_or_dash(records)) } "records" }
+            li { b { (partitions.len()) } "partitions" }
+            li { b { (self.replication_factor()) } "replication factor" }
+            @for it in configs.iter().filter(|it| is_main(&it.name)) {
+                li { b { (shown_value(&it.name, &it.value)) } (it.name) }
             }
-        }
+        } }
+    }
+
+    fn replication_factor(&self) -> usize {
+        let partitions = self.described.partitions.iter();
+        let counts = partitions.map(|it| it.replicas.len().saturating_sub(it.adding.len()));
+        counts.max().unwrap_or(0)
     }
 }
 
@@ -211,27 +207,21 @@ impl Page for Topic {
 
     fn html(&self) -> Markup {
         let name = &self.described.name;
-        let path = format!("/topics/{}", segment(name));
-        let next = self.described.partitions.len() + 1;
+        let path = path(name);
         html! {
-            (tabs(name, "Partitions"))
+            (header(name, "Overview"))
             div #live data-live {
+                (self.facts())
                 @if let Some(charts) = &self.charts { (charts.section()) }
-                (self.partitions())
-            }
-            (self.settings(&path))
-            h2 { "Change the topic" }
-            form.line method="post" action={ (path) "/partitions" } {
-                label { "Partitions"
-                    input name="partitions" type="number" min=(next) value=(next);
+                div.heading {
+                    h2 { "Partitions" }
+                    div.actions {
+                        a.button href={ (path) "/partitions" } { "Add partitions" }
+                        a.button href={ (path) "/replication-factor" } { "Change the replication factor" }
+                        a.button href={ "/reassignments/new?topic=" (segment(name)) } { "Reassign" }
+                    }
                 }
-                button { "Add partitions" }
-            }
-            p.quiet { "New records of a key may then go to another partition than earlier ones." }
-            form.line method="post" action={ (path) "/delete" }
-                data-ask={ "Delete " (name) " with all its records?" } {
-                label { "Type the topic's name" input name="name" required autocomplete="off"; }
-                button.danger { "Delete the topic" }
+                (self.partitions())
             }
         }
     }

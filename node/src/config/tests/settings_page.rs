@@ -75,6 +75,8 @@ fn defaults() -> BTreeMap<String, serde_json::Value> {
         crl: Some("none".into()),
     });
     file.drills = Some(Default::default());
+    file.console.cluster_name = Some("none".into());
+    file.console.base_path = Some("none".into());
     file.console.drills = Some("none".into());
     file.mirrors = Some(crate::config::MirrorsSection {
         config_dir: "/etc/ottla/mirrors".into(),

@@ -136,7 +136,7 @@ impl Quotas {
     fn form(&self) -> Markup {
         let keys = LimitKey::ALL.iter().map(|key| (key.name(), meaning(*key)));
         html! {
-            details {
+            details.action {
                 summary { "Set a quota" }
                 form.line method="post" action="/access/quotas" {
                     label { "User" input name="user"; }

@@ -164,7 +164,7 @@ impl Rules {
         let operations = [("all", "all")].into_iter().chain(operations());
         let names = [("literal", "exactly"), ("prefixed", "as a prefix")];
         html! {
-            details {
+            details.action {
                 summary { "Add an ACL" }
                 form.line method="post" action="/access" {
                     label { "Permission"

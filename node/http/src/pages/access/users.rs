@@ -97,7 +97,7 @@ impl Users {
     fn form(&self) -> Markup {
         let changed = self.query.get("change");
         html! {
-            details open[changed.is_some()] {
+            details.action open[changed.is_some()] {
                 summary { "Add a user, or change a password" }
                 form.line method="post" action="/access/users" {
                     label { "User"

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_model::config::{TopicConfig, shown_value};
 
-use crate::args::KeyValue;
+use super::{Described, DescribedPartition};
 
 /// Its change gets a warning, as does that of `remote.storage.enable`.
 pub const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -31,14 +31,29 @@ impl Default for State {
     }
 }
 
+impl From<Described> for State {
+    fn from(topic: Described) -> State {
+        let is_empty = |partition: &DescribedPartition| {
+            let offsets = partition.start_offset.zip(partition.end_offset);
+            offsets.is_some_and(|(start, end)| start >= end)
+        };
+        let configs = topic.configs.into_iter();
+        State {
+            partitions: Some(topic.partitions.len()),
+            has_records: !topic.partitions.iter().all(is_empty),
+            configs: configs.map(|config| (config.name, config.value)).collect(),
+        }
+    }
+}
+
 impl State {
     /// The state with these settings changed.
-    pub fn changed(&self, set: &[KeyValue], unset: &[String]) -> State {
+    pub fn changed(&self, set: &[(String, String)], unset: &[String]) -> State {
         let mut changed = self.clone();
         for name in unset {
             changed.configs.remove(name);
         }
-        for KeyValue { key, value } in set {
+        for (key, value) in set {
             changed.configs.insert(key.clone(), value.clone());
         }
         changed
@@ -90,6 +105,30 @@ pub fn warnings(topic: &str, before: &State, after: &State) -> Vec<String> {
     found
 }
 
+/// The warnings for retention limits that a change lowers.
+pub fn retention_warnings(topic: &str, before: &State, after: &State) -> Vec<String> {
+    let limit = |state: &State, name: &str| state.configs.get(name)?.parse::<u64>().ok();
+    let warning = |name: &str| {
+        // A setting that is reset gets the cluster's default, which is not known here.
+        if !after.configs.contains_key(name) {
+            return before.configs.contains_key(name).then(|| {
+                format!(
+                    "records of {topic} beyond the cluster's default for {name} will be deleted"
+                )
+            });
+        }
+        let new =
+            limit(after, name).filter(|new| limit(before, name).is_none_or(|old| *new < old))?;
+        let new = shown_value(name, &new.to_string());
+        Some(format!(
+            "records of {topic} beyond {name}={new} will be deleted"
+        ))
+    };
+    let deletes = before.has_records && after.config().cleanup.delete;
+    let names = ["retention.ms", "retention.bytes"].into_iter();
+    names.filter(|_| deletes).filter_map(warning).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -114,10 +153,7 @@ mod tests {
         assert!(told_of("delete", "compact,delete").contains("no key"));
         assert_eq!(told_of("compact", "compact"), "");
         assert_eq!(told_of("delete", "delete"), "");
-        let pair = KeyValue {
-            key: CLEANUP_POLICY.to_owned(),
-            value: "compact".to_owned(),
-        };
+        let pair = (CLEANUP_POLICY.to_owned(), "compact".to_owned());
         let unknown = State::default();
         let after = unknown.changed(&[pair], &[]);
         assert!(told(&unknown, &after).contains("no key"));
@@ -135,6 +171,19 @@ mod tests {
         kept.configs
             .insert("retention.ms".to_owned(), "-1".to_owned());
         assert_eq!(warnings("t", &compacted, &kept), Vec::<String>::new());
+    }
+
+    #[test]
+    fn only_a_retention_that_may_be_lower_is_warned_of() {
+        let with =
+            |ms: &str| state("delete", 1).changed(&[("retention.ms".into(), ms.into())], &[]);
+        for (old, new, count) in [("9", "8", 1), ("-1", "8", 1), ("8", "9", 0), ("8", "-1", 0)] {
+            assert_eq!(retention_warnings("t", &with(old), &with(new)).len(), count);
+        }
+        assert_eq!(
+            retention_warnings("t", &with("-1"), &state("delete", 1)).len(),
+            1
+        );
     }
 
     #[test]

@@ -1,0 +1,115 @@
+//! Resets the offsets of a group, after a plan.
+
+use maud::{Markup, html};
+use ottla_views::groups::reset::{self, Plan, ResetError};
+use serde::Serialize;
+
+use super::path;
+use crate::answer::{Answer, Failure, Page};
+use crate::pages::forms;
+use crate::pages::layout::or_dash;
+use crate::pages::records::cursor;
+use crate::request::Fields;
+use crate::visit::{Outcome, Visit};
+
+#[derive(Debug, Serialize)]
+struct Reset {
+    #[serde(flatten)]
+    plan: Plan,
+    #[serde(skip)]
+    fields: Fields,
+}
+
+pub fn form(visit: &Visit<'_>) -> Answer {
+    let (name, typed) = (visit.name(), visit.fields());
+    let content = html! {
+        h1 { "Reset " (name) }
+        form.card action={ (path(name)) "/reset" } {
+            p { "Stop the group's consumers first. They continue at the new offsets." }
+            label { "Position (start, end, an offset, or a time)"
+                input name="to" value=[typed.get("to")] required placeholder="such as -1h";
+            }
+            (forms::text(typed, "topic", "Topic", "all"))
+            (forms::submit("Show the plan", &path(name)))
+        }
+    };
+    Answer::form(&format!("Groups: reset {name}"), content)
+}
+
+async fn planned(visit: &Visit<'_>) -> Result<Reset, Failure> {
+    let fields = visit.fields().clone();
+    let position = cursor::position(fields.need("to")?)?;
+    let topics = fields.get("topic").map(str::to_owned).into_iter().collect();
+    let plan = reset::plan(
+        visit.client,
+        visit.name().to_owned(),
+        topics,
+        position,
+        false,
+    )
+    .await;
+    Ok(Reset {
+        plan: plan.map_err(refused)?,
+        fields,
+    })
+}
+
+pub async fn plan(visit: &Visit<'_>) -> Outcome {
+    match visit.fields().get("to") {
+        None if !visit.request.wants_json => Ok(form(visit)),
+        _ => visit.page(&planned(visit).await?),
+    }
+}
+
+pub async fn execute(visit: &Visit<'_>) -> Outcome {
+    let mut page = planned(visit).await?;
+    reset::execute(visit.client, &mut page.plan)
+        .await
+        .map_err(refused)?;
+    visit.page(&page)
+}
+
+fn refused(error: ResetError) -> Failure {
+    match error {
+        ResetError::Failed(error) => error.into(),
+        other => Failure::conflict(other.to_string()),
+    }
+}
+
+impl Page for Reset {
+    fn title(&self) -> String {
+        format!("Groups: reset {}", self.plan.group)
+    }
+
+    fn html(&self) -> Markup {
+        let path = path(&self.plan.group);
+        html! {
+            h1 { "Reset " (self.plan.group) }
+            p.verdict.info[!self.plan.executed] {
+                @if self.plan.executed { "The group continues as listed." }
+                @else { "Nothing has been changed yet." }
+                " Total: " (self.plan.total()) "."
+            }
+            div.scroll { table {
+                thead { tr {
+                    th { "Topic" } th.n { "Partition" } th.n { "From" } th.n { "To" }
+                    th.n { "Records" }
+                } }
+                tbody { @for moved in &self.plan.offsets { tr {
+                    td { (moved.topic) } td.n { (moved.partition) }
+                    td.n { (or_dash(moved.from)) } td.n { (moved.to) }
+                    td.n { (or_dash(moved.effect())) }
+                } } }
+            } }
+            @if !self.plan.executed {
+                form.line method="post" action={ (path) "/reset" } {
+                    @for (name, value) in self.fields.iter() {
+                        input type="hidden" name=(name) value=(value);
+                    }
+                    button.main { "Reset the group" }
+                }
+            }
+            p { a href=(path) { "Back to the group" } }
+        }
+    }
+}
