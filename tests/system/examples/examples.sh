@@ -17,11 +17,11 @@ built=${CARGO_TARGET_DIR:-$clone/target}
 export CARGO_TARGET_DIR=$clone/target/examples CARGO_PROFILE_DEV_DEBUG=false
 
 for example in tests/system/examples/hello{_kafka,}.py tests/examples/hello.rs; do
-    # The guide shows each example as it is, indented, without its first comment.
+    # The guide shows each example as it is, without its first comment.
     python3 - "$example" <<'CHECK' || { echo "examples: the guide does not show $example" >&2; exit 1; }
-import pathlib, sys, textwrap
+import pathlib, sys
 text = pathlib.Path(sys.argv[1]).read_text().split("\n", 2)[2].strip()
-sys.exit(textwrap.indent(text, "    ") not in pathlib.Path("docs/applications.md").read_text())
+sys.exit(text not in pathlib.Path("docs/applications.md").read_text())
 CHECK
 done
 

@@ -42,7 +42,7 @@ def shell(command):
 
 
 def generate(option):
-    shell(re.search(rf"(?m)^    (.*protoc .*{option}.*)", PAGE)[1])
+    shell(re.search(rf"(?m)^(.*protoc .*{option}.*)", PAGE)[1])
 
 
 @functools.cache
