@@ -11,11 +11,18 @@ import pytest
 from harness import free_ports, tiers, wait_for
 from harness.s3 import BUCKET, S3
 from manual.load import PARTITIONS, Load, audit
+from manual.outputs import DURATION, SIZE
 from manual.pages import follows
 from mirror.source import TIMEOUT, Kafka, Mirror, Side
 from tiered.test_audit import QUICK, fails, health, warns
 from tiered.test_directory import folder
 from tiered.test_restore import report, start_empty, wipe
+
+POINT = (r"/\d+-\d{13}", r"\([^()]+ ago\)")
+# What depends on how far the load has come.
+COUNTS = r"\d+ (offsets|(committed )?records|batches in \d+ bytes)"
+SECOND_COLUMN, THIRD_COLUMN = r"(?m)(?<=^orders) +\d+", r"(?m)(?<=^orders) +2 +\d+"
+LAG = r"(?<=mirroring  2 ).*"
 
 
 @pytest.fixture
@@ -38,7 +45,8 @@ def roll(cluster, url, read_only):
         cluster.healthy()
 
 
-@follows("backup.md", "Turn on the backup", "Restore one topic", "Restore a cluster", "Test a backup", "Restore a topic of another cluster")
+@follows("backup.md", "Turn on the backup", "Restore one topic", "Restore an earlier state of a topic", "Restore a cluster",
+         "Test a backup", "Restore a topic of another cluster")
 def test_backup_and_restore(manual, start, directory):
     cluster = start()
     cluster.enter_context(S3(directory)).start().attach(cluster)
@@ -49,38 +57,43 @@ def test_backup_and_restore(manual, start, directory):
         with load:
             side.commit("billing", "orders", 3)
             counts = load.progress(), other.progress()
-            manual.run("Turn on the backup", cluster)
+            # The cluster may have made a restore point of its own.
+            points = r"\d+ restore points?", r"(?m)(^#.*\n)+"
+            manual.run_sections(cluster, "Turn on the backup", varies=(*points, *POINT, THIRD_COLUMN))
             moment = datetime.now(UTC).isoformat()
             assert "PASSED" in manual.run("Test a backup", cluster, {
-                "my-bucket/ottla": f"{BUCKET}/prefix", "s3.properties": directory / "s3.properties"})
+                "my-bucket/ottla": f"{BUCKET}/prefix", "s3.properties": directory / "s3.properties"},
+                varies=(COUNTS, DURATION, SIZE))
         cluster.run("cluster", "backup", "--now")
         before = side.read("orders")
         cluster.run("topic", "delete", "orders")
-        manual.run("Restore one topic", cluster)
+        manual.run_sections(cluster, "Restore one topic", varies=(*POINT, COUNTS))
         assert Side(cluster.bootstrap).read("orders") == before and side.committed("billing", "orders").offset == 3
         audit(cluster.bootstrap, "orders", load.committed)
-        manual.run("Restore one topic", cluster, {"-2h": moment})
+        manual.run("Restore an earlier state of a topic", cluster, {"-2h": moment}, varies=[COUNTS])
         assert audit(cluster.bootstrap, "orders-before", load.committed, counts[0]) != load.committed
         wait_for("a complete point", lambda: cluster.attempt("cluster", "backup", "--now").returncode == 0)
     audit(cluster.bootstrap, "other", other.committed)
 
     wipe(cluster)
     start_empty(cluster)
-    manual.run("Restore a cluster", cluster)
+    manual.run_sections(cluster, "Restore a cluster", varies=(*POINT, THIRD_COLUMN))
     audit(cluster.bootstrap, "other", other.committed, counts[1])
     production = start()
     for it, level in (cluster, "NONE"), (production, "FULL"):
         it.run("schema", "config", "--compatibility", level)
     manual.run("Restore a topic of another cluster", production, {"SECOND:9092": cluster.bootstrap})
+    manual.run("Restore a topic of another cluster", production)
     audit(production.bootstrap, "orders", load.committed)
     assert production.run("schema", "config").strip() == "FULL"
 
 
-@follows("tiered-storage.md", "Tiered storage", "A corrupt or missing object", "The bucket has one owner", "Disable tiered storage")
+@follows("tiered-storage.md", "Create a tiered topic", "A corrupt or missing object", "The bucket has one owner", "Disable tiered storage")
 def test_a_bucket_that_was_emptied(manual, start):
     cluster = start()
-    assert manual.run("Tiered storage", cluster, {"127.0.0.1:9092": cluster.bootstrap}).endswith("hello\n")
+    manual.run("Create a tiered topic", cluster)
     tiers.await_remote(cluster, "events")
+    assert manual.run("Create a tiered topic", cluster).endswith("hello\n")
     [segment] = folder(cluster, "events").glob("*.segment")
     cluster.run("topic", "alter", "events", "--config=local.retention.ms=-2")
     with Load(cluster.bootstrap, "events") as load:
@@ -89,7 +102,7 @@ def test_a_bucket_that_was_emptied(manual, start):
         fails(cluster, 3, "cluster", "backup", "--now")
         warns(cluster, "offsets 0 to 0 are lost")
         assert tiers.metric(cluster, "lost_objects") == [1]
-        manual.run("A corrupt or missing object", cluster, {"N": re.search(r"--before-offset (\d+)", health(cluster))[1]})
+        manual.run("A corrupt or missing object", cluster, {"--before-offset N": re.search(r"--before-offset \d+", health(cluster))[0]})
         cluster.run("cluster", "backup", "--now")
 
         # A heartbeat that is under way may write its token into the new directory.
@@ -100,9 +113,9 @@ def test_a_bucket_that_was_emptied(manual, start):
 
         wait_for("a warning", is_noticed)
         count = load.progress()
-        manual.run("The bucket has one owner", cluster)
+        manual.run("The bucket has one owner", cluster, varies=POINT)
         cluster.run("topic", "restore", "events", "--as", "proof")
-        manual.run("Disable tiered storage", cluster)
+        manual.run_sections(cluster, "Disable tiered storage")
         load.progress()
     audit(cluster.bootstrap, "proof", load.committed, count)
     audit(cluster.bootstrap, "events", load.committed)
@@ -117,7 +130,7 @@ def test_a_move_to_another_bucket(manual, start):
         roll(cluster, "file://../objects", True)
         shutil.copytree(cluster.data_dir / "objects", cluster.data_dir / "moved")
         roll(cluster, "file://../moved", False)
-        manual.run("Move to another bucket", cluster)
+        manual.run("Move to another bucket", cluster, varies=POINT)
         shutil.rmtree(cluster.data_dir / "objects")
         load.progress()
     tiers.await_remote(cluster, "orders")
@@ -138,13 +151,13 @@ def test_a_failover_and_the_return(manual, start):
         mirror.wait("the open transaction", lambda: "straddling" in mirror.here.values("orders"))
         mirror.run("pause")
         early.progress()
-        manual.run("Failover (disaster recovery)", new, {"--all": "--all --yes"})
+        manual.run("Failover (disaster recovery)", new, {"--all": "--all --yes"}, varies=[r"(?<=orders  \d ).*"])
         straddling.commit_transaction(TIMEOUT)
         assert mirror.topic("orders")["partitions"][0]["first_missing_offset"] <= first
         early.progress()
     committed = source.read("orders", True)
     with Load(new.bootstrap, name="late") as late:
-        manual.run("Return after a failover", new)
+        manual.run("Return after a failover", new, varies=[SECOND_COLUMN])
         assert mirror.run("save-missing", "--all")["topics"] == [{"name": "orders", "records": 0}]
         manual.run("Return after a failover", new, {"OLD:9092": old.bootstrap, "NEW:9092": new.bootstrap})
         late.progress()
@@ -156,7 +169,7 @@ def test_a_failover_and_the_return(manual, start):
     old.run("cluster", "backup", "--now")
 
 
-@follows("from-kafka.md", "Move", "Go back")
+@follows("from-kafka.md", "Move", "Finish the migration", "After a promotion")
 def test_from_kafka_and_back(manual, start, directory):
     cluster, secured = start(), {
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
@@ -167,9 +180,11 @@ def test_from_kafka_and_back(manual, start, directory):
     with Load(kafka.bootstrap) as early:
         kafka.commit("backlog", "orders", 2)
         for _ in "check", "create":
-            manual.run("Move", cluster, address)
+            manual.run("Move", cluster, address, varies=(THIRD_COLUMN, SIZE))
         mirror.wait("the copy", lambda: "caught up" in cluster.attempt("mirror", "status", "old").stdout)
-        manual.run("Move", cluster)
+        # Under load, the mirror can fall behind again.
+        manual.run("Move", cluster, varies=(r"(?<=mirror old: ).*", LAG))
+        manual.run("Move", cluster, varies=[SECOND_COLUMN])
     manual.run("Move", cluster, address, f"kafka-acls.sh() {{ {shlex.join(kafka.java)} org.apache.kafka.tools.AclCommand \"$@\"; }}")
     manual.run("Move", cluster)
     with Load(cluster.bootstrap, name="late") as late:
@@ -181,13 +196,13 @@ def test_from_kafka_and_back(manual, start, directory):
     for group, index in positions.items():
         here.commit(group, "orders", records[index][1])
     here.commit("done", "orders", here.range("orders")[1])
-    manual.run("Go back", cluster)
+    manual.run("After a promotion", cluster, varies=[SECOND_COLUMN])
     audit(kafka.bootstrap, "orders", early.committed + late.committed)
     copied = [it for it in kafka.read("orders", True) if it[0] == 0]
     assert [it[2:] for it in copied] == [it[2:] for it in records]
     assert [kafka.committed(it, "orders").offset for it in [*positions, "done"]] == [
         *(copied[it][1] for it in positions.values()), kafka.range("orders")[1]]
-    manual.run("Move", cluster)
+    manual.run("Finish the migration", cluster)
 
 
 @follows("recovery.md", "The only copy is corrupt")
@@ -196,6 +211,7 @@ def test_the_only_copy_is_corrupt(manual, start):
     node, side = cluster.nodes[0], Side(cluster.bootstrap)
     side.create("orders")
     side.write("orders", ["the corrupt record"])
+    side.commit("billing", "orders", 1)
     with Load(cluster.bootstrap) as load:
         load.progress()
     [described] = report(cluster, "topic", "describe", "orders")
@@ -205,8 +221,12 @@ def test_the_only_copy_is_corrupt(manual, start):
     cluster.restart_broker(node)
     cluster.attempt("consume", "orders", "--from-beginning", "--timeout", "2s")
     warns(cluster, "unclean.leader.election.enable")
-    cluster.run("topic", "alter", "orders", "--config=unclean.leader.election.enable=true")
+    manual.run("The only copy is corrupt", cluster, status=3)
+    manual.run("The only copy is corrupt", cluster)
     cluster.healthy()
+    manual.run("The only copy is corrupt", cluster)
     [name] = os.listdir(f"{node['data_dir']}/broker/log/quarantine")
-    manual.run("The only copy is corrupt", cluster, {"--partition N": "--partition 0", "TOPIC": "orders", "DATA": node["data_dir"], "ID-N.0": name})
+    assert name == f"{described['topic_id']}-0.0"
+    manual.run("The only copy is corrupt", cluster, {"/var/lib/ottla": node["data_dir"], "TOPIC-ID": described["topic_id"]}, varies=[COUNTS])
+    manual.run("The only copy is corrupt", cluster)
     audit(cluster.bootstrap, "orders", load.committed)
