@@ -5,13 +5,14 @@ use std::path::Path;
 use ottla_tests::workspace::{files_ending, root};
 
 /// Pages, and terms that one of their headings must have.
-const HEADINGS: [(&str, &[&str]); 6] = [
+const HEADINGS: [(&str, &[&str]); 7] = [
     ("docs/security.md", &["mTLS", "SASL", "OIDC", "CA"]),
     ("docs/acls.md", &["Create an ACL", "Super users", "SCRAM"]),
     (
         "docs/changing-clusters.md",
-        &["Rolling restart", "Rolling upgrade", "reassignment"],
+        &["Rolling restart", "decommission", "reassignment"],
     ),
+    ("docs/upgrades.md", &["Rolling upgrade", "Feature levels"]),
     ("docs/drills.md", &["Failover", "Drill a deployed cluster"]),
     ("docs/recovery.md", &["corruption"]),
     ("docs/production.md", &["Production checklist"]),
