@@ -8,6 +8,7 @@ mod errors;
 mod groups;
 mod history;
 mod kafka;
+mod newcomer;
 mod nodes;
 mod pages;
 mod records;

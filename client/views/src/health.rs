@@ -208,7 +208,7 @@ pub fn verdict(view: &ClusterView, observed: &Observed) -> Verdict {
         &mut findings,
         FindingKind::UnderMinIsr,
         &under_min,
-        "fewer in-sync replicas than min.insync.replicas, so they refuse writes",
+        "fewer in-sync replicas than min.insync.replicas, so writes are refused",
     );
     partition_finding(
         &mut findings,
@@ -359,7 +359,7 @@ fn unreachable_brokers(view: &ClusterView, ids: &BTreeSet<i32>, findings: &mut V
     let addresses = brokers.filter_map(|broker| broker.client_endpoint.as_ref().map(endpoint_text));
     let addresses: Vec<_> = addresses.collect();
     let state = format!(
-        "not reachable from here at the address given to clients ({}); check advertise.client",
+        "not reachable from here at the address given to clients ({}); if the process runs, check advertise.client",
         addresses.join(", ")
     );
     let kind = FindingKind::UnreachableBrokers;

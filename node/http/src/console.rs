@@ -18,7 +18,7 @@ use ottla_views::groups::catch_up::{self, CatchUp};
 use ottla_views::groups::consumers::{self, Consumers};
 use ottla_views::observe::{self, Expected, Look};
 use ottla_views::timeseries::{self, Range, Scope, TimeSeries};
-use ottla_views::topics::usage::{self, TopicUsage};
+use ottla_views::topics::usage::{self, Usage};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -67,7 +67,7 @@ async fn recent<T, E>(
     Ok(found)
 }
 
-/// Like [`recent`], for figures of all topics or of all groups.
+/// Like [`recent`], for figures of all groups.
 async fn surveyed<T>(shared: &Shared<T>, survey: BoxFuture<'_, T>) -> Arc<T> {
     let find = async move |_: Option<&T>| Ok(survey.await);
     let Ok(found) = recent::<_, Infallible>(shared, SURVEY_AGE_MAX, find).await;
@@ -132,7 +132,7 @@ pub struct Console {
     look: Shared<Look>,
     connected: Shared<Connected>,
     behind: Shared<Behind>,
-    usage: Shared<BTreeMap<String, TopicUsage>>,
+    usage: Shared<Usage>,
     consumers: Shared<Consumers>,
     trends: Shared<BTreeMap<String, CatchUp>>,
     /// The oldest first.
@@ -200,8 +200,10 @@ impl Console {
         behind
     }
 
-    pub async fn usage(&self, client: &Client) -> Arc<BTreeMap<String, TopicUsage>> {
-        surveyed(&self.usage, Box::pin(usage::of_topics(client))).await
+    pub async fn usage(&self, client: &Client) -> Arc<Usage> {
+        let find = async |before: Option<&Usage>| Ok(usage::of_topics(client, before).await);
+        let Ok(usage) = recent::<_, Infallible>(&self.usage, SURVEY_AGE_MAX, find).await;
+        usage
     }
 
     /// After the user's own change, the next page shows the new figures.

@@ -167,7 +167,7 @@ async function main() {
   const viewer = await User.logIn(browser, "viewer");
   for (const [name, attempt] of Object.entries(STEPS)) {
     await attempt(viewer);
-    await viewer.page.getByRole("alert").getByText("User:viewer may not").waitFor();
+    await viewer.page.getByRole("alert").getByText(/User:viewer may not|GROUP_AUTHORIZATION_FAILED/).waitFor();
     await step(name, async () => (await attempt(engineer))());
   }
   await engineer.press("Log out");

@@ -69,8 +69,7 @@ def test_a_disk_was_lost(manual, cluster):
 def test_the_disk_is_full(manual, start_cluster):
     """The largest reserve stands in for a full disk. test_full_disk.py fills a real one, and checks that writes resume."""
     cluster, reserve = start_cluster("--nodes", "1"), 1 << 40
-    if shutil.disk_usage(cluster.data_dir).free >= reserve:
-        pytest.skip("the disk has more free space than the largest reserve")
+    assert shutil.disk_usage(cluster.data_dir).free < reserve, "set TMPDIR to a disk with less than 1 TiB free"
     cluster.run("topic", "create", "orders")
     cluster.produce("orders", VALUES)
     cluster.set_config(cluster.node(1), "disk_reserve_bytes", reserve)

@@ -132,9 +132,23 @@ fn text(verb: &str, restored: &v1::RestoreTopicResponse, commits_offsets: bool) 
             ),
         };
     }
+    if groups == 0 && commits_offsets {
+        text += &format!("warning: {}\n", restore::NO_GROUPS);
+    }
     text.extend(restored.notes.iter().map(|it| format!("note: {it}\n")));
     text.extend(
         (!topic.incomplete.is_empty()).then(|| format!("incomplete: {}\n", topic.incomplete)),
     );
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn group_offsets_without_a_group_draw_a_warning() {
+        let warns = |commits| text("restored", &Default::default(), commits).contains("warning");
+        assert!(warns(true) && !warns(false));
+    }
 }

@@ -2,6 +2,8 @@
 
 use ottla_client::{Client, ClientError, v1};
 
+pub const NO_GROUPS: &str = "the restore point has no offsets of a group that you may describe";
+
 /// A group among those of `offsets` that has members. Its offsets cannot be set.
 pub async fn active_group(
     client: &Client,

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_client::{Client, OffsetSpec};
-use tokio::time::timeout;
+use ottla_client::{Client, ErrorCode, OffsetSpec};
+use tokio::time::{Instant, timeout};
 
 use crate::everywhere;
 use crate::groups::partitions::{self, At};
 
 const BROKER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Each refusal is a line in the audit log, and an open page asks every few seconds.
+const DENIAL_BACKOFF: Duration = Duration::from_secs(600);
 /// Without Describe on the cluster, each topic costs calls of its own.
 const TOPICS_COUNTED_SINGLY_MAX: usize = 200;
 
@@ -22,18 +24,37 @@ pub struct TopicUsage {
     pub records: Option<i64>,
 }
 
-/// By topic. Sizes need Describe on the cluster, as in Kafka.
-pub async fn of_topics(client: &Client) -> BTreeMap<String, TopicUsage> {
-    let admin = client.admin();
-    let (answers, _) =
-        everywhere::ask(client, BROKER_TIMEOUT, |it| admin.describe_broker(it)).await;
+#[derive(Debug)]
+pub struct Usage {
+    pub by_topic: BTreeMap<String, TopicUsage>,
+    /// When the brokers last refused to tell the sizes.
+    denied_at: Option<Instant>,
+}
+
+/// Sizes need Describe on the cluster, as in Kafka. `before` is the result of the last call.
+pub async fn of_topics(client: &Client, before: Option<&Usage>) -> Usage {
+    let mut denied_at = before
+        .and_then(|it| it.denied_at)
+        .filter(|it| it.elapsed() < DENIAL_BACKOFF);
+    let (admin, mut answers) = (&client.admin(), Vec::new());
+    if denied_at.is_none() {
+        let ask = |broker| async move { Ok(admin.describe_broker(broker).await) };
+        for (_, answer) in everywhere::ask(client, BROKER_TIMEOUT, ask).await.0 {
+            match answer.map_err(|it| it.code()) {
+                Err(Some(ErrorCode::ClusterAuthorizationFailed)) => {
+                    denied_at = Some(Instant::now())
+                }
+                answer => answers.extend(answer),
+            }
+        }
+    }
     let mut of_partitions = match answers.is_empty() {
         true => timeout(BROKER_TIMEOUT, count_singly(client))
             .await
             .unwrap_or_default(),
         false => BTreeMap::new(),
     };
-    for replica in answers.into_iter().flat_map(|(_, it)| it.replicas) {
+    for replica in answers.into_iter().flat_map(|it| it.replicas) {
         if let Some(partition) = replica.partition.filter(|_| replica.leader) {
             let usage = TopicUsage {
                 size_bytes: Some(replica.size_bytes),
@@ -52,7 +73,10 @@ pub async fn of_topics(client: &Client) -> BTreeMap<String, TopicUsage> {
         };
         (known.count() == topic.partitions.len()).then_some((name, usage))
     });
-    complete.collect()
+    Usage {
+        by_topic: complete.collect(),
+        denied_at,
+    }
 }
 
 async fn count_singly(client: &Client) -> BTreeMap<At, TopicUsage> {

@@ -152,7 +152,7 @@ impl Clients {
                 (counted(self.total_connections, "connection"))
                 @if self.total > self.clients.len() { ", the first " (self.clients.len()) }
             }
-            div.scroll { table {
+            div.scroll { table.dense {
                 thead { tr {
                     th { "Client" } th { "Library" } th { "Protocol" } th { "From" }
                     th.n { "Connections" } (headings())
@@ -185,7 +185,7 @@ impl Clients {
             @if self.total_connections > self.connections.len() {
                 p.quiet { "The first " (self.connections.len()) }
             }
-            div.scroll { table {
+            div.scroll { table.dense {
                 thead { tr { th { "Address" } th.n { "Broker" } (headings()) } }
                 tbody { @for connection in &self.connections { tr {
                     td { (connection.address) }
@@ -201,7 +201,7 @@ impl Clients {
 fn closed(connections: &[Connection]) -> Markup {
     html! {
         h2 { "Disconnected within the last hour, after errors" }
-        div.scroll { table {
+        div.scroll { table.dense {
             thead { tr {
                 th { "Client" } th { "Library" } th { "Address" } th.n { "Broker" }
                 th { "Disconnected" } th.n { "Errors" } th { "Last error" }

@@ -197,7 +197,7 @@ impl Group {
             div.scroll { table {
                 thead { tr { th { "Time" } th.n { "Epoch" } th { "Event" } } }
                 tbody { @for event in self.described.history.iter().rev() { tr {
-                    td { (event.time) } td.n { (event.epoch) } td { (event.what) }
+                    td.time { (event.time) } td.n { (event.epoch) } td { (event.what) }
                 } } }
             } }
         }

@@ -83,7 +83,7 @@ pub fn table(events: &[Event]) -> Markup {
         div.scroll { table {
             thead { tr { th { "Time" } th { "What" } th { "Event" } } }
             tbody { @for event in events { tr {
-                td { (event.time) } td { (event.object) } td { (event.text) }
+                td.time { (event.time) } td { (event.object) } td { (event.text) }
             } } }
         } }
         @if events.is_empty() { p.quiet { "Nothing is known." } }

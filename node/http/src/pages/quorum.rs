@@ -136,7 +136,7 @@ fn timeline(elections: &[Event]) -> Markup {
         div.scroll { table {
             thead { tr { th { "Time" } th { "Without an active controller" } th { "Why" } } }
             tbody { @for event in elections { tr {
-                td { (event.time) }
+                td.time { (event.time) }
                 td {
                     @match length(event) {
                         Some(ms) => { meter min="0" max=(longest) value=(ms) {} " " (ms) " ms" }

@@ -99,7 +99,7 @@ pub async fn overview(visit: &Visit<'_>, name: &str) -> Result<Topic, Failure> {
     let mut topic = describe(visit.client, name).await?;
     if !visit.request.wants_json {
         let usage = visit.console.usage(visit.client).await;
-        topic.size_bytes = usage.get(name).and_then(|it| it.size_bytes);
+        topic.size_bytes = usage.by_topic.get(name).and_then(|it| it.size_bytes);
     }
     Ok(topic)
 }

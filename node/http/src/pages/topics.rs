@@ -88,7 +88,7 @@ pub async fn list(visit: &Visit<'_>) -> Result<Topics, Failure> {
         .into_iter()
         .filter(|it| it.name.to_lowercase().contains(&search));
     let mut topics = Vec::from_iter(matching.map(|it| {
-        let usage = usage.get(&it.name).copied().unwrap_or_default();
+        let usage = usage.by_topic.get(&it.name).copied().unwrap_or_default();
         let groups = consumers.by_topic.get(&it.name).map_or(0, Vec::len);
         Topic {
             name: it.name,

@@ -128,7 +128,7 @@ impl PartFields<'_> {
         let (typed, schema) = (self.visit.fields(), self.schema().await);
         let formats = [
             ("text", "Text"),
-            ("schema", "JSON, encoded with a schema"),
+            ("schema", "JSON with a schema"),
             ("base64", "Bytes, as Base64"),
             (
                 "null",

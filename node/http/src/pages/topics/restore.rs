@@ -5,7 +5,7 @@ use ottla_client::v1;
 use ottla_views::clock::now_ms;
 use ottla_views::text::counted;
 use ottla_views::timestamp::{self, PointInTime};
-use ottla_views::topics::restore::{active_group, commit_offsets};
+use ottla_views::topics::restore::{NO_GROUPS, active_group, commit_offsets};
 use serde::Serialize;
 
 use crate::answer::{Answer, Failure, Page};
@@ -139,6 +139,11 @@ impl Page for TopicRestore {
             .iter()
             .map(|it| it.end_offset - it.start_offset)
             .sum();
+        let groups = self
+            .response
+            .group_offsets
+            .chunk_by(|a, b| a.group == b.group)
+            .count();
         html! {
             h1 { "Restore " (topic.name) }
             p.verdict.info[!self.executed] {
@@ -146,6 +151,10 @@ impl Page for TopicRestore {
                 @else { "Nothing has been changed yet. The topic will have " }
                 (counted(topic.partitions.len(), "partition")) " and " (counted(offsets, "offset"))
                 ", as of " (timestamp::show(point.time_ms)) "."
+            }
+            @if self.typed.get("group_offsets") == Some("true") {
+                @if groups == 0 { p.verdict.warn { "Warning: " (NO_GROUPS) "." } }
+                @else { p { "With the offsets of " (counted(groups, "group")) "." } }
             }
             p.quiet { "Restore point " (point.id) }
             @for note in &self.response.notes { p.verdict.warn { (note) } }
