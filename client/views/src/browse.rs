@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::{Client, ClientError, ConsumeError, ConsumedRecord, ErrorCode};
-use ottla_model::Offset;
 use ottla_model::error::ApiError;
+use ottla_model::{Offset, PartitionIndex};
 use ottla_schema::worker::Workers;
 use tokio::time::{Instant, timeout_at};
 
@@ -21,7 +21,7 @@ use self::backward::BackwardScan;
 pub use self::expression::Expression;
 use self::forward::ForwardScan;
 use self::reader::Reader;
-use crate::place::places;
+use crate::place::places_in;
 use crate::position::Position;
 use crate::schemas::{Decoder, FieldFilter};
 
@@ -69,6 +69,8 @@ pub struct Wanted {
     pub criteria: Criteria,
     /// Whether to wait for a record if there is none yet.
     pub waits: bool,
+    /// Whether partitions without a leader are left out. Otherwise they fail the call.
+    pub skips_offline: bool,
     /// After this time, the call finishes the reads that it has begun and returns.
     pub time_slice: Duration,
 }
@@ -92,6 +94,8 @@ pub struct Found {
     pub has_timed_out: bool,
     /// Why some records were searched only as bytes.
     pub undecoded: Option<String>,
+    /// The partitions that were left out.
+    pub offline: Vec<i32>,
 }
 
 /// Reads records.
@@ -110,15 +114,8 @@ pub async fn browse(
         From::Offsets(offsets) => (Position::Earliest, Some(offsets)),
         From::Before(offsets) => (Position::Latest, Some(offsets)),
     };
-    let mut places = places(client, &wanted.topic, position).await?;
-    if let Some(only) = wanted.partition {
-        places.retain(|partition, _| *partition == only);
-        if places.is_empty() {
-            let message = format!("the topic '{}' has no partition {only}", wanted.topic);
-            let error = ApiError::new(ErrorCode::UnknownTopicOrPartition, message);
-            return Err(ClientError::from(error).into());
-        }
-    }
+    let (partitions, offline) = partitions(client, wanted).await?;
+    let mut places = places_in(client, &wanted.topic, &partitions, position).await?;
     for (partition, place) in &mut places {
         if let Some(offset) = cursor.and_then(|it| it.get(partition)) {
             place.at = Offset(*offset).clamp(place.extent.first, place.extent.end);
@@ -140,11 +137,39 @@ pub async fn browse(
         (timeout_at(deadline, reading).await, scan.found())
     };
     found.undecoded = reader.undecoded;
+    // A partition that returns continues where it was.
+    for offsets in found.previous.iter_mut().chain([&mut found.next]) {
+        offsets.extend(offline.iter().filter_map(|it| cursor?.get_key_value(it)));
+    }
+    found.offline = offline;
     match outcome {
         // What was read before an error is of use.
         Ok(Err(error)) if found.records.is_empty() => Err(error),
         _ => Ok(found),
     }
+}
+
+/// The partitions to read, and the partitions that are left out.
+async fn partitions(
+    client: &Client,
+    wanted: &Wanted,
+) -> Result<(Vec<PartitionIndex>, Vec<i32>), ClientError> {
+    let described = client.admin().describe_topic(&wanted.topic).await?;
+    let mut all = described.topic.unwrap_or_default().partitions;
+    if let Some(only) = wanted.partition {
+        all.retain(|it| it.partition == only);
+        if all.is_empty() {
+            let message = format!("the topic '{}' has no partition {only}", wanted.topic);
+            return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message).into());
+        }
+    }
+    let skips = wanted.skips_offline && all.iter().any(|it| it.leader_id.is_some());
+    let offline = all.extract_if(.., |it| skips && it.leader_id.is_none());
+    let offline = offline.map(|it| it.partition).collect();
+    Ok((
+        all.iter().map(|it| PartitionIndex(it.partition)).collect(),
+        offline,
+    ))
 }
 
 /// Decides what is read next, and which records make the page.

@@ -31,6 +31,16 @@ pub async fn places(
         .iter()
         .map(|it| PartitionIndex(it.partition))
         .collect();
+    places_in(client, topic, &partitions, position).await
+}
+
+/// Like [`places`], for some partitions.
+pub async fn places_in(
+    client: &Client,
+    topic: &str,
+    partitions: &[PartitionIndex],
+    position: Position,
+) -> Result<BTreeMap<i32, Place>, ClientError> {
     let find = async |spec: OffsetSpec| {
         let asked = partitions.iter().map(|it| (*it, spec)).collect();
         let listed = client.admin().list_offsets(topic, asked).await?;

@@ -147,7 +147,7 @@ impl Request {
             _ => {
                 let body = Limited::new(body, bytes_max).collect().await;
                 let body = body.map_err(|error| {
-                    Failure::invalid(format!("the request cannot be read: {error}"))
+                    Failure::invalid(format!("the request cannot be read: {error}; it may have {bytes_max} bytes, as encoded"))
                 })?;
                 form(&head.headers, &body.to_bytes())?
             }

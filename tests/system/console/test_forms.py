@@ -1,6 +1,7 @@
 """The console's forms and its search over HTTP, without a browser."""
 
 import json
+import re
 import urllib.error
 import urllib.request
 from urllib.parse import urlencode
@@ -167,3 +168,35 @@ def test_a_deleted_topic_is_restored_with_its_offsets(start_cluster):
         assert console.post("/restore-topic", topic="orders", group_offsets=True, request_id=7)["group_errors"] == []
     assert console.values(topic) == ["0", "1", "2"]
     assert console.get("/groups/billing")["partitions"][0]["committed"] == 1
+
+
+def hidden_fields(page):
+    return dict(re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', page))
+
+
+def test_a_confirmation_applies_to_what_its_page_has_shown(console):
+    topic = console.create("shown", 2)
+    console.cluster.run("consume", "shown", "--group", "shown", "--from-beginning", "-n", "1")
+    reset, trim, deletion = (hidden_fields(console.request(it)) for it in (
+        "/groups/shown/reset?to=end", f"{topic}/delete-records?before=end", f"{topic}/delete"))
+    console.post(f"{topic}/messages", value="later")
+    console.submit("/groups/shown/reset", **reset)
+    assert console.get("/groups/shown")["partitions"][0]["committed"] == 2
+    assert hidden_fields(console.submit(f"{topic}/delete-records", 400, name="typo", **trim)) == trim
+    assert "for a time, write @" in console.request(f"{topic}/delete-records?before=1798930000000", status=400)
+    assert "for a time, write @" in console.request("/groups/shown/reset?to=1798930000000")
+    console.submit(f"{topic}/delete", name="shown", **deletion)
+    console.create("shown")
+    console.submit(f"{topic}/delete", 409, name="shown", **deletion)
+
+
+def test_a_page_names_offline_partitions_and_shows_the_others(start_cluster):
+    console = Console(start_cluster("--nodes", "3"))
+    topic = console.create("spread", partitions=3, replication_factor=1)
+    led_by = {it["leader"]: it["partition"] for it in console.get(topic)["partitions"]}
+    console.post(f"{topic}/messages", value="reachable", partition=led_by[1])
+    console.cluster.stop_node(3)
+    wait_for("all brokers know", lambda: all(
+        json.loads(console.cluster.local("topic", "list", "-o", "json", "--bootstrap", it["client"]))[0]["leaderless"] for it in console.cluster.nodes[:2]))
+    page = console.request(f"{topic}/messages?filter=able")
+    assert "reachable" in page and f"have no leader: {led_by[3]}." in page

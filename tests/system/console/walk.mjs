@@ -284,7 +284,7 @@ async function readWithoutScript(page, { host }) {
   await page.getByRole("link", { name: "Watch new records" }).click();
   await send(TOPIC, [order(7_000, Date.now())]);
   await page.getByRole("link", { name: "Newer records" }).click();
-  await page.getByText("A-8000").waitFor();
+  await rows(page).getByText("A-8000").waitFor();
   await page.goto(`/groups/${GROUP}/reset?to=end`);
   await page.getByText("Nothing has been changed yet").waitFor();
 }

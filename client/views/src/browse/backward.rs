@@ -204,7 +204,7 @@ impl BackwardScan {
             remaining,
             is_complete: !has_timed_out && all().all(|(_, it)| it.place.at == it.place.extent.end),
             has_timed_out,
-            undecoded: None,
+            ..Found::default()
         }
     }
 }

@@ -88,7 +88,7 @@ impl ForwardScan {
             remaining,
             is_complete: remaining == 0,
             has_timed_out,
-            undecoded: None,
+            ..Found::default()
         }
     }
 }

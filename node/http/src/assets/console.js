@@ -13,6 +13,8 @@ async function load(url, signal) {
   if (response.redirected) throw new Refused("the session has ended; reload the page to log in");
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
   if (!response.ok) throw new Refused(page.querySelector(".verdict")?.textContent);
+  // The parser runs no scripts, so it has made real fields of these.
+  for (const fallback of page.querySelectorAll("noscript")) fallback.replaceChildren();
   return page;
 }
 
@@ -173,7 +175,7 @@ class Search {
     }
     const progress = { max: this.examined + Number(remaining), value: this.examined };
     Object.assign(this.bar.querySelector("progress"), progress);
-    for (const fresh of page.querySelectorAll(`#${this.direction}, #undecoded:not([hidden])`)) {
+    for (const fresh of page.querySelectorAll(`#${this.direction}, :is(#undecoded, #offline):not([hidden])`)) {
       document.getElementById(fresh.id).replaceWith(fresh);
     }
   }

@@ -229,6 +229,7 @@ impl Overview {
                         input name="times" type="number" min="1" max=(TIMES_MAX) value=(last_times)
                             required;
                     }
+                    (super::forms::confirmation_without_script())
                     button.main { "Start the drill" }
                 }
             }

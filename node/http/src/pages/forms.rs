@@ -54,3 +54,8 @@ pub fn submit(label: &str, cancel_path: &str) -> Markup {
 pub fn destroy(label: &str, cancel_path: &str) -> Markup {
     html! { div.actions { button.main.danger { (label) } a.button href=(cancel_path) { "Cancel" } } }
 }
+
+/// For a form with `data-ask`, whose question only a script can ask.
+pub fn confirmation_without_script() -> Markup {
+    html! { noscript { label.check { input type="checkbox" required; "I am sure" } } }
+}

@@ -160,6 +160,7 @@ impl Reassignment {
                     data-ask={ "Cancel the reassignment of " (name) "?" } {
                     input type="hidden" name="topic" value=(self.topic);
                     input type="hidden" name="partition" value=(self.partition);
+                    (super::forms::confirmation_without_script())
                     button.danger.small aria-label={ "Cancel " (name) } { "Cancel" }
                 }
             }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use maud::{Markup, html};
 use ottla_views::browse::{self, Criteria, Found, From, Wanted};
 use ottla_views::schemas::Decoder;
+use ottla_views::text::joined;
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
@@ -51,6 +52,8 @@ struct RecordPage {
     /// Why some records were searched only as bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     search_error: Option<String>,
+    #[serde(skip)]
+    offline: Vec<i32>,
     #[serde(skip)]
     wanted: Wanted,
     #[serde(skip)]
@@ -125,6 +128,7 @@ fn wanted(visit: &Visit<'_>) -> Result<Wanted, Failure> {
         limit: query.parsed("limit")?.unwrap_or(LIMIT).clamp(1, LIMIT_MAX),
         criteria,
         waits,
+        skips_offline: !visit.request.wants_json,
         time_slice: if shows_progress {
             SEARCH_TIME_SLICE
         } else {
@@ -147,6 +151,7 @@ pub async fn search(visit: &Visit<'_>) -> Outcome {
         timed_out: found.has_timed_out,
         complete: found.is_complete,
         search_error: found.undecoded,
+        offline: found.offline,
         wanted,
         query: visit.query(),
     })
@@ -162,6 +167,7 @@ pub async fn one(visit: &Visit<'_>) -> Result<DecodedRecord, Failure> {
         limit: 1,
         criteria: Criteria::default(),
         waits: false,
+        skips_offline: false,
         time_slice: TIME_SLICE,
     };
     let (found, records) = read(visit, &wanted).await?;
@@ -247,6 +253,9 @@ impl RecordPage {
                     }
                     a.button.small.end href=(self.links.tail) { "Watch new records" }
                 }
+            }
+            p #offline.verdict.bad hidden[self.offline.is_empty()] {
+                "These partitions were left out, because they have no leader: " (joined(&self.offline)) "."
             }
             p #undecoded.verdict.warn hidden[self.search_error.is_none()] {
                 @if let Some(reason) = &self.search_error {

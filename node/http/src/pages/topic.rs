@@ -104,6 +104,20 @@ pub async fn overview(visit: &Visit<'_>, name: &str) -> Result<Topic, Failure> {
     Ok(topic)
 }
 
+async fn topic_id(visit: &Visit<'_>) -> Result<Option<String>, Failure> {
+    Ok(Described::from(visit.client.admin().describe_topic(visit.name()).await?).topic_id)
+}
+
+/// A deletion applies only to the topic that its form has shown.
+async fn check_topic_id(visit: &Visit<'_>) -> Result<(), Failure> {
+    let shown = visit.form().get("topic_id");
+    if shown.is_some() && shown != topic_id(visit).await?.as_deref() {
+        let message = "nothing was deleted; the topic was created again after the page was loaded";
+        return Err(Failure::conflict(message.to_owned()));
+    }
+    Ok(())
+}
+
 pub fn path(name: &str) -> String {
     format!("/topics/{}", segment(name))
 }

@@ -177,6 +177,7 @@ impl Page for Described {
                         data-ask={ "Abort transaction " (it.number) " of " (it.transactional_id) "?" }
                     {
                         input type="hidden" name="number" value=(it.number);
+                        (super::forms::confirmation_without_script())
                         button.danger { "Abort the transaction" }
                     }
                 }

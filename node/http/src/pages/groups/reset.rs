@@ -1,7 +1,10 @@
 //! Resets the offsets of a group, after a plan.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
 use ottla_views::groups::reset::{self, Plan, ResetError};
+use ottla_views::position::Position;
 use serde::Serialize;
 
 use super::path;
@@ -63,10 +66,45 @@ pub async fn plan(visit: &Visit<'_>) -> Outcome {
 
 pub async fn execute(visit: &Visit<'_>) -> Outcome {
     let mut page = planned(visit).await?;
+    if let Some(shown) = visit.form().get("planned") {
+        page.pin_offsets(shown).ok_or_else(|| {
+            Failure::conflict("the group's partitions have changed; make a new plan".to_owned())
+        })?;
+    }
     reset::execute(visit.client, &mut page.plan)
         .await
         .map_err(refused)?;
     visit.page(&page)
+}
+
+impl Reset {
+    /// `orders-0:47,orders-1:12`.
+    fn listed_offsets(&self) -> String {
+        let each = self
+            .plan
+            .offsets
+            .iter()
+            .map(|it| format!("{}-{}:{}", it.topic, it.partition, it.to));
+        Vec::from_iter(each).join(",")
+    }
+
+    /// Uses the offsets that the user has seen. Positions such as `end` have moved since.
+    fn pin_offsets(&mut self, listed: &str) -> Option<()> {
+        let shown = BTreeMap::from_iter(listed.split(',').filter_map(|it| it.split_once(':')));
+        for moved in &mut self.plan.offsets {
+            let offset = shown.get(&*format!("{}-{}", moved.topic, moved.partition))?;
+            moved.to = offset.parse().ok().filter(|it| *it >= 0)?;
+        }
+        Some(())
+    }
+
+    fn warning(&self) -> Option<String> {
+        let Ok(Position::Offset(offset)) = cursor::position(self.fields.get("to")?) else {
+            return None;
+        };
+        let clamped = self.plan.offsets.iter().find(|it| it.to < offset)?;
+        Some(cursor::beyond_end(offset, clamped.partition))
+    }
 }
 
 fn refused(error: ResetError) -> Failure {
@@ -90,6 +128,7 @@ impl Page for Reset {
                 @else { "Nothing has been changed yet." }
                 " Total: " (self.plan.total()) "."
             }
+            @if let Some(warning) = self.warning() { p.verdict.warn { "Warning: " (warning) } }
             div.scroll { table {
                 thead { tr {
                     th { "Topic" } th.n { "Partition" } th.n { "From" } th.n { "To" }
@@ -103,9 +142,8 @@ impl Page for Reset {
             } }
             @if !self.plan.executed {
                 form.line method="post" action={ (path) "/reset" } {
-                    @for (name, value) in self.fields.iter() {
-                        input type="hidden" name=(name) value=(value);
-                    }
+                    (forms::hidden(&self.fields, &["to", "topic"]))
+                    input type="hidden" name="planned" value=(self.listed_offsets());
                     button.main { "Reset the group" }
                 }
             }

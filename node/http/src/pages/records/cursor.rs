@@ -18,6 +18,13 @@ pub fn position(text: &str) -> Result<Position, Failure> {
         .map_err(Failure::invalid)
 }
 
+/// Milliseconds since 1970 without an `@` are read as an offset.
+pub fn beyond_end(offset: i64, partition: i32) -> String {
+    format!(
+        "offset {offset} is beyond the end of partition {partition}; for a time, write @{offset}"
+    )
+}
+
 /// `0:47,1:12`.
 pub fn listed(offsets: &Offsets) -> String {
     let each = offsets

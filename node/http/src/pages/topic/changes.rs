@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use ottla_views::text::counted;
 
-use super::{describe, header, overview, path};
+use super::{check_topic_id, describe, header, overview, path};
 use crate::answer::Answer;
 use crate::pages::forms;
 use crate::visit::{Outcome, Visit};
@@ -90,7 +90,12 @@ pub async fn set_replication_factor(visit: &Visit<'_>) -> Outcome {
     {
         let kept = counted(factor, "replica");
         let loss = format!("each partition keeps {kept}, and its other replicas will be deleted");
-        return Ok(confirmation(visit, "replication-factor", &[loss]));
+        let mut losses = vec![loss];
+        if factor < 3 {
+            losses
+                .push("the failure of one broker can stop writes (see min.insync.replicas)".into());
+        }
+        return Ok(confirmation(visit, "replication-factor", &losses));
     }
     visit
         .client
@@ -105,6 +110,7 @@ pub async fn delete_form(visit: &Visit<'_>) -> Outcome {
     let fields = html! {
         p.verdict.bad { "This deletes the topic with all its records." }
         (topic.facts())
+        input type="hidden" name="topic_id" value=[&topic.described.topic_id];
         (forms::typed_name("topic"))
         (forms::destroy("Delete the topic", &path(visit.name())))
     };
@@ -112,6 +118,7 @@ pub async fn delete_form(visit: &Visit<'_>) -> Outcome {
 }
 
 pub async fn delete(visit: &Visit<'_>) -> Outcome {
+    check_topic_id(visit).await?;
     visit.check_typed_name("the topic")?;
     visit.client.admin().delete_topic(visit.name()).await?;
     visit.changed("/topics")

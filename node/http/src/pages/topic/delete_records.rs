@@ -4,10 +4,10 @@
 use maud::{Markup, html};
 use ottla_model::{Offset, PartitionIndex};
 use ottla_views::place::places;
-use ottla_views::topics::Described;
+use ottla_views::position::Position;
 use serde::Serialize;
 
-use super::{PARTITIONS_MAX, header, path};
+use super::{PARTITIONS_MAX, check_topic_id, header, path, topic_id};
 use crate::answer::{Answer, Failure, Page};
 use crate::pages::forms;
 use crate::pages::layout::number;
@@ -32,10 +32,6 @@ struct DeletionPlan {
     partitions: Vec<PartitionDeletion>,
     #[serde(skip)]
     typed: Fields,
-}
-
-async fn topic_id(visit: &Visit<'_>) -> Result<Option<String>, Failure> {
-    Ok(Described::from(visit.client.admin().describe_topic(visit.name()).await?).topic_id)
 }
 
 pub fn form(visit: &Visit<'_>) -> Answer {
@@ -69,6 +65,19 @@ pub async fn plan(visit: &Visit<'_>) -> Outcome {
             return Err(Failure::not_found(&format!("partition {only}")));
         }
     }
+    if let Position::Offset(offset) = position
+        && let Some((partition, _)) = places.iter().find(|(_, it)| it.extent.end.0 < offset)
+    {
+        return Err(Failure::invalid(cursor::beyond_end(offset, *partition)));
+    }
+    // A confirmation that was refused keeps its plan.
+    if let Some(planned) = visit.form().get("offsets") {
+        let planned = cursor::parse_listed(planned)?;
+        for (partition, place) in &mut places {
+            let at = Offset(planned.get(partition).copied().unwrap_or(0));
+            place.at = at.clamp(place.extent.first, place.extent.end);
+        }
+    }
     let offsets = cursor::listed(&places.iter().map(|(index, it)| (*index, it.at.0)).collect());
     let partitions = places.into_iter().map(|(partition, it)| PartitionDeletion {
         partition,
@@ -87,19 +96,12 @@ pub async fn plan(visit: &Visit<'_>) -> Outcome {
 
 pub async fn delete(visit: &Visit<'_>) -> Outcome {
     let (name, form) = (visit.name(), visit.form());
-    visit.check_typed_name("the records")?;
     let offsets = cursor::parse_listed(form.need("offsets")?)?;
     if offsets.values().any(|it| *it < 0) {
         return Err(Failure::invalid("offsets begin at 0".to_owned()));
     }
-    let current_id = topic_id(visit).await?;
-    if form
-        .get("topic_id")
-        .is_some_and(|it| Some(it) != current_id.as_deref())
-    {
-        let message = "nothing was deleted; the topic was created again after the plan was made";
-        return Err(Failure::conflict(message.to_owned()));
-    }
+    check_topic_id(visit).await?;
+    visit.check_typed_name("the records")?;
     let offsets = offsets
         .into_iter()
         .map(|(index, at)| (PartitionIndex(index), Some(Offset(at))));

@@ -1,7 +1,7 @@
 //! The settings of a topic, the changed settings first.
 
 use maud::{Markup, html};
-use ottla_model::config::shown_value;
+use ottla_model::config::{REMOTE_STORAGE, shown_value};
 use ottla_views::topics::effects::{State, retention_warnings, warnings};
 use ottla_views::topics::{DescribedSetting, typed_setting};
 
@@ -28,7 +28,11 @@ pub async fn alter(visit: &Visit<'_>) -> Outcome {
         let losses = [warnings, retention_warnings]
             .map(|it| it(name, &before, &after))
             .concat();
-        if !losses.is_empty() {
+        // Without this consent, the controller deletes nothing from the object store.
+        let consent = after.configs.get("remote.log.delete.on.disable");
+        let is_guarded =
+            form.get("setting") == Some(REMOTE_STORAGE) && consent.is_some_and(|it| it == "false");
+        if !losses.is_empty() && !is_guarded {
             return Ok(changes::confirmation(visit, "settings", &losses));
         }
     }
