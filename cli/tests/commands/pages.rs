@@ -161,14 +161,11 @@ fn rows() -> Vec<Row> {
             "name=hidden&offsets=0:1",
             &["--operation delete --topic hidden"],
         ),
-        Row {
-            absent: Some(400),
-            ..change(
-                "/restore-topic",
-                "topic=hidden&new_name=copy",
-                &[CHANGE_ACCESS, READ_TOPIC, "--operation create --topic copy"],
-            )
-        },
+        change(
+            "/restore-topic",
+            "topic=hidden&new_name=copy",
+            &[CHANGE_ACCESS, READ_TOPIC, "--operation create --topic copy"],
+        ),
         read("/drills", Refused, &[SEE_CLUSTER]),
         Row {
             absent: Some(404),
@@ -362,7 +359,10 @@ fn every_page_of_a_closed_node_asks_who_looks() {
             &format!("{PASSWORD}\n"),
         );
     }
-    cluster.ok(&format!("topic create hidden {admin}"), "");
+    cluster.ok(
+        &format!("topic create hidden --config remote.backup.enable=true {admin}"),
+        "",
+    );
     cluster.ok(&format!("produce hidden {admin}"), "hello\n");
     cluster.ok(
         &format!("schema register hidden - --type json {admin}"),
@@ -374,6 +374,7 @@ fn every_page_of_a_closed_node_asks_who_looks() {
             "",
         );
     }
+    cluster.ok(&format!("cluster backup --now --timeout 2m {admin}"), "");
 
     let (anybody, node) = (tls(home, None), tls(home, Some("node-1/node")));
     let says_much = |text: &str| ["hidden", "secret"].iter().any(|name| text.contains(name));

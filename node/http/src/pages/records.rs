@@ -281,8 +281,11 @@ impl Page for RecordPage {
                     @for it in ["Time", "Partition", "Offset", "Key", "Value"] { span { (it) } }
                 }
                 div #records data-newer=(self.links.newer) data-tail[self.is_tail()] {
-                    @if self.is_newest_first() { @for it in self.records.iter().rev() { (it.line()) } }
-                    @else { @for it in &self.records { (it.line()) } }
+                    @if self.is_newest_first() {
+                        @for it in self.records.iter().rev() { (it.line()) }
+                    } @else {
+                        @for it in &self.records { (it.line()) }
+                    }
                 }
             }
             p.pages {
