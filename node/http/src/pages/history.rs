@@ -80,7 +80,7 @@ fn partition_in(of: &HistoryOf) -> Option<HistoryOf> {
 
 pub fn table(events: &[Event]) -> Markup {
     html! {
-        div.scroll { table {
+        div.scroll { table.events {
             thead { tr { th { "Time" } th { "What" } th { "Event" } } }
             tbody { @for event in events { tr {
                 td.time { (event.time) } td { (event.object) } td { (event.text) }
