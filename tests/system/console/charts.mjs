@@ -124,16 +124,14 @@ async function clickDuringUpdate(page) {
   const send = () => producer.send({ topic: "clicks", messages: [{ value: "x", partition: 0 }] });
   await send();
   await page.goto("/topics/clicks/messages?tail=1");
-  const link = page.locator("#records tbody a").first();
-  const target = new URL(await link.getAttribute("href"), page.url()).href;
-  await link.hover();
+  await page.locator("#records summary").hover();
   await page.mouse.down();
   const answered = page.waitForResponse(/wait=1/);
   await send();
   await (await answered).finished();
   await page.evaluate(() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done))));
   await page.mouse.up();
-  await page.waitForURL(target);
+  await page.locator("#records .record[open]:not(.new)").waitFor();
 }
 
 /** What is typed into a form stays when the live region around it changes. */

@@ -117,6 +117,8 @@ def test_daily_work_behind_nginx(options, cluster, directory, keyboard, strips_p
         cluster.run("user", "add", user, input=password)
     for resource in ["--topic", "orders"], ["--group", "billing"]:
         cluster.run("acl", "add", "--allow", "User:viewer", "--operation", "describe", *resource)
+    # Without Write on any topic, a producer is refused before it names its topic.
+    cluster.run("acl", "add", "--allow", "User:viewer", "--operation", "write", "--topic", "other")
 
     def fill(count):
         orders = (f'{{"number": {it}, "note": "delivery to the front desk"}}' for it in range(count))

@@ -7,7 +7,7 @@ import pytest
 from confluent_kafka import KafkaError, TopicPartition
 from harness import tiers, wait_for
 from harness.s3 import S3
-from manual.pages import Load, audit
+from manual.load import Load, audit
 from mirror.source import TIMEOUT, Side
 from tiered import emulators
 from tiered.test_audit import QUICK, restart
