@@ -116,7 +116,7 @@ pub struct Site {
     pub(crate) hosts: Hosts,
     pub(crate) base_path: BasePath,
     pub(crate) cluster_name: Option<String>,
-    /// Known from the first page on. Pages that need no cluster show it, too.
+    /// Set by the first page that calls the cluster, so that the drills' pages can show the id.
     pub(crate) cluster_id: OnceLock<String>,
     /// Whether requests may change something.
     pub(crate) is_writable: bool,

@@ -200,3 +200,11 @@ def test_a_page_names_offline_partitions_and_shows_the_others(start_cluster):
         json.loads(console.cluster.local("topic", "list", "-o", "json", "--bootstrap", it["client"]))[0]["leaderless"] for it in console.cluster.nodes[:2]))
     page = console.request(f"{topic}/messages?filter=able")
     assert "reachable" in page and f"have no leader: {led_by[3]}." in page
+
+
+def test_deeply_nested_json_does_not_inflate_a_page(console):
+    records, nested = f"{console.create('nested')}/messages", "[" * 120 + "]" * 120
+    console.post(records, key=nested, value=nested, headers={str(it): nested for it in range(100)})
+    page = console.request(records)
+    assert len(page) < 100_000
+    assert page.count(f"<pre>{nested}</pre>") == 102

@@ -250,7 +250,7 @@ impl Scan for BackwardScan {
             return false;
         }
         self.finish_window(partition);
-        // Trimming moves cursors, so it waits until no window depends on a cursor.
+        // Trimming moves cursors, and an open window must end at its cursor.
         if !self.is_in_round() {
             self.trim();
         }

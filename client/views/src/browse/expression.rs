@@ -12,7 +12,7 @@ use crate::timestamp::PointInTime;
 
 const BYTES_MAX: usize = 2_000;
 const DEPTH_MAX: usize = 16;
-/// An operator comes before the operators that it begins with.
+/// The first match wins, so `<=` comes before `<`.
 const OPERATORS: [(&str, Operator); 7] = [
     ("==", Operator::Equal),
     ("=", Operator::Equal),

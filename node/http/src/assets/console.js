@@ -13,7 +13,7 @@ async function load(url, signal) {
   if (response.redirected) throw new Refused("the session has ended; reload the page to log in");
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
   if (!response.ok) throw new Refused(page.querySelector(".verdict")?.textContent);
-  // The parser runs no scripts, so it has made real fields of these.
+  // DOMParser turns the content of noscript into real fields, which would block their forms.
   for (const fallback of page.querySelectorAll("noscript")) fallback.replaceChildren();
   return page;
 }

@@ -1,4 +1,4 @@
-//! The fields of forms. Each shows what the user has typed into it before.
+//! The fields of forms. A field keeps the user's input when its form is shown again.
 
 use maud::{Markup, html};
 

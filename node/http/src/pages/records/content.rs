@@ -7,6 +7,8 @@ use ottla_views::text::counted;
 /// How much of a key or a value a page shows. The rest can be downloaded.
 const SHOWN_BYTES_MAX: usize = 16 * 1024;
 const HEX_BYTES_MAX: usize = 512;
+/// Indentation can make deeply nested JSON a hundred times as large. Such JSON is not indented.
+const INDENTED_GROWTH_MAX: usize = 4;
 const PREVIEW_BYTES_MAX: usize = 240;
 
 fn as_text(bytes: &[u8]) -> Option<&str> {
@@ -78,10 +80,9 @@ fn indented(text: &str) -> Option<String> {
     let (mut depth, mut is_string, mut is_escaped) = (0, false, false);
     // Whether a line begins before the next character, unless that closes an empty list.
     let mut is_opened = false;
-    // Indentation can make deeply nested JSON a thousand times as large.
     for it in text.chars() {
-        if lines.len() > SHOWN_BYTES_MAX {
-            break;
+        if lines.len() > INDENTED_GROWTH_MAX * text.len() {
+            return None;
         }
         if is_string {
             lines.push(it);
