@@ -1,5 +1,6 @@
 // Walks through the console. test_console.py starts it with a cluster, and kills and starts nodes for it.
 import assert from "node:assert/strict";
+import { isDeepStrictEqual } from "node:util";
 import kafkajs from "kafkajs";
 import { EVIL, Visitor, ask, json, startBrowser, step, tabOrder } from "./visitor.mjs";
 
@@ -232,7 +233,9 @@ async function useKeyboard(page) {
     await page.keyboard.press(key);
     await page.waitForURL((url) => url.pathname === path);
     assert.equal(await page.locator("header [aria-current]").getAttribute("title"), `Keys: g ${key}`);
-    const { expected, reached } = await tabOrder(page);
+    const [, { expected, reached }] = await whileUnchanged(
+      () => page.locator("a").evaluateAll((links) => links.map((it) => [it.href, it.textContent])),
+      () => page.reload().then(() => tabOrder(page)));
     assert.deepEqual(reached, expected, path);
     await page.locator("header a").first().focus();
     if ((await page.locator("input[type=search]").count()) === 0) continue;
@@ -242,19 +245,34 @@ async function useKeyboard(page) {
   }
 }
 
+/**
+ * Returns the results of `state` and `read` from a time during which the state did not change. The
+ * cluster also changes without the test: leaders return, and cached group lags expire.
+ */
+async function whileUnchanged(state, read) {
+  const deadline = Date.now() + 30_000;
+  for (;;) {
+    const [before, result, after] = [await state(), await read(), await state()];
+    if (isDeepStrictEqual(before, after)) return [before, result];
+    if (Date.now() > deadline) assert.deepEqual(after, before);
+  }
+}
+
 /** Programs get what people see. */
 async function compareJson({ host }) {
   // What changes from one moment to the next.
   const moving = new Set(["last_contact_ms", "log_end", "high_watermark", "lag", "lag_ms",
     "throughput", "requests", "bytes_in", "bytes_out", "catch_up"]);
-  const settled = (value) => JSON.stringify(value, (key, it) => (moving.has(key) ? 0 : it));
+  const settled = (value) => JSON.parse(JSON.stringify(value, (key, it) => (moving.has(key) ? 0 : it)));
   const group = `/groups/${GROUP}`;
   const pages = [...Object.values(MENU), `/topics/${TOPIC}`, `/topics/${TOPIC}/messages?from=start`,
     `/topics/${TOPIC}/messages/0/0`, group, `${group}/reset?to=start`, "/brokers/1",
     `/leaders?topic=${TOPIC}`, `/history?topic=${TOPIC}`, "/access/users", "/access/quotas"];
   for (const path of pages) {
-    const accepted = await json(host, path, { accept: "application/json" });
-    assert.equal(settled(await json(host, `/api/v1${path}`)), settled(accepted), path);
+    const [api, accepted] = await whileUnchanged(
+      () => json(host, `/api/v1${path}`).then(settled),
+      () => json(host, path, { accept: "application/json" }).then(settled));
+    assert.deepEqual(accepted, api, path);
   }
   return pages;
 }
@@ -273,10 +291,11 @@ async function readWithoutScript(page, { host }) {
     "/": (it) => it.nodes.map((node) => node.address),
   };
   for (const [path, named] of Object.entries(facts)) {
-    const names = named(await json(host, `/api/v1${path}`));
     await page.locator(`header a[href$=".${path}"]`).click();
     await page.waitForURL((url) => url.pathname === path);
-    const text = await page.locator("main").innerText();
+    const [names, text] = await whileUnchanged(
+      () => json(host, `/api/v1${path}`).then(named),
+      () => page.reload().then(() => page.locator("main").innerText()));
     assert(names.length > 0 && names.every((name) => text.includes(name)), `${path}: ${names}`);
   }
   await findRecords(page);
