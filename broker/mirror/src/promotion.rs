@@ -276,15 +276,14 @@ async fn source_ends(source: &Source, topics: &[MirrorTopicView]) -> Result<Sour
     let (mut ids, mut partitions) = (Vec::new(), Vec::new());
     for local in topics {
         let (name, pinned_id) = (local.name.as_str(), local.mirrored.source_id);
-        let topic = found.get(name).filter(|topic| {
-            topic.error_code == 0
-                && (pinned_id.is_none() || topic.id == pinned_id)
-                && topic.partitions.len() == local.partition_count
-        });
-        let Some(topic) = topic else {
-            return Err(refusal(format!(
-                "the source's topic {name} is gone, was created again, or has other partitions"
-            )));
+        let count = local.partition_count;
+        let topic = match found.get(name) {
+            Some(it) if it.exists(name, pinned_id)? && it.partitions.len() == count => it,
+            _ => {
+                return Err(refusal(format!(
+                    "the source's topic {name} is gone, was created again, or has other partitions"
+                )));
+            }
         };
         ids.extend(local.partitions());
         partitions.extend(topic.each(name));

@@ -102,6 +102,8 @@ async function useUsers(browser, page) {
   await otherPage.getByText("User:bob may not describe the cluster").waitFor();
   await tabs(otherPage, "Quotas");
   await otherPage.getByText("User:bob may not").waitFor();
+  await otherPage.goto("/brokers/1");
+  await otherPage.getByText("This page needs the ACL Describe on the cluster").waitFor();
   // Charts need the ACLs of what they show. Only who has them learns that a group does not exist.
   for (const [of, status] of [["groups/billing", 404], ["groups/audit", 403], ["topics/pay", 403]]) {
     assert.equal((await otherPage.goto(`/${of}/charts`)).status(), status, of);

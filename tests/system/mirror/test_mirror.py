@@ -587,6 +587,17 @@ def secured_pair(start_cluster, directory, monkeypatch, name):
     return source, target, mirror
 
 
+def test_a_denied_describe_is_not_reported_as_a_deleted_topic(secured_pair):
+    source, target, mirror = secured_pair
+    denial = ["--deny", "User:reader", "--operation", "describe", "--topic", "payroll"]
+    for command in "promote", "copy-back":
+        source.run("acl", "add", *denial)
+        assert "TOPIC_AUTHORIZATION_FAILED" in mirror.refused(command, "--all")
+        source.run("acl", "remove", *denial)
+        mirror.run(command, "--all")
+        target.produce("payroll", ["new"])
+
+
 def test_the_ways_back_and_a_restore_between_secured_clusters(secured_pair):
     source, target, mirror = secured_pair
 

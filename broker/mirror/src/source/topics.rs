@@ -17,7 +17,7 @@ use ottla_kafka::messages::metadata::{
 use ottla_kafka::messages::offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
-use ottla_model::{Offset, TopicId};
+use ottla_model::{ErrorCode, Offset, TopicId};
 
 use super::{Source, SourceError, check_code};
 
@@ -75,6 +75,15 @@ impl SourceTopic {
         Some((topic.name?.to_string(), described))
     }
 
+    /// False if the topic with the `pinned` id was deleted. Fails if the source does not say.
+    pub fn exists(&self, name: &str, pinned: Option<TopicId>) -> Result<bool, SourceError> {
+        if self.error_code == ErrorCode::UnknownTopicOrPartition.number() {
+            return Ok(false);
+        }
+        check_code(&format!("Metadata of topic {name}"), self.error_code)?;
+        Ok(pinned.is_none() || self.id == pinned)
+    }
+
     pub fn each<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = At<'a>> {
         let partitions = self.partitions.iter().copied().zip(0..);
         partitions.map(move |(source, partition)| At {
@@ -122,12 +131,13 @@ impl Source {
         pinned: Option<TopicId>,
     ) -> Result<At<'a>, SourceError> {
         let found = self.metadata(Some(vec![topic.to_owned()])).await?;
-        let found = found
-            .get(topic)
-            .filter(|it| it.error_code == 0 && (pinned.is_none() || it.id == pinned));
-        let found = found.ok_or_else(|| {
-            SourceError::Failed("it has deleted the topic, or created it again".to_owned())
-        })?;
+        let found = match found.get(topic) {
+            Some(found) if found.exists(topic, pinned)? => found,
+            _ => {
+                let reason = "it has deleted the topic, or created it again";
+                return Err(SourceError::Failed(reason.to_owned()));
+            }
+        };
         let source = usize::try_from(partition)
             .ok()
             .and_then(|it| found.partitions.get(it));
@@ -151,9 +161,7 @@ impl Source {
         let response = self
             .call_any::<_, DescribeLogDirsResponse>(3..=4, &request)
             .await;
-        response.is_ok_and(|it| {
-            it.error_code == ottla_model::ErrorCode::ClusterAuthorizationFailed.number()
-        })
+        response.is_ok_and(|it| it.error_code == ErrorCode::ClusterAuthorizationFailed.number())
     }
 
     /// The effective settings of each topic.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use ottla_client::v1::{ClusterView, DescribeBrokerResponse, ReplicaView};
 use ottla_client::{BrokerTarget, Client, ClientError, ClusterSnapshot, HistoryOf};
-use ottla_model::{NodeId, TopicId};
+use ottla_model::{ErrorCode, NodeId, TopicId};
 use ottla_views::history::Event;
 use serde::Serialize;
 
@@ -128,6 +128,8 @@ pub struct Described {
     disk_full: bool,
     /// Why the broker did not answer.
     failure: Option<String>,
+    #[serde(skip)]
+    is_denied: bool,
     events: Vec<Event>,
     bytes: u64,
     replica_count: usize,
@@ -147,12 +149,14 @@ pub async fn describe(client: &Client, id: i32) -> Result<Described, ClientError
         Ok(answer) => (answer, None),
         // The cluster knows it, so there is something to tell.
         Err(error) if client.cluster().brokers.contains_key(&node) => {
-            (DescribeBrokerResponse::default(), Some(error.to_string()))
+            (DescribeBrokerResponse::default(), Some(error))
         }
         Err(error) => return Err(error),
     };
+    let code = failure.as_ref().and_then(ClientError::code);
     Ok(Described {
-        failure,
+        is_denied: code == Some(ErrorCode::ClusterAuthorizationFailed),
+        failure: failure.map(|error| error.to_string()),
         events: events.unwrap_or_default(),
         ..described(client, id, answer)
     })
@@ -189,6 +193,7 @@ fn described(client: &Client, id: i32, answer: DescribeBrokerResponse) -> Descri
         data_dir: answer.data_dir,
         disk_full: answer.disk_full,
         failure: None,
+        is_denied: false,
         charts: None,
         events: Vec::new(),
         bytes,
@@ -207,7 +212,11 @@ impl Page for Described {
             h1 { "Broker " (self.id) }
             div #live data-live {
                 @if let Some(failure) = &self.failure {
-                    p.verdict.bad { "The broker does not answer." }
+                    @if self.is_denied {
+                        p.verdict.info { "This page needs the ACL Describe on the cluster." }
+                    } @else {
+                        p.verdict.bad { "The broker does not answer." }
+                    }
                     p.quiet { (failure) }
                 } @else {
                     (self.stored())
