@@ -134,7 +134,7 @@ pub struct Verdict {
     pub cluster_id: String,
     pub active_controller: Option<i32>,
     pub controllers: Vec<i32>,
-    /// Brokers that are registered and not fenced.
+    /// Brokers that are not fenced. Without an active controller, they must be reachable too.
     pub brokers_up: usize,
     pub brokers: usize,
     pub topics: usize,
@@ -223,7 +223,7 @@ pub fn verdict(view: &ClusterView, observed: &Observed) -> Verdict {
         cluster_id: view.cluster_id.clone(),
         active_controller: active_controller(view, observed),
         controllers: view.controllers.iter().map(|c| c.node_id).collect(),
-        brokers_up: view.brokers.iter().filter(|broker| !broker.fenced).count(),
+        brokers_up: brokers_up(view, observed),
         brokers: view.brokers.len(),
         topics: view.topics.len(),
         partitions: view.topics.iter().map(|topic| topic.partitions.len()).sum(),
@@ -233,6 +233,15 @@ pub fn verdict(view: &ClusterView, observed: &Observed) -> Verdict {
         under_min_isr: under_min.len(),
         open: view.is_open,
     }
+}
+
+/// Only an active controller fences a dead broker.
+fn brokers_up(view: &ClusterView, observed: &Observed) -> usize {
+    let has_controller = active_controller(view, observed).is_some();
+    let unfenced = view.brokers.iter().filter(|it| !it.fenced);
+    unfenced
+        .filter(|it| has_controller || !observed.unreachable_brokers.contains(&it.node_id))
+        .count()
 }
 
 fn warnings(view: &ClusterView, observed: &Observed) -> Vec<Finding> {
@@ -695,6 +704,7 @@ mod tests {
                 FindingKind::MissingBrokers,
             ]
         );
+        assert_eq!(verdict.brokers_up, 1);
         // Broker 2 is fenced, so it is not reported as unreachable too.
         assert!(
             verdict.findings[4]
