@@ -138,3 +138,12 @@ def test_replicas_are_rebuilt_without_a_reader_when_a_retained_file_is_deleted(w
     cluster.healthy()
     for topic in TOPICS:
         read_back(cluster, topic)
+
+
+@pytest.mark.shape("--nodes", "1")
+def test_log_verify_counts_partitions_that_are_only_in_the_journal(cluster):
+    cluster.run("topic", "create", "young", "--partitions", "1")
+    cluster.produce("young", ["first"])
+    cluster.kill(1)
+    verified = json.loads(cluster.local("log", "verify", cluster.node(1)["data_dir"], "-o", "json"))
+    assert verified["partitions"] == 1

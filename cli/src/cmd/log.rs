@@ -472,6 +472,8 @@ fn look(directory: &Path, has_checkpoint: bool) -> anyhow::Result<verify::Verifi
     }
     let alone = verify_segments(directory)?;
     Ok(verify::Verified {
+        // A partition has no directory while all its records are in the journal.
+        partitions: seen.partitions.max(alone.partitions),
         findings: seen.findings.into_iter().chain(alone.findings).collect(),
         ..alone
     })
