@@ -140,9 +140,7 @@ fn new_id(image: &MetadataImage, name: &TopicName, request_id: u64) -> Result<To
         Some(topic) if topic.id.is_for_request(request_id) => Ok(topic.id),
         Some(_) => Err(ApiError::new(
             ErrorCode::TopicAlreadyExists,
-            format!(
-                "topic {name} exists; choose another name with --as, or delete the topic first"
-            ),
+            format!("topic {name} exists; choose another name with --as"),
         )),
     }
 }

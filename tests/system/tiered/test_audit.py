@@ -191,7 +191,8 @@ def test_one_setting_backs_up_all_topics_and_leaves_their_records_on_the_disks(c
     side.trim("plain", 25)
     cluster.run("cluster", "backup", "--now")
     assert "backup" not in health(cluster) and tiers.offsets(cluster, "plain", "earliest-local") == [25]
-    assert "exists" in fails(cluster, 1, "topic", "restore", "plain")
+    refusal = fails(cluster, 1, "topic", "restore", "plain")
+    assert "exists" in refusal and "delete" not in refusal, "the backup may lack the topic's records"
     assert "was not backed up" in fails(cluster, 1, "topic", "restore", "scratch", "--as", "x")
 
     # The restored topic outlives its origin, and the point.
