@@ -76,10 +76,11 @@ impl MirrorService for MirrorRpc {
         &self,
         request: Request<v1::DescribeMirrorsRequest>,
     ) -> Answer<v1::DescribeMirrorsResponse> {
-        let caller = caller(&request, Listener::Client);
+        let (caller, deadline) = (caller(&request, Listener::Client), deadline(&request));
         let request = request.into_inner();
-        let describing =
-            async { status::describe(&self.0.get()?.mirrors, &caller, &request.name).await };
+        let describing = async {
+            status::describe(&self.0.get()?.mirrors, &caller, &request.name, deadline).await
+        };
         let mirrors = describing
             .await
             .map_err(|error| to_status(&error))?

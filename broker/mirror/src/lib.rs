@@ -16,6 +16,7 @@ mod topics;
 pub mod verify;
 mod view;
 pub mod way_back;
+mod writable_ends;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join, join_all};
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::Caller;
 use ottla_broker_cluster::router::Place;
@@ -13,10 +13,10 @@ use ottla_metadata::{MetadataImage, MirrorImage, TopicImage};
 use ottla_model::error::ApiError;
 use ottla_model::mirror::{Findings, MirrorReport, MirrorState, PartitionProgress};
 use ottla_model::{MetadataOffset, TopicIdPartition};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::find;
-use crate::Mirrors;
+use crate::{Mirrors, writable_ends};
 
 /// How long a broker waits for the metadata that a report is to reflect.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
@@ -114,6 +114,31 @@ pub(super) fn gather<'a>(
     })
 }
 
+fn gather_with_current_ends<'a>(
+    mirrors: &'a Mirrors,
+    image: &'a MetadataImage,
+    name: &'a str,
+    mirror: &'a MirrorImage,
+    deadline: Instant,
+) -> BoxFuture<'a, MirrorProgress> {
+    Box::pin(async move {
+        let gathering = gather(mirrors, image, name);
+        let Some(link) = mirrors.link(name) else {
+            return gathering.await;
+        };
+        let listing = writable_ends::list_promoted(&link.source, image, mirror, deadline);
+        let (mut progress, ends) = join(gathering, listing).await;
+        for (id, end) in ends.offsets {
+            if let Some(partition) = progress.partitions.get_mut(&id) {
+                partition.source_end = Some(end);
+            }
+        }
+        let notes = &mut progress.findings.notes;
+        notes.extend(ends.note.filter(|it| !notes.contains(it)));
+        progress
+    })
+}
+
 #[derive(Debug)]
 pub struct MirrorStatus {
     pub name: String,
@@ -170,6 +195,7 @@ pub fn describe<'a>(
     mirrors: &'a Mirrors,
     caller: &'a Caller,
     name: &'a str,
+    deadline: Instant,
 ) -> BoxFuture<'a, Result<Vec<MirrorStatus>, ApiError>> {
     Box::pin(async move {
         mirrors.permit(caller, Operation::Describe, Resource::cluster())?;
@@ -180,11 +206,9 @@ pub fn describe<'a>(
         let described: Vec<_> = (image.mirrors.iter())
             .filter(|(it, _)| name.is_empty() || *it == name)
             .collect();
-        let gathered = Vec::from_iter(
-            described
-                .iter()
-                .map(|(name, _)| gather(mirrors, &image, name)),
-        );
+        let gathered = Vec::from_iter(described.iter().map(|(name, mirror)| {
+            gather_with_current_ends(mirrors, &image, name, mirror, deadline)
+        }));
         let each = described.into_iter().zip(join_all(gathered).await);
         let each = each.map(|((name, mirror), progress)| {
             let topics = image.topics_of(mirror);

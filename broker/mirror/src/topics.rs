@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
-use ottla_broker_base::Isolation;
 use ottla_broker_cluster::decisions::decide;
 use ottla_broker_core::mirror::{SyncedTopics, some_of};
 use ottla_metadata::{MetadataImage, MirrorImage};
@@ -15,8 +14,8 @@ use ottla_model::limits::METADATA_RECORDS_PER_REQUEST_MAX as RECORDS_MAX;
 use ottla_model::mirror::{Findings, MirrorChange, MirrorRequest};
 use tokio::time::Instant;
 
-use crate::source::{Source, SourceTopic, position};
-use crate::{Filters, Mirrors, survey};
+use crate::source::{Source, SourceTopic};
+use crate::{Filters, Mirrors, survey, writable_ends};
 
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many topics are created or changed at once.
@@ -102,34 +101,12 @@ impl TopicSync<'_> {
     /// Also lists the source's ends of writable topics, to notice producers that were left behind.
     pub async fn sync_and_watch(&self, copies_acls_and_quotas: bool) -> SyncedTopics {
         let (mut findings, source_topics) = self.sync(copies_acls_and_quotas).await;
-        let (mut ids, mut partitions) = (Vec::new(), Vec::new());
-        let topics = self.image.topics_of(self.mirror);
-        for (local, mirrored) in topics.filter(|(_, mirrored)| mirrored.state.is_writable()) {
-            let name = local.name.as_str();
-            let topic = source_topics
-                .get(name)
-                .filter(|topic| topic.id == mirrored.source_id);
-            for ((id, _), at) in local
-                .iter()
-                .zip(topic.iter().flat_map(|topic| topic.each(name)))
-            {
-                ids.push(id);
-                partitions.push(at);
-            }
-        }
-        let ends = (self.source).offsets(&partitions, position::LATEST, Isolation::Uncommitted);
-        let ends = ends.await;
-        if let Some(error) = ends.iter().find_map(|end| end.as_ref().err()) {
-            let note = format!("cannot watch the source of writable topics: {error}");
-            findings.notes.push(note);
-        }
-        let ends = ids.into_iter().zip(ends);
+        let ends = writable_ends::list(self.source, self.image, self.mirror, &source_topics).await;
+        findings.notes.extend(ends.note);
         SyncedTopics {
             findings,
             has_source_topics: !source_topics.is_empty(),
-            source_ends: ends
-                .filter_map(|(id, end)| Some((id, end.ok()??)))
-                .collect(),
+            source_ends: ends.offsets,
         }
     }
 

@@ -6,6 +6,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import time
 import urllib.request
 
@@ -325,8 +326,10 @@ def test_a_promotion_waits_for_the_source_and_loses_nothing(kafka, target, start
         member.subscribe([name])
         assert member.poll(TIMEOUT).offset() == 7
     assert mirror.here.write(name, ["own"]) == kafka.write(name, ["left behind"])
-    mirror.wait("a warning", lambda: "1 offset that this topic lacks" in target.attempt("mirror", "status", name).stdout)
-    mirror.run("delete")
+    status = target.attempt("mirror", "status", name)
+    assert status.returncode == 3 and "1 offset that this topic lacks" in status.stdout
+    deleted = target.attempt("mirror", "delete", name)
+    assert deleted.returncode == 0 and "1 offset that this topic lacks" in deleted.stderr
     assert mirror.here.values(name)[-1] == "own"
 
 
@@ -596,6 +599,17 @@ def test_a_denied_describe_is_not_reported_as_a_deleted_topic(secured_pair):
         source.run("acl", "remove", *denial)
         mirror.run(command, "--all")
         target.produce("payroll", ["new"])
+
+
+def test_the_status_of_promoted_topics_says_that_the_source_hangs(secured_pair):
+    source, target, mirror = secured_pair
+    mirror.run("promote", "--all")
+    os.kill(source.node(1)["pid"], signal.SIGSTOP)
+    try:
+        assert "cannot watch the source" in target.attempt("mirror", "status", "--timeout", "2s").stdout
+        mirror.run("delete")
+    finally:
+        os.kill(source.node(1)["pid"], signal.SIGCONT)
 
 
 def test_the_ways_back_and_a_restore_between_secured_clusters(secured_pair):
