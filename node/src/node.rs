@@ -437,14 +437,18 @@ impl Node {
     }
 }
 
-/// Reads certificates and keys as the start of a node does, and starts nothing. `warn` is told if
-/// only the console would not work.
+/// Reads certificates and keys as the start of a node does, and starts nothing. `warn` gets the
+/// problems that do not prevent a start.
 pub fn check_files(config: &NodeConfig, warn: impl FnMut(String)) -> Result<(), NodeError> {
     let security = Security::load(config).map_err(NodeError)?;
     if let Some(error) = security.certificate_error() {
         return Err(NodeError(error));
     }
-    let warnings = [security.console_error(), config.client_port_warning()];
+    let warnings = [
+        security.console_error(),
+        config.client_port_warning(),
+        security.host_name_warning(config),
+    ];
     let expiring = certificates::warnings(&security.expiries);
     warnings
         .into_iter()

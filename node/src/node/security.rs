@@ -161,6 +161,21 @@ impl Security {
         ))
     }
 
+    /// Why clients will refuse the certificate of `[security]` at an advertised address.
+    pub fn host_name_warning(&self, config: &NodeConfig) -> Option<String> {
+        let closed = self.closed.as_ref().filter(|_| config.roles.broker)?;
+        let file = closed.settings.clients.certificate.as_ref()?;
+        let host = std::iter::zip(&config.listeners, &self.listeners)
+            .filter(|(_, own)| own.tls.iter().any(|it| Arc::ptr_eq(it, &closed.clients)))
+            .map(|(listener, _)| listener.advertise.host())
+            .find(|host| ottla_tls::is_valid_for_host(file, host) == Some(false))?;
+        Some(format!(
+            "the certificate {} is not valid for the advertised host {host}, so clients that \
+             verify host names will refuse this broker",
+            file.display()
+        ))
+    }
+
     /// Warns of a node that is not closed, and of certificates that will be refused.
     pub fn warn(&self) {
         if let Some(error) = self.certificate_error().or_else(|| self.console_error()) {

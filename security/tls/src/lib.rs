@@ -30,5 +30,5 @@ pub use node::NodeTls;
 pub use public::public_authorities;
 pub use revocation::{RevocationList, RevocationWatch};
 pub use server::{ClientCertificates, ServerOptions, ServerTls};
-pub use validity::{expires_at, verify_node, verify_server};
+pub use validity::{expires_at, is_valid_for_host, verify_node, verify_server};
 pub use verifier::HostNames;

@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::client::verify_server_name;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
 use webpki::{Error, KeyUsage};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::parse_x509_certificate;
@@ -16,6 +18,14 @@ pub fn expires_at(file: &Path) -> Option<i64> {
     let certificate = certificates_in(file).ok()?.into_iter().next()?;
     let (_, certificate) = parse_x509_certificate(&certificate).ok()?;
     Some(certificate.validity().not_after.timestamp())
+}
+
+/// Whether the first certificate in a file has an alternative name for this host. `None` if the
+/// certificate or the host cannot be parsed.
+pub fn is_valid_for_host(file: &Path, host: &str) -> Option<bool> {
+    let certificate = certificates_in(file).ok()?.into_iter().next()?;
+    let parsed = ParsedCertificate::try_from(&certificate).ok()?;
+    Some(verify_server_name(&parsed, &ServerName::try_from(host).ok()?).is_ok())
 }
 
 /// When the own certificate and its CA expire, in seconds since 1970, by their files. A chain
