@@ -96,7 +96,8 @@ impl<'a> Redrive<'a> {
         let setting = configs.into_iter().find(|it| it.name == TOPIC_SETTING);
         let Some(topic) = setting.map(|it| it.value).filter(|it| !it.is_empty()) else {
             let reason = anyhow!("group {group} has no dead-letter topic");
-            let advice = format!("the group setting {TOPIC_SETTING} names one");
+            let advice =
+                format!("check the name of the share group, and its setting {TOPIC_SETTING}");
             return Err(CommandError::new(Exit::NotFound, reason).advised(advice));
         };
         if to_topic.as_ref() == Some(&topic) {
