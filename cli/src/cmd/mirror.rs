@@ -7,7 +7,7 @@ use std::io::IsTerminal as _;
 
 use clap::{ArgGroup, Args, Subcommand};
 use ottla_client::{Client, ClientError};
-use ottla_views::mirrors::{Transfer, copy_back, is_in_order, save_missing, trouble, verify};
+use ottla_views::mirrors::{Transfer, copy_back, is_in_order, save_missing, verify};
 use serde::Serialize;
 
 use crate::args::RequestArgs;
@@ -201,21 +201,12 @@ pub async fn run(command: MirrorCommand) -> CommandResult {
         MirrorCommand::SaveMissing(args) => {
             transfer(args.of, save_missing, text::saved_missing).await
         }
-        MirrorCommand::Delete(mirror) => delete(&mirror).await,
-    }
-}
-
-async fn delete(mirror: &NameArgs) -> CommandResult {
-    let mirrors = session::open(&mirror.request).await?.mirrors();
-    // The status only supplies warnings, so its failure does not prevent the deletion.
-    let described = mirrors.describe(Some(&mirror.name), false).await;
-    mirrors.delete(&mirror.name).await?;
-    for topic in described.iter().flatten().flat_map(|it| &it.topics) {
-        if let Some(trouble) = trouble(topic) {
-            output::note(format_args!("warning: {}: {trouble}", topic.name));
+        MirrorCommand::Delete(mirror) => {
+            let mirrors = session::open(&mirror.request).await?.mirrors();
+            mirrors.delete(&mirror.name).await?;
+            done(&mirror, "deleted")
         }
     }
-    done(mirror, "deleted")
 }
 
 fn done(mirror: &NameArgs, change: &'static str) -> CommandResult {

@@ -328,8 +328,7 @@ def test_a_promotion_waits_for_the_source_and_loses_nothing(kafka, target, start
     assert mirror.here.write(name, ["own"]) == kafka.write(name, ["left behind"])
     status = target.attempt("mirror", "status", name)
     assert status.returncode == 3 and "1 offset that this topic lacks" in status.stdout
-    deleted = target.attempt("mirror", "delete", name)
-    assert deleted.returncode == 0 and "1 offset that this topic lacks" in deleted.stderr
+    mirror.run("delete")
     assert mirror.here.values(name)[-1] == "own"
 
 
