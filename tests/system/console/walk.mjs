@@ -263,7 +263,7 @@ async function compareJson({ host }) {
   // What changes from one moment to the next.
   const moving = new Set(["last_contact_ms", "log_end", "high_watermark", "lag", "lag_ms",
     "throughput", "requests", "bytes_in", "bytes_out", "catch_up"]);
-  const settled = (value) => JSON.parse(JSON.stringify(value, (key, it) => (moving.has(key) ? 0 : it)));
+  const settled = (value) => JSON.stringify(value, (key, it) => (moving.has(key) ? 0 : it));
   const group = `/groups/${GROUP}`;
   const pages = [...Object.values(MENU), `/topics/${TOPIC}`, `/topics/${TOPIC}/messages?from=start`,
     `/topics/${TOPIC}/messages/0/0`, group, `${group}/reset?to=start`, "/brokers/1",
@@ -272,7 +272,7 @@ async function compareJson({ host }) {
     const [api, accepted] = await whileUnchanged(
       () => json(host, `/api/v1${path}`).then(settled),
       () => json(host, path, { accept: "application/json" }).then(settled));
-    assert.deepEqual(accepted, api, path);
+    assert.equal(accepted, api, path);
   }
   return pages;
 }
