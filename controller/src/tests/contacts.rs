@@ -21,10 +21,10 @@ fn report(cluster: &Cluster, controller: i32, broker: i32) {
         .unwrap();
 }
 
-fn fenced(cluster: &Cluster, controller: i32) -> Vec<i32> {
+fn unfenced(cluster: &Cluster, controller: i32) -> Vec<i32> {
     let image = cluster.running[&controller].node().feed().current().image;
-    let fenced = image.brokers.values().filter(|broker| broker.fenced);
-    fenced.map(|broker| broker.broker.0).collect()
+    let unfenced = image.brokers.values().filter(|broker| !broker.fenced);
+    unfenced.map(|broker| broker.broker.0).collect()
 }
 
 #[test]
@@ -45,9 +45,13 @@ fn the_controller_that_all_brokers_reach_takes_over_from_one_that_two_of_three_d
             FakeBroker::register_at(&cluster, active, *id, port)
         })
         .collect();
-    for broker in &mut brokers {
-        broker.join(&cluster, active);
-    }
+    // A standby applies the unfencing later than the active controller does.
+    wait_for("the standby to see every broker unfenced", || {
+        for broker in &mut brokers {
+            broker.beat(&cluster, cluster.status(active).applied.0);
+        }
+        (unfenced(&cluster, better) == BROKERS).then_some(())
+    });
     wait_for("another controller to take over", || {
         if cluster.status(active).is_active {
             let applied = cluster.status(active).applied.0;
@@ -56,7 +60,7 @@ fn the_controller_that_all_brokers_reach_takes_over_from_one_that_two_of_three_d
         BROKERS
             .iter()
             .for_each(|broker| report(&cluster, better, *broker));
-        assert_eq!(fenced(&cluster, better), [0; 0]);
+        assert_eq!(unfenced(&cluster, better), BROKERS);
         cluster.status(better).is_active.then_some(())
     });
 }
