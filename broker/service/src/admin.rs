@@ -2,7 +2,7 @@
 //! describes them.
 
 use futures::future::BoxFuture;
-use ottla_access::{Operation, Resource};
+use ottla_access::{Operation, Principal, Resource};
 use ottla_broker_base::Caller;
 use ottla_broker_cluster::decisions::{Refused, decide};
 use ottla_metadata::LEVEL_0_4;
@@ -59,7 +59,7 @@ pub fn change_permitted<'a>(
         check_cordoned_dirs(broker, &mut request)?;
         let admitted = broker.admit_change(caller, &request)?;
         let change = change_in_words(&request);
-        let author = caller.principal.as_ref();
+        let author = author_of(caller, &request);
         let decided = decide(
             &broker.controllers,
             &broker.image,
@@ -78,6 +78,15 @@ pub fn change_permitted<'a>(
         }
         decided
     })
+}
+
+/// The user whom the metadata history names for a change.
+fn author_of<'a>(caller: &'a Caller, request: &AdminRequest) -> Option<&'a Principal> {
+    match request {
+        // The broker creates internal topics for itself, with settings that no client chooses.
+        AdminRequest::CreateInternalTopic(_) => None,
+        _ => caller.principal.as_ref(),
+    }
 }
 
 /// Whoever changes a group's dead-letter settings becomes their author. No client can name another.

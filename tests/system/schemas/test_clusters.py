@@ -79,6 +79,17 @@ def test_acls_on_subjects(cluster, directory):
     assert ann.get("/schemas/ids/1")
 
 
+@pytest.mark.shape(*ONE, "--secure")
+def test_the_history_names_no_user_as_the_creator_of_an_internal_topic(cluster, directory):
+    assert secured(cluster, "ann", directory).get("/subjects") == []
+    cluster.run("topic", "create", "orders")
+    cluster.produce("orders", ["one"])
+    cluster.run("consume", "orders", "--group", "billing", "--from-beginning", "-n", "1")
+    history = cluster.run("metadata", "history", "--limit", "1000").splitlines()
+    for topic, has_author in ("orders", True), ("__schema_registry", False), ("__consumer_offsets", False):
+        assert {"by User:" in it for it in history if topic in it} == {has_author}, history
+
+
 @pytest.mark.shape(*ONE)
 def test_a_listener_is_a_port_of_its_own(cluster):
     node, (port,) = cluster.nodes[0], free_ports(1)
