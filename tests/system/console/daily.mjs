@@ -148,6 +148,9 @@ const PAGES = ["", "topics", "create-topic", "restore-topic", "topics/orders",
 /** Every page fits a phone, and its links and forms stay under the proxy's path. */
 async function tour({ page }) {
   await takeScreenshots(page, options.screenshots, "search");
+  await page.setViewportSize({ width: 390, height: 800 });
+  const linesOfHeaderName = await page.locator(".parts .header b").evaluate((it) => it.getClientRects().length);
+  assert.equal(linesOfHeaderName, 1);
   for (const path of PAGES) {
     await page.goto(`${ROOT}/${path}`);
     await page.locator("header").getByText("production").waitFor();

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use ottla_client::v1::{ClusterView, DescribeBrokerResponse, ReplicaView};
 use ottla_client::{BrokerTarget, Client, ClientError, ClusterSnapshot, HistoryOf};
+use ottla_model::units::show_bytes_about;
 use ottla_model::{ErrorCode, NodeId, TopicId};
 use ottla_views::history::Event;
 use serde::Serialize;
@@ -242,7 +243,7 @@ impl Described {
             @if self.disk_full { p.verdict.bad { "Its disk is full, so it refuses writes." } }
             ul.facts {
                 li { b { (number(self.replica_count as i128)) } "replicas" }
-                li { b { (number(i128::from(self.bytes / 1_000_000))) } "MB stored" }
+                li { b { (show_bytes_about(self.bytes)) } "stored" }
             }
             @if let Some(charts) = &self.charts { (charts.section()) }
             h2 { "Replicas, the largest first" }
