@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ottla_client::v1::{DescribeTopicResponse, DescribedConfig, PartitionView};
 use ottla_client::{Admin, ClientError, ListedOffset, OffsetSpec};
-use ottla_model::config::{Scope, TopicConfig, typed_value};
+use ottla_model::config::{Scope, TopicConfig, shown_value, typed_value};
 use ottla_model::{PartitionIndex, TopicId};
 use serde::Serialize;
 
@@ -33,6 +33,15 @@ pub fn typed_setting(name: &str, typed: &str) -> Result<String, String> {
     match name {
         effects::CLEANUP_POLICY => Ok(Vec::from_iter(typed.split(',').map(str::trim)).join(",")),
         _ => typed_value(name, typed).map_err(|error| format!("{name}: {error}")),
+    }
+}
+
+/// The value of a setting for an input field: with a unit, if that text is read as the same value.
+pub fn editable_value(name: &str, value: &str) -> String {
+    let shown = shown_value(name, value);
+    match typed_value(name, &shown).is_ok_and(|it| it == value) {
+        true => shown,
+        false => value.to_owned(),
     }
 }
 

@@ -3,6 +3,7 @@
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderMap, Method};
 use http_body_util::{BodyExt as _, Limited};
+use ottla_views::nearest::nearest;
 use percent_encoding::percent_decode_str;
 use tonic::body::Body;
 
@@ -13,21 +14,61 @@ pub const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Programs find every page as JSON below this path, whatever they accept.
 const API: [&str; 2] = ["api", "v1"];
 
-/// Names and values of a query or a form.
+/// Names and values of a query or a form. `None` is JSON's `null`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Fields(Vec<(String, String)>);
+pub struct Fields(Vec<(String, Option<String>)>);
 
 impl Fields {
     pub fn parse(text: &[u8]) -> Fields {
-        Fields(form_urlencoded::parse(text).into_owned().collect())
+        let pairs = form_urlencoded::parse(text).into_owned();
+        Fields(pairs.map(|(name, value)| (name, Some(value))).collect())
     }
 
     /// The value of a field that is not empty.
     pub fn get(&self, name: &str) -> Option<&str> {
-        let found = self.0.iter().find(|(it, _)| it == name);
-        found
-            .map(|(_, value)| value.as_str())
-            .filter(|value| !value.is_empty())
+        self.get_even_empty(name).filter(|value| !value.is_empty())
+    }
+
+    pub fn get_even_empty(&self, name: &str) -> Option<&str> {
+        self.with_nulls().find(|(it, _)| *it == name)?.1
+    }
+
+    pub fn is_null(&self, name: &str) -> bool {
+        self.with_nulls().any(|it| it == (name, None))
+    }
+
+    /// Refuses all other fields, because a misspelt field would count as missing.
+    pub fn refuse_unknown(&self, known: &[&str]) -> Result<(), Failure> {
+        self.refuse_misspelt(known)?;
+        match self.iter().find(|(name, _)| !known.contains(name)) {
+            Some((name, _)) => Err(Failure::invalid(format!(
+                "there is no field '{name}'; the fields are: {}",
+                known.join(", ")
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses a field whose name is close to that of a missing field. Other unknown fields are
+    /// ignored, because programs of earlier versions may send them.
+    pub fn refuse_misspelt(&self, known: &[&str]) -> Result<(), Failure> {
+        let missing = known.iter().copied().filter(|it| self.get(it).is_none());
+        for (name, _) in self.iter().filter(|(name, _)| !known.contains(name)) {
+            if let Some(meant) = nearest(name, missing.clone()) {
+                let message = format!("there is no field '{name}'; did you mean '{meant}'?");
+                return Err(Failure::invalid(message));
+            }
+        }
+        Ok(())
+    }
+
+    /// A field without which a change does more, such as a reset of all topics instead of one. An
+    /// unknown field in its place is refused.
+    pub fn optional(&self, name: &str, known: &[&str]) -> Result<Option<&str>, Failure> {
+        if self.iter().all(|(it, _)| it != name) {
+            self.refuse_unknown(known)?;
+        }
+        Ok(self.get(name))
     }
 
     /// A field that must be there.
@@ -64,7 +105,7 @@ impl Fields {
         }
         let pair = |line: &str| match line.split_once('=') {
             Some((key, value)) if !key.trim().is_empty() => {
-                Ok((key.trim().to_owned(), value.trim().to_owned()))
+                Ok((key.trim().to_owned(), Some(value.trim().to_owned())))
             }
             _ => Err(Failure::invalid(format!(
                 "{name}: '{line}' is not of the form name=value"
@@ -78,9 +119,9 @@ impl Fields {
         let object: serde_json::Map<String, serde_json::Value> = serde_json::from_slice(json)
             .map_err(|error| Failure::invalid(format!("{what} is no JSON object: {error}")))?;
         let text = |value| match value {
-            serde_json::Value::String(text) => text,
-            serde_json::Value::Null => String::new(),
-            other => other.to_string(),
+            serde_json::Value::String(text) => Some(text),
+            serde_json::Value::Null => None,
+            other => Some(other.to_string()),
         };
         let fields = object.into_iter().map(|(name, value)| (name, text(value)));
         Ok(Fields(fields.collect()))
@@ -89,15 +130,21 @@ impl Fields {
     pub fn of<'a>(fields: impl Iterator<Item = (&'a str, &'a str)>) -> Fields {
         Fields(
             fields
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .map(|(name, value)| (name.to_owned(), Some(value.to_owned())))
                 .collect(),
         )
     }
 
+    /// A null is an empty value here.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.with_nulls()
+            .map(|(name, value)| (name, value.unwrap_or_default()))
+    }
+
+    pub fn with_nulls(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         self.0
             .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str()))
+            .map(|(name, value)| (name.as_str(), value.as_deref()))
     }
 
     /// The fields as a query, with its question mark if there is one.

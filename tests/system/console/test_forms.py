@@ -1,5 +1,6 @@
 """The console's forms and its search over HTTP, without a browser."""
 
+import html
 import json
 import re
 import urllib.error
@@ -74,6 +75,67 @@ def test_a_setting_that_deletes_records_is_confirmed_first(console):
     assert console.changed_settings(topic) == {"retention.ms": "172800000"}
     console.submit(f"{topic}/settings", setting="retention.ms", value="3d", ask="true")
     assert console.changed_settings(topic) == {"retention.ms": "259200000"}
+
+
+def test_each_setting_can_be_saved_as_its_field_shows_it(console):
+    topic = console.create("unchanged")
+
+    def values():
+        return {it["name"]: it["value"] for it in console.get(topic)["configs"]}
+
+    before = values()
+    fields = dict(re.findall(r'<input name="value" aria-label="([^"]+)" value="([^"]+)"', console.request(f"{topic}/settings")))
+    assert {"max.message.bytes", "retention.ms"} <= set(fields)
+    for setting, shown in fields.items():
+        console.post(f"{topic}/settings", setting=setting, value=html.unescape(shown))
+    assert values() == before
+    console.cluster.run("cluster", "alter", "--config", "leader.replication.throttled.rate=1048588")
+    assert 'name="rate" value="1048588"' in console.request("/reassignments")
+    console.post("/reassignments/throttle")
+
+
+def test_an_empty_cleanup_policy_is_not_its_default(console):
+    topic = console.create("kept")
+    console.submit(f"{topic}/settings", setting="cleanup.policy", value="", ask="true")
+    assert console.changed_settings(topic) == {"cleanup.policy": ""}
+    console.post(f"{topic}/settings", setting="cleanup.policy")
+    assert console.changed_settings(topic) == {}
+
+
+def test_a_misspelt_field_does_not_count_as_missing(console):
+    topic = console.create("misspelt", 2, configs={"retention.ms": "-1"}, comment="ignored, as by earlier versions")
+    console.cluster.run("consume", "misspelt", "--group", "misspelt", "--from-beginning", "-n", "1")
+    console.post("/register-schema", subject="misspelt", schema=ORDER)
+    for path, fields, wrong in [
+        (f"{topic}/settings", {"setting": "retention.ms"}, {"new": "365d"}),
+        (f"{topic}/messages", {"key": "k"}, {"payload": "v"}),
+        (f"{topic}/messages", {"value": "v"}, {"header": {"a": "b"}}),
+        ("/groups/misspelt/reset", {"to": "end"}, {"topics": "other"}),
+        ("/topics", {"name": "never"}, {"partition": 3}),
+        ("/topics", {"name": "never"}, {"config": {"retention.ms": "-1"}}),
+        ("/restore-topic", {"topic": "misspelt"}, {"newName": "copy"}),
+        ("/register-schema", {"subject": "never", "schema": ORDER}, {"normalise": True}),
+        ("/registry/misspelt/delete", {}, {"only": 2}),
+        ("/schema-compatibility", {"level": "NONE"}, {"name": "misspelt"}),
+        ("/reassignments/throttle", {}, {"limit": "1MiB"}),
+        ("/mirrors/old/pause", {}, {"topics": "orders"}),
+    ]:
+        assert f"no field '{next(iter(wrong))}'" in console.post(path, 400, **fields, **wrong)["error"]
+    assert "did you mean 'partition'?" in console.get(f"{topic}/delete-records", 400, before="end", partitions=0)["error"]
+    assert console.changed_settings(topic) == {"retention.ms": "-1"}
+    assert console.values(topic) == ["0", "1"]
+    assert console.get("/groups/misspelt")["partitions"][0]["committed"] == 1
+
+
+def test_nulls_and_repeated_headers_are_produced_as_sent(console):
+    records = f"{console.create('nulls')}/messages"
+    listed = [{"key": "a", "value": "1"}, {"key": "a", "value": None}, {"key": "b", "value_base64": "/w=="}]
+    console.post(records, key="k", value=None, headers={"null": None})
+    console.post(records, key="k", value="", headers=listed)
+    for bad in {"name": "a"}, {"key": "a", "value_base64": "?"}, {"key": "a", "value": "", "value_base64": ""}:
+        console.post(records, 400, value="v", headers=[bad])
+    assert [(it["value"], it["headers"]) for it in console.get(records)["records"]] == [
+        (None, [{"key": "null", "value": None}]), ("", listed)]
 
 
 def test_records_are_produced_in_each_format(console):

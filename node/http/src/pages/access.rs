@@ -139,12 +139,7 @@ fn check_names(fields: &Fields) -> Result<(), Failure> {
 
 /// A misspelt field would count as missing, and so make an ACL or a quota hold for more.
 fn check_known(fields: &Fields) -> Result<(), Failure> {
-    let is_known =
-        |name: &str| FIELDS.contains(&name) || ["password", "again", "force"].contains(&name);
-    match fields.iter().find(|(name, _)| !is_known(name)) {
-        Some((name, _)) => Err(Failure::invalid(format!("there is no field '{name}'"))),
-        None => Ok(()),
-    }
+    fields.refuse_unknown(&[&FIELDS[..], &["password", "again", "force"]].concat())
 }
 
 async fn wanted(client: &Client, part: &[&str], fields: &Fields) -> Result<Wanted, Failure> {
@@ -289,7 +284,8 @@ mod tests {
     fn a_misspelt_field_is_refused() {
         assert!(check_known(&Fields::parse(b"principal=bob&host=::1&force=true")).is_ok());
         let refused = check_known(&Fields::parse(b"principal=bob&hots=::1"));
-        assert_eq!(refused.unwrap_err().error, "there is no field 'hots'");
+        let refused = refused.unwrap_err().error;
+        assert!(refused.starts_with("there is no field 'hots'"), "{refused}");
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub fn checkbox(typed: &Fields, name: &str, label: &str) -> Markup {
 
 /// Passes fields on to the next step.
 pub fn hidden(typed: &Fields, names: &[&str]) -> Markup {
-    html! { @for name in names { @if let Some(value) = typed.get(name) {
+    html! { @for name in names { @if let Some(value) = typed.get_even_empty(name) {
         input type="hidden" name=(name) value=(value);
     } } }
 }

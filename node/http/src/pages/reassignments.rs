@@ -4,10 +4,11 @@ pub mod start;
 
 use maud::{Markup, html};
 use ottla_client::{Client, v1};
-use ottla_model::config::{REFILL_RATE, shown_value, typed_value};
+use ottla_model::config::{REFILL_RATE, typed_value};
 use ottla_model::error::ApiError;
 use ottla_model::units::show_bytes_about;
 use ottla_views::text::joined;
+use ottla_views::topics::editable_value;
 use serde::Serialize;
 
 use super::layout::{heading, number, or_dash, partition_link, segment};
@@ -87,7 +88,7 @@ pub async fn set_throttle(visit: &Visit<'_>) -> Outcome {
     let name = REFILL_RATE.to_owned();
     let (set, unset) = match visit
         .form()
-        .get("rate")
+        .optional("rate", &["rate"])?
         .map(|it| typed_value(REFILL_RATE, it))
     {
         Some(Ok(rate)) => (vec![(name, rate)], Vec::new()),
@@ -99,7 +100,7 @@ pub async fn set_throttle(visit: &Visit<'_>) -> Outcome {
 }
 
 fn throttle_form(throttle: &v1::DescribedConfig) -> Markup {
-    let rate = shown_value(REFILL_RATE, &throttle.value);
+    let rate = editable_value(REFILL_RATE, &throttle.value);
     html! {
         h2 { "Throttle" }
         @if throttle.is_set {

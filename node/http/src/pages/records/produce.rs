@@ -14,14 +14,40 @@ use ottla_schema::registry::Version;
 use ottla_schema::wire::SchemaId;
 use ottla_schema::worker::{Job, JobRecords, Output, protocol_error};
 use ottla_views::schemas::registry;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::answer::{Answer, Failure};
 use crate::pages::{forms, topic};
+use crate::request::Fields;
 use crate::visit::{Outcome, Visit};
 
 /// Shorter than the timeout of a page, so that the user learns why a record was not written.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
+
+const FIELDS: [&str; 13] = [
+    "key",
+    "key_format",
+    "key_subject",
+    "key_version",
+    "key_message",
+    "value",
+    "value_format",
+    "value_subject",
+    "value_version",
+    "value_message",
+    "headers",
+    "partition",
+    "is_browser",
+];
+
+/// A header as the JSON of a record shows it.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ListedHeader {
+    key: String,
+    value: Option<String>,
+    value_base64: Option<String>,
+}
 
 /// Where a record was written.
 #[derive(Debug, Serialize)]
@@ -72,11 +98,11 @@ impl PartFields<'_> {
         }
     }
 
-    /// An empty key is no key.
+    /// An empty key is no key, and JSON's `null` is a null key or value.
     async fn content(&self) -> Result<Option<Bytes>, Failure> {
         let (part, form) = (self.part, self.visit.form());
         let mut typed = form.get(part).unwrap_or_default().to_owned();
-        if typed.is_empty() && part == "key" {
+        if form.is_null(part) || typed.is_empty() && part == "key" {
             return Ok(None);
         }
         // Browsers send each line break of a text area as CRLF.
@@ -172,13 +198,39 @@ impl PartFields<'_> {
     }
 }
 
+/// Lines `name=value`, a JSON object, or a JSON list, which can have a name twice.
+fn headers(form: &Fields) -> Result<Vec<Header>, Failure> {
+    let typed = form.get("headers").unwrap_or_default();
+    if !typed.trim_start().starts_with('[') {
+        let header = |(name, value): (&str, Option<&str>)| Header {
+            key: name.to_owned(),
+            value: value.map(|it| it.to_owned().into()),
+        };
+        return Ok(form.pairs("headers")?.with_nulls().map(header).collect());
+    }
+    let refusal = |why: String| Failure::invalid(format!("headers: {why}"));
+    let listed: Vec<ListedHeader> =
+        serde_json::from_str(typed).map_err(|why| refusal(why.to_string()))?;
+    let header = |it: ListedHeader| {
+        let value = match (it.value, it.value_base64) {
+            (text, None) => text.map(Bytes::from),
+            (None, Some(encoded)) => match BASE64_STANDARD.decode(encoded) {
+                Ok(bytes) => Some(bytes.into()),
+                Err(why) => return Err(refusal(format!("{} is not Base64: {why}", it.key))),
+            },
+            _ => return Err(refusal(format!("{} has two values", it.key))),
+        };
+        Ok(Header { key: it.key, value })
+    };
+    listed.into_iter().map(header).collect()
+}
+
 pub async fn produce(visit: &Visit<'_>) -> Outcome {
     let (topic, form) = (visit.name(), visit.form());
     let [key, value] = ["key", "value"].map(|part| PartFields { visit, part });
-    let headers = Vec::from_iter(form.pairs("headers")?.iter().map(|(name, value)| Header {
-        key: name.to_owned(),
-        value: Some(value.to_owned().into()),
-    }));
+    form.refuse_misspelt(&FIELDS)?;
+    form.optional("value", &FIELDS)?;
+    let headers = headers(form)?;
     let record = ProducerRecord {
         partition: form.parsed("partition")?.map(PartitionIndex),
         key: key.content().await?,

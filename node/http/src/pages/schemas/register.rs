@@ -12,6 +12,7 @@ use crate::request::Fields;
 use crate::visit::{Outcome, Visit};
 
 fn definition(form: &Fields) -> Result<Definition, Failure> {
+    form.refuse_misspelt(&["subject", "schema", "format", "references", "normalize"])?;
     let name = form.get("format").unwrap_or(Format::default().name());
     let format = Format::ALL
         .into_iter()

@@ -1,9 +1,9 @@
 //! The settings of a topic, the changed settings first.
 
 use maud::{Markup, html};
-use ottla_model::config::{REMOTE_STORAGE, shown_value};
-use ottla_views::topics::effects::{State, retention_warnings, warnings};
-use ottla_views::topics::{DescribedSetting, typed_setting};
+use ottla_model::config::REMOTE_STORAGE;
+use ottla_views::topics::effects::{CLEANUP_POLICY, State, retention_warnings, warnings};
+use ottla_views::topics::{DescribedSetting, editable_value, typed_setting};
 
 use super::{Topic, changes, describe, header, path};
 use crate::answer::{Answer, Failure};
@@ -11,11 +11,20 @@ use crate::pages::layout::prose;
 use crate::request::Fields;
 use crate::visit::{Outcome, Visit};
 
+/// An empty `cleanup.policy` keeps all records, and its default does not.
+fn accepts_empty(setting: &str) -> bool {
+    setting == CLEANUP_POLICY
+}
+
 /// Changes a setting; without a value, the default applies again.
 pub async fn alter(visit: &Visit<'_>) -> Outcome {
     let (name, form) = (visit.name(), visit.form());
     let setting = form.need("setting")?.to_owned();
-    let (set, unset) = match form.get("value") {
+    let typed = match form.optional("value", &["setting", "value", "ask"])? {
+        None if accepts_empty(&setting) => form.get_even_empty("value"),
+        typed => typed,
+    };
+    let (set, unset) = match typed {
         Some(typed) => {
             let value = typed_setting(&setting, typed).map_err(Failure::invalid)?;
             (vec![(setting, value)], Vec::new())
@@ -69,7 +78,10 @@ pub async fn show(visit: &Visit<'_>) -> Outcome {
 }
 
 fn row(topic: &Topic, setting: &DescribedSetting, posted: &Fields) -> Markup {
-    let (name, shown) = (&*setting.name, shown_value(&setting.name, &setting.value));
+    let (name, shown) = (
+        &*setting.name,
+        editable_value(&setting.name, &setting.value),
+    );
     let refused = posted
         .get("value")
         .filter(|_| posted.get("setting") == Some(name));
@@ -95,8 +107,8 @@ fn row(topic: &Topic, setting: &DescribedSetting, posted: &Fields) -> Markup {
         }
         div.actions {
             (form(html! {
-                input name="value" aria-label=(name) value=(refused.unwrap_or(&shown)) required
-                    autocomplete="off" aria-invalid=[refused.map(|_| "true")];
+                input name="value" aria-label=(name) value=(refused.unwrap_or(&shown))
+                    required[!accepts_empty(name)] autocomplete="off" aria-invalid=[refused.map(|_| "true")];
                 button aria-label={ "Save " (name) } { "Save" }
             }))
             @if setting.is_set { (form(html! { button aria-label={ "Reset " (name) } { "Reset" } })) }

@@ -29,6 +29,7 @@ pub fn configs(form: &Fields) -> Result<BTreeMap<String, String>, Failure> {
 
 pub async fn create(visit: &Visit<'_>) -> Outcome {
     let form = visit.form();
+    form.refuse_misspelt(&["name", "partitions", "replication_factor", "configs"])?;
     let name = form.need("name")?;
     let topic = NewTopic {
         partitions: form.parsed("partitions")?,

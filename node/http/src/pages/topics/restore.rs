@@ -36,6 +36,7 @@ struct TopicRestore {
 }
 
 fn dry_run(typed: &Fields) -> Result<v1::RestoreTopicRequest, Failure> {
+    typed.refuse_misspelt(&[&PASSED_ON[..], &["from", "before", "request_id"]].concat())?;
     let before = typed
         .get("before")
         .map(|it| PointInTime::parse(it.trim().trim_start_matches('@')));
