@@ -15,7 +15,7 @@ use ottla_model::error::ApiError;
 
 use super::survey::{self, Survey};
 use super::topics::CHANGES_AT_ONCE;
-use super::{Filters, Mirror, borrowed, checked};
+use super::{Filters, Mirror, SAME_CLUSTER, borrowed, checked};
 use crate::source::{OffsetQuery, Source, position};
 
 const NEVER_COPIED: &str = "users and their passwords, and the settings of brokers and groups, \
@@ -81,6 +81,15 @@ impl Mirror<'_> {
     ) -> Result<Checked, ApiError> {
         let (image, now) = (self.mirrors.image.current(), self.mirrors.clock.wall());
         let filters = Filters::of(config)?;
+        let source_cluster = source.cluster_id().await?;
+        if source_cluster == image.public_cluster_id() {
+            return Ok(Checked {
+                source_cluster,
+                brokers: source.brokers().len(),
+                problems: vec![SAME_CLUSTER.to_owned()],
+                ..Checked::default()
+            });
+        }
         let mut survey = survey::topics(source, (&image, now), None, &filters).await?;
         self.validate(&mut survey, config).await;
         note_retention(&mut survey, &image, config);
@@ -128,7 +137,7 @@ impl Mirror<'_> {
             problems.push(survey::NONE_SELECTED.to_owned());
         }
         Ok(Checked {
-            source_cluster: source.cluster_id().await?,
+            source_cluster,
             brokers: source.brokers().len(),
             groups: groups.groups.len(),
             acls,

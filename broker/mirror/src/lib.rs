@@ -51,6 +51,8 @@ use crate::fetch::Link;
 use crate::links::RunningMirror;
 use crate::source::Source;
 
+const SAME_CLUSTER: &str = "the source is this cluster itself, or has the same CLUSTER_ID";
+
 /// How many partitions a broker verifies at once.
 const VERIFICATIONS_MAX: usize = 2;
 
@@ -246,9 +248,7 @@ impl<'a> Mirror<'a> {
             let source = self.source(&checked(&borrowed(&configs))?, None);
             let source_cluster = self.timely(source.cluster_id()).await?;
             if source_cluster == self.mirrors.image.current().public_cluster_id() {
-                return Err(refusal(
-                    "the source is this cluster itself, or has the same CLUSTER_ID".to_owned(),
-                ));
+                return Err(refusal(SAME_CLUSTER.to_owned()));
             }
             let what = format!("created for the cluster {source_cluster}, {configs:?}");
             let configs = configs.into_iter().collect();

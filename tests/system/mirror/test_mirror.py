@@ -159,6 +159,14 @@ def test_check_says_what_carries_over(kafka, target, name):
     assert name not in target.topics()
 
 
+def test_check_notices_that_the_source_is_this_cluster(start_cluster):
+    cluster = start_cluster("--nodes", "1")
+    cluster.run("topic", "create", "orders")
+    done = cluster.attempt("mirror", "check", "--source", cluster.bootstrap, "-o", "json")
+    assert done.returncode == 3
+    assert json.loads(done.stdout)["problems"] == ["the source is this cluster itself, or has the same CLUSTER_ID"]
+
+
 def test_a_topic_that_is_not_copied_is_a_problem_for_every_command(kafka, target, start, name):
     for topic in (name, f"{name}.b"):
         kafka.create(topic)
