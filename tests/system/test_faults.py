@@ -232,3 +232,16 @@ def come_back(cluster, brokers):
              lambda: not any(is_running(node["pid"]) for node in brokers), 60)
     for node in brokers:
         cluster.restart_broker(node)
+
+
+@pytest.mark.shape("--nodes", "3")
+def test_followers_log_a_leader_with_a_wrong_internal_address(cluster):
+    leader = cluster.node(3)
+    config = Path(leader["config"])
+    cluster.stop_node(3)
+    config.write_text(config.read_text().replace("[advertise]\n", f'[advertise]\ninternal = "{leader["client"]}"\n'))
+    cluster.restart_broker(leader)
+    cluster.run("topic", "create", "led-by-each", "--partitions", "3")
+    log = Path(cluster.node(1)["config"]).with_name("node.log")
+    wanted = "WARN", "cannot replicate from a leader", f"address={leader['client']}"
+    wait_for("the warning", lambda: any(all(part in it for part in wanted) for it in log.read_text().splitlines()))

@@ -166,9 +166,17 @@ pub struct TraceSettings {
 }
 
 impl NodeConfig {
-    /// Names an entry of `[[controllers]]` that has a client port in place of an internal port.
-    /// Such a cluster never forms.
+    /// Names a setting that has a client port in place of an internal port. Other nodes cannot
+    /// connect there.
     pub fn client_port_warning(&self) -> Option<String> {
+        let advertised = &self.advertise.internal;
+        if self.roles.broker && self.listeners.iter().any(|it| it.advertise == *advertised) {
+            return Some(format!(
+                "advertise.internal is {advertised}, which is also this node's address for \
+                 clients; name the internal port (listen.internal is {})",
+                self.listen.internal
+            ));
+        }
         let internal = [self.listen.internal.port(), self.advertise.internal.port()];
         let is_client_port = |voter: &&Voter| {
             let port = voter.address.port();

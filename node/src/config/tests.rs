@@ -265,6 +265,22 @@ fn a_controller_at_the_client_port_is_named() {
 }
 
 #[test]
+fn an_internal_address_at_the_client_port_is_named() {
+    let text = r#"
+        node = { id = 1, data_dir = "data" }
+        listen = { client = "127.0.0.1:9092", internal = "127.0.0.1:9093" }
+        advertise = { client = "node-1:9092", internal = "node-1:9092" }
+        controllers = [{ id = 1, address = "node-1:9093" }]
+    "#;
+    let config = NodeConfig::parse("ottla.toml".as_ref(), text, Overrides::default());
+    let warning = config.unwrap().client_port_warning().unwrap();
+    assert!(
+        warning.starts_with("advertise.internal is node-1:9092"),
+        "{warning}"
+    );
+}
+
+#[test]
 fn election_timeouts_adapt_unless_they_are_set() {
     let adapts = |text: &str| parse(text).unwrap().controller.has_adaptive_timeouts;
     assert!(adapts(MINIMAL));

@@ -25,6 +25,7 @@ use ottla_shell::{Dialer, REPLICATION_PREFACE, write_pieces};
 use parking_lot::Mutex;
 use tokio::io::ReadHalf;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::frames::{self, FrameReader};
@@ -38,6 +39,9 @@ const RECONNECT_PAUSE_MAX: Duration = Duration::from_millis(500);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a leader may send nothing, not even a heartbeat.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);
+/// A leader that stays unreachable for this long is logged. A restart or a failover is shorter.
+const UNREACHABLE_WARNING_DELAY: Duration = Duration::from_secs(10);
+const UNREACHABLE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Received bytes are reported to the leader after this many at the latest.
 const REPORT_BYTES: u64 = (REPLICATION_WINDOW_BYTES / 8) as u64;
 
@@ -191,15 +195,18 @@ impl LeaderLink {
     /// Keeps the stream open until stopped.
     pub async fn run(self: Arc<Self>, context: Arc<LinkContext>) {
         let mut backoff = Backoff::new(RECONNECT_PAUSE_MIN, RECONNECT_PAUSE_MAX);
+        let mut warn_at = Instant::now() + UNREACHABLE_WARNING_DELAY;
         while !self.is_stopped() {
-            let began = tokio::time::Instant::now();
-            match self.stream(&context).await {
-                Ok(()) => {}
-                Err(status) => {
-                    tracing::debug!(leader = %self.leader, error = %status.message(), "the replication stream ended");
+            let began = Instant::now();
+            if let Err(status) = self.stream(&context).await {
+                tracing::debug!(leader = %self.leader, error = %status.message(), "the replication stream ended");
+                if !self.is_connected() && Instant::now() >= warn_at {
+                    warn_at = Instant::now() + UNREACHABLE_WARNING_INTERVAL;
+                    self.warn_of_unreachable_leader(&context, &status);
                 }
             }
             if self.connected.swap(false, Ordering::AcqRel) {
+                warn_at = Instant::now() + UNREACHABLE_WARNING_DELAY;
                 self.for_each_replica(&context, |replica| replica.leader_lost(self.leader));
             }
             if self.is_stopped() {
@@ -211,6 +218,17 @@ impl LeaderLink {
             // Ends after the pause or when poked, whichever is first.
             let _ = tokio::time::timeout(backoff.on_failure(), self.poke.notified()).await;
         }
+    }
+
+    fn warn_of_unreachable_leader(&self, context: &LinkContext, status: &Status) {
+        let image = context.image.current();
+        let leader = image.brokers.get(&self.leader);
+        tracing::warn!(
+            leader = %self.leader,
+            address = leader.map(|it| tracing::field::display(&it.internal_endpoint)),
+            error = %status.message(),
+            "cannot replicate from a leader; check its advertise.internal, and the network"
+        );
     }
 
     fn for_each_replica(&self, context: &LinkContext, tell: impl Fn(&Replica)) {
