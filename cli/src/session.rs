@@ -92,6 +92,9 @@ fn advice(tried: &[FailedAttempt], config: &ClientConfig) -> Option<&'static str
     let refusal = ErrorCode::SaslAuthenticationFailed.to_string();
     let has = |part: &str| tried.iter().any(|it| it.reason.contains(part));
     let is_encrypted = config.security.tls.is_some();
+    if has(&refusal) && config.security.credentials.is_some() {
+        return Some("check the user and the password, or the token");
+    }
     if has(&refusal) || (!is_encrypted && has("without encryption")) {
         return Some(
             "name a client configuration that says who you are with --client-config FILE or \
@@ -166,6 +169,21 @@ mod tests {
         for there in ["NODE_STARTING: wait", "its certificate has expired"] {
             assert_eq!(advice(there, here), "", "{there}");
         }
+    }
+
+    #[test]
+    fn whoever_has_sent_a_password_is_told_to_check_the_password() {
+        let mut config = ClientConfig::new(["b1:9092"]);
+        config.security.credentials = Some(ottla_client::Credentials::Password {
+            user: "shop".to_owned(),
+            password: "wrong".to_owned(),
+        });
+        let tried = [FailedAttempt {
+            endpoint: "b1:9092".to_owned(),
+            reason: "SASL_AUTHENTICATION_FAILED: authentication failed".to_owned(),
+        }];
+        let advice = advice(&tried, &config).unwrap();
+        assert!(advice.contains("password"), "{advice}");
     }
 
     #[test]

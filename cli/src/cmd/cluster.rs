@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use crate::args::{KeyValue, RequestArgs, at_least_one, key_value};
 use crate::cmd::backup::{self, BackupArgs, ClaimArgs, RestoreArgs};
 use crate::cmd::broker::{self, ListedBroker};
+use crate::cmd::topic::refused_in;
 use crate::cmd::upgrade::{self, CanStopArgs, UpgradeArgs};
 use crate::exit::{CommandError, CommandResult, Exit};
 use crate::output::{self, OutputFormat, Table, counted};
@@ -235,7 +236,8 @@ async fn alter(args: AlterArgs) -> CommandResult {
     };
     let admin = client.admin();
     if let Err(error) = admin.alter_cluster(set, args.delete_configs).await {
-        return Err(session::refused(&client, error).await);
+        let settings = [altered.set, altered.unset].concat();
+        return Err(refused_in(Scope::Cluster, &client, error, &settings).await);
     }
     Ok(output::print(args.request.output.output, &altered, |_| {
         "cluster altered\n".to_owned()

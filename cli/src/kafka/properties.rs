@@ -31,6 +31,12 @@ impl Properties {
     /// The settings of a client. Kafka trims their values, unlike those of formatters and readers.
     pub fn of_client(given: &Given, pairs: Option<&str>) -> CommandResult<Properties> {
         let mut properties = Properties::given(given, "command-config", pairs)?;
+        if properties.values.contains_key("authorities") {
+            output::note(
+                "WARN: --command-config needs Kafka's properties, such as client.properties; this \
+                 file looks like the TOML file for --client-config",
+            );
+        }
         client::resolve(&mut properties.values)?;
         Ok(properties)
     }

@@ -85,6 +85,12 @@ fn a_setting_to_be_returned_to_its_default_is_guessed_at_like_one_to_be_set() {
 }
 
 #[test]
+fn a_misspelt_cluster_setting_gets_a_suggestion() {
+    let refused = Cluster::start().run("cluster alter --config remote.backup.enabled=true", "");
+    assert_told(&refused, 1, &["did you mean remote.backup.enable?"]);
+}
+
+#[test]
 fn a_record_that_lacks_the_key_of_a_compacted_topic_is_named_as_the_input_counts() {
     let cluster = Cluster::start();
     cluster.ok("topic create t --config cleanup.policy=compact", "");

@@ -142,6 +142,20 @@ fn whoever_may_not_do_something_is_told_at_once_and_a_removed_user_gets_no_more(
 }
 
 #[test]
+fn a_kafka_tool_that_gets_the_toml_file_names_the_properties() {
+    let directory = tempfile::tempdir().unwrap();
+    let home = directory.path().display();
+    let cluster = Cluster::of(1, &format!("--secure --data-dir {home}"));
+    let list = format!(
+        "kafka-topics --bootstrap-server {} --command-config {home}/certs/admin/client.toml --list",
+        cluster.bootstrap
+    );
+    let refused = cluster.run(&list, "");
+    assert_ne!(refused.code, Some(0));
+    assert!(refused.err.contains("client.properties"), "{}", refused.err);
+}
+
+#[test]
 fn an_acl_without_effect_is_added_with_a_warning() {
     let add = "acl add --allow User:CN=app,O=x --operation read --topic-prefix *";
     let warnings = Cluster::of(1, "").ok(add, "").err;
