@@ -65,9 +65,9 @@ def test_users_acls_and_quotas_apply(start_cluster):
         return curl(f"https://{address}", name, body, "--cacert", ca, *JSON, *(["-u", f"{user}:{PASSWORD}"] if user else []), *options)
 
     python()
-    program = "import base64, os, grpc\nfrom pathlib import Path\nfrom ottla.v1.log_pb2_grpc import *\nfrom ottla.v1.log_pb2 import *\noptions = []\n"
-    program += block("python", "secure_channel(\"").replace("ca.crt", ca).replace("127.0.0.1:9092", address)
-    producer = run(sys.executable, "-c", f"{program}print(log.CreateProducer(CreateProducerRequest()).producer)",
+    imports = block("python", "log.Ack(").partition("\nlog = ")[0]
+    program = f"{imports}\n" + block("python", "grpc.secure_channel(").replace("ca.crt", ca)
+    producer = run(sys.executable, "-c", f"{program}print(log.CreateProducer(pb.CreateProducerRequest()).producer)", address,
                    cwd=BUILT, env=os.environ | {"PASSWORD": PASSWORD}).strip()
     body = {"topic": "orders", "producer": producer, "sequence": 1, "records": [{"key": str(it), "value": "x" * 9_000} for it in range(20)]}
     assert [call(it, "Read", {"topic": "orders"})[0] for it in (None, "unknown", "shop")] == [401, 401, 403]
