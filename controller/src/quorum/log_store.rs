@@ -137,6 +137,11 @@ impl RaftLogReader<TypeConfig> for LogStore {
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
         let mut entries = self.cache.read().range(&(start..end));
+        // A follower takes the first entry for the one at `start`, so a purge must leave no gap.
+        // openraft sends a heartbeat in place of an empty read.
+        if entries.first().is_some_and(|it| it.log_id.index != start) {
+            return Ok(Vec::new());
+        }
         let mut bytes = 0;
         let fitting = entries.iter().take_while(|entry| {
             if let EntryPayload::Normal(data) = &entry.payload {

@@ -337,13 +337,7 @@ impl Peer {
         let peer = self.clone();
         let results = async_stream::stream! {
             let _until_the_call_ends = lender;
-            loop {
-                let next = match tokio::time::timeout(ttl, answers.next()).await {
-                    Ok(next) => next,
-                    Err(_) if owed.load(Ordering::Relaxed) == 0 => continue,
-                    Err(_) => Some(Err(Status::deadline_exceeded("no response to an append"))),
-                };
-                let Some(next) = next else { break };
+            while let Some(next) = next_response(&mut answers, &owed).await {
                 owed.fetch_sub(1, Ordering::Relaxed);
                 if let Ok(answer) = &next {
                     let sync = Duration::from_millis(answer.sync_ms.into());
@@ -358,6 +352,27 @@ impl Peer {
             }
         };
         Ok(results.boxed())
+    }
+}
+
+/// The next response of an append stream. `owed` counts the requests without a response.
+///
+/// A stream that ends while a response is owed has failed. After an end without an error, openraft
+/// may repeat an earlier request, whose entries it has purged since.
+async fn next_response(
+    responses: &mut (impl Stream<Item = Result<v1::AppendResponse, Status>> + Unpin),
+    owed: &AtomicUsize,
+) -> Option<Result<v1::AppendResponse, Status>> {
+    loop {
+        let next = tokio::time::timeout(CALL_TIMEOUT, responses.next()).await;
+        let failure = match (next, owed.load(Ordering::Relaxed)) {
+            (Ok(Some(response)), _) => return Some(response),
+            (Ok(None), 0) => return None,
+            (Ok(None), _) => Status::unavailable("an append stream ended without a response"),
+            (Err(_), 0) => continue,
+            (Err(_), _) => Status::deadline_exceeded("no response to an append"),
+        };
+        return Some(Err(failure));
     }
 }
 
@@ -558,6 +573,18 @@ mod tests {
             Dialer::default(),
             &elections,
         )
+    }
+
+    #[tokio::test]
+    async fn a_stream_that_ends_before_its_last_response_has_failed() {
+        let mut ended = futures::stream::empty();
+        let owing = next_response(&mut ended, &AtomicUsize::new(1)).await;
+        assert_eq!(owing.unwrap().unwrap_err().code(), tonic::Code::Unavailable);
+        assert!(
+            next_response(&mut ended, &AtomicUsize::new(0))
+                .await
+                .is_none()
+        );
     }
 
     #[tokio::test]

@@ -92,6 +92,20 @@ fn a_read_for_a_follower_is_limited_in_bytes_but_never_empty() {
 }
 
 #[test]
+fn a_read_for_a_follower_skips_no_purged_entry() {
+    runtime().block_on(async {
+        let mut store = open(&SimDisk::new());
+        let entries = (1..=4).map(|index| entry(1, index, 10));
+        store.blocking_append(entries).await.unwrap();
+        store.purge(log_id(1, 2)).await.unwrap();
+        for (start, count) in [(1, 0), (2, 0), (3, 2)] {
+            let read = store.limited_get_log_entries(start, 5).await.unwrap();
+            assert_eq!(read.len(), count, "from {start}");
+        }
+    });
+}
+
+#[test]
 fn a_reported_append_and_a_saved_vote_survive_a_crash() {
     runtime().block_on(async {
         let disk = SimDisk::new();
