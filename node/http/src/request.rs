@@ -11,6 +11,9 @@ use crate::answer::Failure;
 
 /// The largest body of a request, in bytes. A record that is produced here must fit.
 pub const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// The search for misspelt fields compares at most this many names, of at most this length.
+const NAMES_COMPARED_MAX: usize = 64;
+const NAME_BYTES_MAX: usize = 64;
 /// Programs find every page as JSON below this path, whatever they accept.
 const API: [&str; 2] = ["api", "v1"];
 
@@ -50,11 +53,14 @@ impl Fields {
     }
 
     /// Refuses a field whose name is close to that of a missing field. Other unknown fields are
-    /// ignored, because programs of earlier versions may send them.
+    /// ignored, because clients may rely on sending extra fields.
     pub fn refuse_misspelt(&self, known: &[&str]) -> Result<(), Failure> {
         let missing = known.iter().copied().filter(|it| self.get(it).is_none());
-        for (name, _) in self.iter().filter(|(name, _)| !known.contains(name)) {
-            if let Some(meant) = nearest(name, missing.clone()) {
+        let missing = Vec::from_iter(missing);
+        let is_compared = |name: &str| name.len() <= NAME_BYTES_MAX && !known.contains(&name);
+        let unknown = self.iter().filter(|(name, _)| is_compared(name));
+        for (name, _) in unknown.take(NAMES_COMPARED_MAX) {
+            if let Some(meant) = nearest(name, missing.iter().copied()) {
                 let message = format!("there is no field '{name}'; did you mean '{meant}'?");
                 return Err(Failure::invalid(message));
             }
@@ -265,6 +271,16 @@ mod tests {
         assert_eq!(query.with("page", None), "?search=a%26b");
         assert_eq!(query.parsed::<i32>("page").unwrap(), Some(2));
         assert!(query.parsed::<i32>("search").is_err());
+    }
+
+    #[test]
+    fn the_search_for_misspelt_fields_is_bounded() {
+        let check = |extra: usize| {
+            let body = "zz=&".repeat(extra) + "topics=t";
+            Fields::parse(body.as_bytes()).refuse_misspelt(&["topic"])
+        };
+        assert!(check(NAMES_COMPARED_MAX - 1).is_err());
+        assert!(check(BODY_BYTES_MAX / 4).is_ok());
     }
 
     #[test]
