@@ -43,7 +43,7 @@ pub struct ImageStore {
     clock: Clock,
     access_changes: watch::Sender<()>,
     active_controller: watch::Sender<Option<NodeId>>,
-    likely_controller: Mutex<Option<NodeId>>,
+    likely_controller: watch::Sender<Option<NodeId>>,
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     /// Whether the copy on disk must no longer be written. Locked while it is written.
@@ -74,7 +74,7 @@ impl ImageStore {
             clock: Clock::start(),
             access_changes: watch::channel(()).0,
             active_controller: watch::channel(None).0,
-            likely_controller: Mutex::new(None),
+            likely_controller: watch::channel(None).0,
             disk,
             dir: dir.to_path_buf(),
             forgotten: Mutex::new(false),
@@ -160,11 +160,15 @@ impl ImageStore {
 
     /// The controller that was last reported as active, by any node: the one to ask first.
     pub fn likely_controller(&self) -> Option<NodeId> {
-        *self.likely_controller.lock()
+        *self.likely_controller.borrow()
     }
 
     pub fn set_likely_controller(&self, controller: Option<NodeId>) {
-        *self.likely_controller.lock() = controller;
+        self.likely_controller.send_replace(controller);
+    }
+
+    pub fn watch_likely_controller(&self) -> watch::Receiver<Option<NodeId>> {
+        self.likely_controller.subscribe()
     }
 
     pub fn watch_active_controller(&self) -> watch::Receiver<Option<NodeId>> {

@@ -3,6 +3,7 @@
 
 mod outage;
 pub mod refusal;
+mod retry;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,6 +29,7 @@ use crate::controllers::Controllers;
 use crate::image::ImageStore;
 use outage::{Outage, cause_of};
 use refusal::Refused;
+use retry::RegistrationRetry;
 
 /// The timeout for opening a control stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -179,6 +181,7 @@ impl Registration {
         refused: &Refused,
     ) {
         let mut outage = Outage::new(Instant::now());
+        let mut retry = RegistrationRetry::new(image.watch_likely_controller(), None);
         loop {
             for id in controllers.in_order() {
                 let ended = self.serve(id, controllers, image, &outage).await;
@@ -186,6 +189,7 @@ impl Registration {
                 // The active controller rejected the registration, which `refused` reports.
                 if was_connected || matches!(ended, Ended::Refused(_)) {
                     outage = Outage::new(Instant::now());
+                    retry = RegistrationRetry::new(image.watch_likely_controller(), Some(id));
                 }
                 self.standing
                     .send_modify(|standing| standing.connected = false);
@@ -214,7 +218,7 @@ impl Registration {
                     }
                 }
             }
-            sleep(RETRY_PAUSE).await;
+            retry.pause().await;
         }
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ottla_controller_core::raft::Input;
 use ottla_metadata::Endpoint;
-use ottla_model::NodeId;
+use ottla_model::{Backoff, NodeId};
 use ottla_proto::v1;
 use ottla_proto::v1::raft_service_client::RaftServiceClient;
 use tokio::sync::Notify;
@@ -21,6 +21,9 @@ use crate::connection::{CONNECT_TIMEOUT, channel, is_refused};
 
 /// The pause between two probes of an unreachable leader.
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
+/// The pauses after the connection has closed. An exiting process may close its connections before
+/// its listener, so the first probe can still reach the port.
+const RECONNECT: Backoff = Backoff::new(Duration::from_millis(5), PROBE_INTERVAL);
 
 impl Member {
     /// Watches the process of each leader, until Raft stops.
@@ -59,9 +62,12 @@ impl Member {
     }
 
     async fn watch_leader(&self, leader: NodeId, term: u64) {
+        let mut reconnect = RECONNECT;
         loop {
-            if let Some(endpoint) = self.peers.endpoint(leader) {
-                self.stay_connected(leader, &endpoint).await;
+            if let Some(endpoint) = self.peers.endpoint(leader)
+                && self.stay_connected(leader, &endpoint).await
+            {
+                reconnect.on_success();
             }
             if self.probe_leader(leader, term).await {
                 tracing::info!(%leader, "the active controller's process ended");
@@ -69,12 +75,13 @@ impl Member {
                     sleep(PROBE_INTERVAL).await;
                 }
             }
-            sleep(PROBE_INTERVAL).await;
+            sleep(reconnect.on_failure()).await;
         }
     }
 
-    /// Returns when the connection to the leader is gone.
-    async fn stay_connected(&self, leader: NodeId, endpoint: &Endpoint) {
+    /// Returns when the connection to the leader is gone, with `false` if the leader never
+    /// responded.
+    async fn stay_connected(&self, leader: NodeId, endpoint: &Endpoint) -> bool {
         let closed = Arc::new(Notify::new());
         let channel = channel(leader, endpoint, self.peers.dialer(), Arc::clone(&closed));
         let mut client = RaftServiceClient::new(channel);
@@ -82,8 +89,10 @@ impl Member {
             envelope: Some(self.guard.envelope(leader)),
         };
         let greeted = tokio::time::timeout(GREET_TIMEOUT, client.greet(message)).await;
-        if matches!(greeted, Ok(Ok(_))) {
+        let is_connected = matches!(greeted, Ok(Ok(_)));
+        if is_connected {
             closed.notified().await;
         }
+        is_connected
     }
 }
