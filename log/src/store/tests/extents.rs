@@ -5,7 +5,9 @@ mod foreign_files;
 use super::*;
 use crate::disk::{Call, Fault, OpenMode, RealDisk};
 use crate::dump::dump_segment;
+use crate::segment::last_extent;
 use crate::verify::verify_dir;
+use crate::wal::file_path;
 
 const FILE_BYTES: u64 = 64 * 1024;
 const END: Offset = Offset(i64::MAX);
@@ -23,14 +25,6 @@ fn collecting() -> StoreConfig {
     StoreConfig {
         collect_interval: Some(Duration::from_millis(10)),
         ..retaining()
-    }
-}
-
-fn wait_until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(1));
     }
 }
 
@@ -84,6 +78,21 @@ fn two_logs(disk: &SimDisk) -> (TestStore, [Vec<Bytes>; 2]) {
     drop(store);
     assert!(retained(disk).len() >= 7);
     (try_open(disk, retaining()).unwrap(), logs)
+}
+
+/// Waits until the journal has moved its last file with extents to `retained`. Before that, a file
+/// may arrive there at any time, also behind a collection.
+fn release_journal_files(disk: &SimDisk, store: &LogStore) {
+    let (segment, _) = with_extension(disk, "partitions", "log").pop().unwrap();
+    let last = last_extent(disk, &segment).unwrap().unwrap().place.file;
+    let path = file_path(&Path::new(DIR).join("retained"), last);
+    wait_until("the journal releases its files", || {
+        // The journal releases a file when a later file has a frame before the checkpoint.
+        store.get_or_create(id(2), settings()).unwrap();
+        store.delete(id(2)).unwrap();
+        store.request_checkpoint();
+        disk.exists(&path).unwrap()
+    });
 }
 
 fn read(store: &LogStore, number: i32) -> Vec<Bytes> {
@@ -225,9 +234,10 @@ fn small_appends_return_to_recycled_files() {
 fn files_without_extents_are_removed_without_a_copy() {
     let disk = SimDisk::new();
     let (store, _) = two_logs(&disk);
+    release_journal_files(&disk, &store);
     let before = retained(&disk);
     store.collect_garbage().unwrap();
-    assert!(retained(&disk).starts_with(&before));
+    assert_eq!(retained(&disk), before);
     (0..2).for_each(|it| store.delete(id(it)).unwrap());
     store.collect_garbage().unwrap();
     assert_eq!(retained(&disk), [""; 0].map(PathBuf::from));
@@ -343,6 +353,7 @@ fn a_failed_sync_of_a_copy_ends_the_store_and_keeps_the_files() {
 fn a_log_that_is_set_aside_keeps_its_extents_until_it_is_removed() {
     let disk = SimDisk::new();
     let (store, logs) = two_logs(&disk);
+    release_journal_files(&disk, &store);
     let kept = store.quarantine(id(0), "a test").unwrap();
     store.delete(id(1)).unwrap();
     let segment = kept.join("00000000000000000000.log");
@@ -367,10 +378,7 @@ fn a_log_that_is_set_aside_and_removed_between_two_counts_frees_its_files() {
     let disk = SimDisk::new();
     let (store, _) = two_logs(&disk);
     // A new retained file would cause a count, so the journal releases its files first.
-    for _ in 0..2 {
-        store.get_or_create(id(2), settings()).unwrap();
-        store.delete(id(2)).unwrap();
-    }
+    release_journal_files(&disk, &store);
     let mut collector = crate::retained::Collector::new(store.shared.clone());
     collector.collect().unwrap();
     let first = retained(&disk).remove(0);
@@ -582,10 +590,8 @@ fn an_extent_proves_that_the_journal_has_lost_its_end() {
     wait_until_on_disk(&store.get(id(0)).unwrap());
     let killed = disk.fork();
     let segment = with_extension(&killed, "partitions", "log").remove(0).0;
-    let last = crate::segment::last_extent(&killed, &segment)
-        .unwrap()
-        .unwrap();
-    let file = crate::wal::file_path(&Path::new(DIR).join("journal"), last.place.file);
+    let last = last_extent(&killed, &segment).unwrap().unwrap();
+    let file = file_path(&Path::new(DIR).join("journal"), last.place.file);
     killed.flip_bit(&file, 8 * (last.place.at + 100)).unwrap();
     assert!(open(&killed).is_damaged(id(0)));
 }

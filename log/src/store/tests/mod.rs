@@ -207,6 +207,14 @@ pub(super) fn read_all(log: &PartitionLog) -> Result<Vec<Bytes>, ReadError> {
     }
 }
 
+fn wait_until(what: &str, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out: {what}");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
 /// Like [`read_all`], from the disk alone once the lane has followed.
 pub(super) fn wait_until_on_disk(log: &PartitionLog) {
     let deadline = Instant::now() + PATIENCE;
