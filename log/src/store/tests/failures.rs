@@ -177,6 +177,17 @@ fn a_sync_of_the_whole_disk_that_fails_is_final_and_loses_nothing() {
     }
 }
 
+/// Appends more than the journal and the segments have room for, and waits until a write is blocked.
+/// Returns the log's end.
+fn overfill(store: &LogStore, log: &PartitionLog) -> i64 {
+    let end = 200;
+    for base in 1..end {
+        log.append(base as u64 + 1, batch(base, 1, 1000)).unwrap();
+    }
+    wait_until("the disk is full", || store.stats().awaits_room);
+    end
+}
+
 #[test]
 fn on_a_full_disk_writers_wait_and_with_room_again_everything_goes_on() {
     let disk = SimDisk::new();
@@ -186,14 +197,7 @@ fn on_a_full_disk_writers_wait_and_with_room_again_everything_goes_on() {
     let used = (1 << 40) - free;
     disk.set_capacity(used + 20_000);
     assert_eq!(store.free_space().unwrap(), 20_000);
-    let mut end = 1;
-    let deadline = Instant::now() + PATIENCE;
-    // Both the journal and the segments run out of room, in time.
-    while !store.stats().awaits_room || end < 200 {
-        assert!(Instant::now() < deadline, "the disk does not get full");
-        log.append(end as u64 + 1, batch(end, 1, 1000)).unwrap();
-        end += 1;
-    }
+    let end = overfill(&store, &log);
     let told = store.told.ticket(id(1)).unwrap();
     assert!(told < end as u64, "{told} of {end}");
     assert_eq!(read_all(&log).unwrap().len() as i64, end);
@@ -214,13 +218,7 @@ fn a_store_closes_on_a_full_disk_and_loses_nothing_that_it_acknowledged() {
     disk.set_capacity(1 << 40);
     let used = (1 << 40) - disk.free_space(Path::new(DIR)).unwrap();
     disk.set_capacity(used + 20_000);
-    let mut end = 1;
-    let deadline = Instant::now() + PATIENCE;
-    while !store.stats().awaits_room {
-        assert!(Instant::now() < deadline, "the disk does not get full");
-        log.append(end as u64 + 1, batch(end, 1, 1000)).unwrap();
-        end += 1;
-    }
+    overfill(&store, &log);
     let told = store.told.ticket(id(1)).unwrap() as i64;
     assert!(store.shutdown().is_err());
     crash(&disk, store);
