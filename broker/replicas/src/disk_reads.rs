@@ -9,7 +9,7 @@ use ottla_broker_base::blocking::{read_blocking, read_failed};
 use ottla_broker_base::traffic::records_in;
 pub use ottla_log::FileBatches;
 use ottla_log::{PartitionLog, ReadOutcome};
-use ottla_model::batch::{BatchHeader, find_record};
+use ottla_model::batch::{BatchHeader, each_batch, empty_batches, find_record};
 use ottla_model::error::ApiError;
 use ottla_model::{Offset, TimestampMs};
 use parking_lot::Mutex;
@@ -38,8 +38,21 @@ impl DiskReads {
         }
     }
 
-    /// Whole batches from a replica's log: from memory or the page cache at once, else from disk.
+    /// Whole batches from a replica's log. No batch without records reaches beyond `limit`.
     pub async fn read(
+        &self,
+        replica: &Arc<Replica>,
+        from: Offset,
+        limit: Offset,
+        max_bytes: usize,
+    ) -> Result<Vec<Bytes>, ApiError> {
+        let mut batches = self.read_stored(replica, from, limit, max_bytes).await?;
+        shorten_last_filler(&mut batches, from, limit);
+        Ok(batches)
+    }
+
+    /// The batches as they are stored: from memory or the page cache at once, else from disk.
+    async fn read_stored(
         &self,
         replica: &Arc<Replica>,
         from: Offset,
@@ -175,12 +188,47 @@ impl DiskReads {
     }
 }
 
+/// Shortens a last batch without records that reaches beyond `limit`. Compaction merges such
+/// batches, and a restart may set the high watermark back into the merged batch.
+fn shorten_last_filler(batches: &mut Vec<Bytes>, from: Offset, limit: Offset) {
+    if let Some(piece) = batches.last_mut()
+        && let Some((last, _)) = each_batch(piece).last()
+        && last.is_filler()
+        && last.next_offset() > limit
+    {
+        piece.truncate(piece.len() - last.size);
+        batches.pop_if(|it| it.is_empty());
+        // The rest may take several batches, and none of them may lie below `from`.
+        let base = last.base_offset.max(from);
+        batches.push(empty_batches(base, limit, last.leader_epoch).into());
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use futures::FutureExt as _;
 
     use super::*;
     use crate::fixture::LoneBroker;
+
+    #[tokio::test]
+    async fn a_read_ends_at_a_limit_within_offsets_without_records() {
+        let lone = LoneBroker::with_replicas_only();
+        lone.write(1).await;
+        let (replica, reads) = (lone.replica(), DiskReads::new(1));
+        // A gap of this size has the longest batches.
+        let end = 1 << 32;
+        replica.log().skip_to(Offset(end)).expect("a filler");
+        for (from, limit) in [(0, 4), (1, 2), (3, 9), (3_000_000, 5_000_000), (0, end)] {
+            let read = reads.read_records(&replica, Offset(from), Offset(limit), 1 << 20);
+            let batches = read.await.expect("batches");
+            assert_eq!(end_of(&batches), Some(Offset(limit)), "from {from}");
+            let first = BatchHeader::decode(&batches[0]).expect("a header");
+            assert!((first.base_offset..first.next_offset()).contains(&Offset(from)));
+            let records: u64 = batches.iter().map(|it| records_in(it)).sum();
+            assert_eq!(records, u64::from(from == 0), "from {from}");
+        }
+    }
 
     #[tokio::test]
     async fn a_lookup_by_time_waits_for_a_slot() {

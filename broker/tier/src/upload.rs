@@ -8,7 +8,7 @@ use ottla_broker_core::tier::{
     encode, partition_changed, seal,
 };
 use ottla_broker_replicas::replica::end_of;
-use ottla_model::batch::{BatchHeader, each_batch, empty_batches};
+use ottla_model::batch::{BatchHeader, empty_batches};
 use ottla_model::error::ApiError;
 use ottla_model::tier::ObjectId;
 use ottla_model::{LeaderEpoch, Offset, TopicIdPartition};
@@ -47,19 +47,6 @@ impl Tiering {
         let rate = || self.image.current().broker_config(self.node).upload_rate;
         self.uploads.pace.admit(entry.bytes, rate).await;
         self.bucket.put((id, Kind::Segment, entry.id), parts).await
-    }
-}
-
-/// Shortens a gap that compaction has extended beyond `limit`.
-fn end_at(batches: &mut Vec<Bytes>, limit: Offset) {
-    batches.retain(|part| !part.is_empty());
-    if let Some(part) = batches.last_mut()
-        && let Some((last, _)) = each_batch(part).last()
-        && last.is_filler()
-        && last.next_offset() > limit
-    {
-        part.truncate(part.len() - last.size);
-        batches.push(empty_batches(last.base_offset, limit, last.leader_epoch).into());
     }
 }
 
@@ -119,7 +106,7 @@ impl TierRunner {
                     batches.insert(0, empty_batches(from, first, LeaderEpoch(0)).into());
                 }
             }
-            end_at(&mut batches, limit);
+            batches.retain(|part| !part.is_empty());
             builder.push(batches, cut.as_ref().map_or(&aborted, |cut| &cut.aborted));
         }
         let (segment, parts) = builder.finish();
