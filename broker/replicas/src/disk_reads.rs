@@ -225,7 +225,7 @@ mod tests {
             assert_eq!(end_of(&batches), Some(Offset(limit)), "from {from}");
             let first = BatchHeader::decode(&batches[0]).expect("a header");
             assert!((first.base_offset..first.next_offset()).contains(&Offset(from)));
-            let records: u64 = batches.iter().map(|it| records_in(it)).sum();
+            let records: u64 = batches.iter().map(records_in).sum();
             assert_eq!(records, u64::from(from == 0), "from {from}");
         }
     }

@@ -177,8 +177,8 @@ fn a_sync_of_the_whole_disk_that_fails_is_final_and_loses_nothing() {
     }
 }
 
-/// Appends more than the journal and the segments have room for, and waits until a write is blocked.
-/// Returns the log's end.
+/// Appends more than the journal and the segments have room for, and waits until a write is
+/// blocked. Returns the log's end.
 fn overfill(store: &LogStore, log: &PartitionLog) -> i64 {
     let end = 200;
     for base in 1..end {
