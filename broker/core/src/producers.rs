@@ -326,9 +326,15 @@ impl Producers {
         let mut all = self.by_last_offset.iter();
         let idle = all.find(|(_, id)| !open.contains_key(id));
         let idle = idle.or_else(|| self.by_last_offset.first_key_value());
-        if let Some((last, id)) = idle.map(|(last, id)| (*last, *id)) {
-            self.by_last_offset.remove(&last);
-            self.by_id.remove(&id);
+        if let Some((_, id)) = idle {
+            self.forget(*id);
+        }
+    }
+
+    /// Forgets the producer's batches, so that any sequence may follow.
+    pub(crate) fn forget(&mut self, id: ProducerId) {
+        if let Some(producer) = self.by_id.remove(&id) {
+            self.by_last_offset.remove(&producer.last().last_offset);
         }
     }
 

@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt};
 use ottla_broker_base::blocking::read_blocking;
 use ottla_broker_core::tier::{
     Chunk, CleanerSetup, CleanerState, Entry, Rewriter, SegmentBuilder, SegmentMerge, TierEvent,
-    chunk_bytes, may_be_retried, partition_changed,
+    chunk_bytes, partition_changed,
 };
 use ottla_log::{Cleaner, Compacted, Fate};
 use ottla_model::Offset;
@@ -50,7 +50,9 @@ impl TierRunner {
 
     pub(super) async fn merge_segments(&self, merge: SegmentMerge) -> Result<TierEvent, ApiError> {
         if let Some((cleaner, state)) = self.cleaner.as_ref().zip(merge.cleaner) {
+            let remembered = self.remembered_batches()?;
             let mut cleaner = cleaner.lock();
+            cleaner.producers.remembered = remembered;
             cleaner.in_transaction = state.in_transaction;
             cleaner.first_expiring = state.first_expiring;
         }
@@ -59,15 +61,13 @@ impl TierRunner {
         let object_bytes = self.snapshot().log.plan.object_bytes;
         let mut rewriter = Rewriter::new(builder, chunk_bytes(object_bytes));
         let mut is_changed = merge.must_upload;
-        let remembered = self.remembered_batches()?;
         for segment in merge.group {
             let mut chunks = self.chunks(segment);
             while let Some(chunk) = chunks.try_next().await? {
-                let (cleaner, remembered) = (self.cleaner.clone(), Arc::clone(&remembered));
+                let cleaner = self.cleaner.clone();
                 let clean_chunk = move || {
                     let mut cleaner = cleaner.as_ref().map(|cleaner| cleaner.lock());
-                    let has_changed =
-                        clean(cleaner.as_deref_mut(), &remembered, &chunk, &mut rewriter);
+                    let has_changed = clean(cleaner.as_deref_mut(), &chunk, &mut rewriter);
                     (is_changed || has_changed, rewriter)
                 };
                 (is_changed, rewriter) = read_blocking(clean_chunk).await?;
@@ -86,18 +86,13 @@ impl TierRunner {
         Ok(TierEvent::SegmentsMerged { uploaded, cleaner })
     }
 
-    /// The last offsets of the producers' latest batches. Only compaction needs them.
-    fn remembered_batches(&self) -> Result<Arc<[Offset]>, ApiError> {
-        if self.cleaner.is_none() {
-            return Ok(Arc::default());
-        }
+    /// The last offsets of the producers' latest batches. Their headers stay, because the producers
+    /// of a lost manifest are rebuilt from them.
+    fn remembered_batches(&self) -> Result<Vec<Offset>, ApiError> {
         let producers = self
             .replica
             .with_core(|core| core.producers_below(Offset(i64::MAX)));
-        Ok(producers
-            .ok_or_else(partition_changed)?
-            .last_offsets()
-            .into())
+        Ok(producers.ok_or_else(partition_changed)?.last_offsets())
     }
 
     pub(super) fn chunks(&self, segment: Entry) -> BoxStream<'_, Result<Chunk, ApiError>> {
@@ -136,19 +131,13 @@ fn learn(cleaner: &mut Cleaner, chunk: &Chunk) -> bool {
 }
 
 /// Returns whether a batch has changed.
-fn clean(
-    mut cleaner: Option<&mut Cleaner>,
-    remembered: &[Offset],
-    chunk: &Chunk,
-    rewriter: &mut Rewriter,
-) -> bool {
+fn clean(mut cleaner: Option<&mut Cleaner>, chunk: &Chunk, rewriter: &mut Rewriter) -> bool {
     cleaner.iter_mut().for_each(|it| set_aborted(it, chunk));
     let mut is_changed = false;
     for (header, batch) in each_batch(&chunk.batches) {
         let batch = chunk.batches.slice_ref(batch);
         let fate = cleaner.as_mut().map_or(Fate::Unchanged, |it| {
-            let must_stay = may_be_retried(&header, remembered);
-            it.fate(&header, &batch, must_stay, &mut Compacted::default())
+            it.fate(&header, &batch, false, &mut Compacted::default())
         });
         is_changed |= !matches!(fate, Fate::Unchanged) && !header.is_filler();
         match fate {

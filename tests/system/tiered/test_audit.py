@@ -11,10 +11,10 @@ import pytest
 from confluent_kafka.admin import ConfigResource
 from harness import tiers, wait_for
 from harness.s3 import S3, SECRET, request
-from mirror.source import Side
+from mirror.source import TIMEOUT, Side
 from mirror.test_mirror import call
-from oracle.codec import write_batch
-from tiered.test_directory import consume, folder, write
+from oracle.codec import CONTROL, write_batch
+from tiered.test_directory import alter, consume, folder, write
 from tiered.test_restore import drill, report, start_empty, wipe
 
 QUICK = tiers.options({
@@ -46,6 +46,13 @@ def fails(cluster, code, *command):
 
 def restart(cluster):
     cluster.restart_broker(cluster.kill(cluster.nodes[0]["id"]))
+
+
+def restart_without_manifest(cluster):
+    objects, node = folder(cluster, "t"), cluster.kill(cluster.nodes[0]["id"])
+    for manifest in objects.glob("*.manifest"):
+        manifest.unlink()
+    cluster.restart_broker(node)
 
 
 def flip(path):
@@ -122,11 +129,47 @@ def test_a_retry_is_recognised_although_the_manifest_is_lost(cluster, policy):
     assert offsets() == [0, 1, 2]
     tiers.await_remote(cluster, "t")
     wait_for("compaction", lambda: len(consume(cluster, "t")) == (1 if policy == "compact" else 3))
-    objects, node = folder(cluster, "t"), cluster.kill(cluster.nodes[0]["id"])
-    for manifest in objects.glob("*.manifest"):
-        manifest.unlink()
-    cluster.restart_broker(node)
+    restart_without_manifest(cluster)
     assert offsets() == [0, 1, 2]
+
+
+@pytest.mark.parametrize(("other_key", "remaining", "markers"), [("a", ["4"], 0), ("b", ["2", "4"], 1)])
+def test_a_transactional_producer_goes_on_after_compaction_and_a_lost_manifest(cluster, other_key, remaining, markers):
+    def commit(value):
+        producer.begin_transaction()
+        side.write("t", [("a", value)], producer)
+        producer.commit_transaction(TIMEOUT)
+
+    def count_markers():
+        count, offset, end = 0, 0, side.range("t")[1]
+        while offset < end:
+            wanted = {"Topic": "t", "Partitions": [{"Partition": 0, "FetchOffset": offset, "PartitionMaxBytes": 1 << 20}]}
+            response = call(cluster.bootstrap, "Fetch", 12, MaxWaitMs=5_000, MinBytes=1, Topics=[wanted])
+            batches = response["Responses"][0]["Partitions"][0]["Records"]
+            count += sum(bool(it["Flags"] & CONTROL) for it in batches)
+            offset = batches[-1]["BaseOffset"] + batches[-1]["LastOffsetDelta"] + 1
+        return count
+
+    side = Side(cluster.bootstrap)
+    tiers.create(cluster, "t", cleanup_policy="compact", delete_retention_ms=0, max_compaction_lag_ms=1,
+                 remote_storage_enable="false")
+    producer = side.producer("writer")
+    commit("1")
+    commit("2")
+    cluster.transactions_end()
+    wait_for("compaction on the disk to empty the first batch", lambda: side.values("t") == ["2"])
+    alter(cluster, "t", {"remote.storage.enable": "true"})
+    tiers.await_remote(cluster, "t")
+    # The first of these batches leaves a gap.
+    without_id = side.producer(**{"enable.idempotence": False})
+    for value in "34":
+        side.write("t", [(other_key, value)], without_id)
+    tiers.await_remote(cluster, "t")
+    wait_for("compaction", lambda: side.values("t") == remaining and count_markers() == markers)
+    restart_without_manifest(cluster)
+    wait_for("a new manifest", lambda: any(folder(cluster, "t").glob("*.manifest")))
+    commit("5")
+    assert side.values("t", committed=True)[-1] == "5"
 
 
 @pytest.mark.shape("--controllers", "1", "--brokers", "2")

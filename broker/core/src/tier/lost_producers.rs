@@ -1,5 +1,6 @@
 //! Rebuilds the producer state of a lost manifest from the headers of uploaded batches, so that a
-//! retry of such a batch is still recognised as a duplicate.
+//! retry of such a batch is still recognised as a duplicate. Compaction in the store keeps the
+//! headers of each producer's latest batches.
 
 use ottla_model::Offset;
 use ottla_model::batch::BatchHeader;
@@ -9,13 +10,6 @@ use crate::producers::Producers;
 
 /// Producers retry only their latest batches, and they wait while the segments are read.
 const SCANNED_BYTES_MAX: u64 = 256 * 1024 * 1024;
-
-/// Whether compaction in the store keeps this batch's header for a scan. `remembered` are the
-/// ascending last offsets of the producers' latest batches. An uploaded transaction has ended, so
-/// its batches are not retried.
-pub fn may_be_retried(header: &BatchHeader, remembered: &[Offset]) -> bool {
-    !header.attributes.is_transactional() && remembered.binary_search(&header.last_offset()).is_ok()
-}
 
 #[derive(Debug)]
 pub struct ProducerScan {
@@ -57,7 +51,10 @@ impl ProducerScan {
             self.after_last_gap = Producers::default();
         }
         self.after_last_gap.observe(header);
-        if !header.attributes.is_transactional() {
+        if header.attributes.is_transactional() {
+            // A batch that compaction has emptied no longer has the transactional flag.
+            self.non_transactional.forget(header.producer_id);
+        } else {
             self.non_transactional.observe(header);
         }
         self.next = header.next_offset();
@@ -80,6 +77,7 @@ mod tests {
     use ottla_model::{ProducerEpoch, ProducerId, TimestampMs};
 
     use super::*;
+    use crate::producers::Sequence;
 
     /// Each offset has a producer of its own. The odd ones are transactional.
     fn header(offset: i64) -> BatchHeader {
@@ -120,5 +118,27 @@ mod tests {
             );
             assert!(producers.open_transactions().is_empty());
         }
+    }
+
+    #[test]
+    fn an_emptied_batch_does_not_stand_for_a_later_transactional_one() {
+        let emptied = BatchHeader {
+            record_count: 0,
+            ..header(0)
+        };
+        let later = BatchHeader {
+            producer_id: emptied.producer_id,
+            base_sequence: 1,
+            ..header(1)
+        };
+        let next = BatchHeader {
+            base_sequence: 2,
+            ..later
+        };
+        let mut scan = ProducerScan::below(Offset(5));
+        for header in [emptied, later, header(4)] {
+            scan.observe(&header);
+        }
+        assert_eq!(scan.finish().check(&next), Ok(Sequence::New));
     }
 }

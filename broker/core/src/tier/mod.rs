@@ -45,7 +45,7 @@ pub use effect::{
 };
 pub use gaps::{Gap, Gaps};
 pub use input::{LeaderLog, TierEvent, TierInput, TierView};
-pub use lost_producers::{ProducerScan, may_be_retried};
+pub use lost_producers::ProducerScan;
 pub use manifest::{Entry, Manifest};
 pub use object::{
     Corruption, Kind, TRAILER_BYTES, decode, encode, parse_key, seal, section_bytes, unseal,
