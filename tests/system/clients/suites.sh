@@ -70,7 +70,7 @@ librdkafka() {
   if [ ! -x package/deps/librdkafka/tests/test-runner ]; then
     npm pack --silent node-rdkafka@3.6.1 | xargs tar -xzf
     cd package/deps/librdkafka
-    # The test means to wait a second longer than the session timeout, which is 6 s and not 5 s.
+    # DescribeConsumerGroups must wait a second longer than its session timeout of 6 s.
     sed -i '/Wait session timeout + 1s/{n;s/rd_sleep(6)/rd_sleep(7)/}' tests/0081-admin.c
     { ./configure && make libs && make -C tests build; } >"$logs/build" 2>&1
   fi

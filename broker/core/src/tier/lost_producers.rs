@@ -52,7 +52,8 @@ impl ProducerScan {
         }
         self.after_last_gap.observe(header);
         if header.attributes.is_transactional() {
-            // A batch that compaction has emptied no longer has the transactional flag.
+            // Compaction clears the transactional flag of an emptied batch. So an earlier batch of
+            // this producer may be in `non_transactional`, with an outdated sequence number.
             self.non_transactional.forget(header.producer_id);
         } else {
             self.non_transactional.observe(header);
