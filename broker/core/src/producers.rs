@@ -344,6 +344,28 @@ impl Producers {
         Some((*first, self.by_id.get(&id)?.epoch))
     }
 
+    /// Whether compaction may have removed the sequences that this batch skips. Compaction removes
+    /// a producer's latest batches only after the producer has expired. This state lacks no batch
+    /// from `observed_from` on.
+    pub(crate) fn may_be_outdated(
+        &self,
+        header: &BatchHeader,
+        observed_from: Offset,
+        expiration_ms: i64,
+    ) -> bool {
+        let Some(last) = self.by_id.get(&header.producer_id).map(Producer::last) else {
+            return false;
+        };
+        let idle_ms = header.max_timestamp.0.saturating_sub(last.timestamp.0);
+        last.last_offset < observed_from
+            && idle_ms >= expiration_ms
+            && !self.transactions.open.contains_key(&header.producer_id)
+            && matches!(
+                self.check(header),
+                Err(SequenceError::OutOfOrder { given, expected, .. }) if given > expected
+            )
+    }
+
     /// Whether earlier batches determine the sequence of this one.
     pub fn expects_sequence(&self, header: &BatchHeader) -> bool {
         let known = self.by_id.get(&header.producer_id);

@@ -46,6 +46,8 @@ pub(super) struct LocalLog {
     loading: Loading,
     /// The producer state may lack batches below this offset.
     pub(super) producers_from: Offset,
+    /// Below this offset, compaction may have removed batches before this replica observed them.
+    observed_from: Offset,
     /// Counts truncations, restarts, and removals of markers by compaction.
     pub(super) generation: u64,
 }
@@ -63,6 +65,7 @@ impl LocalLog {
             producers: state.producers,
             loading: Loading::Done,
             producers_from: state.log_start,
+            observed_from: state.log_end,
             generation: 0,
         }
     }
@@ -119,6 +122,15 @@ impl LocalLog {
         self.producers.expire(wall_ms, after_ms);
     }
 
+    /// Forgets the batch's producer if the producer may have expired on another replica, which then
+    /// removed the batches that precede this batch.
+    pub(super) fn forget_outdated_producer(&mut self, header: &BatchHeader, expiration_ms: i64) {
+        let producers = &mut self.producers;
+        if producers.may_be_outdated(header, self.observed_from, expiration_ms) {
+            producers.forget(header.producer_id);
+        }
+    }
+
     /// Adds batches at the end or after a gap, and returns the ticket under which they become
     /// durable.
     pub(super) fn append(&mut self, headers: &[BatchHeader]) -> u64 {
@@ -131,6 +143,9 @@ impl LocalLog {
             );
             self.epochs.assign(header.leader_epoch, header.base_offset);
             self.producers.observe(header);
+            if header.base_offset > self.end || header.is_filler() {
+                self.observed_from = header.base_offset;
+            }
             self.end = header.next_offset();
         }
         self.ticket(None)
@@ -149,6 +164,7 @@ impl LocalLog {
             return;
         }
         self.end = to;
+        self.observed_from = to;
         match self.unflushed.back_mut() {
             Some(last) => last.end = to,
             None => self.durable_end = to,
@@ -183,6 +199,7 @@ impl LocalLog {
             return;
         }
         self.end = to;
+        self.observed_from = self.observed_from.min(to);
         self.durable_end = self.durable_end.min(to);
         // The first part of an append may remain; it becomes durable with the append's ticket.
         let mut floor = self.durable_end;
@@ -223,6 +240,7 @@ impl LocalLog {
         self.epochs.clear();
         self.producers = Producers::new();
         self.producers_from = offset;
+        self.observed_from = offset;
         if self.loading != Loading::Done {
             self.producers.begin_reading();
             self.loading = Loading::Running { again: true };
@@ -259,6 +277,7 @@ impl LocalLog {
                 let observed_meanwhile = std::mem::replace(&mut self.producers, read);
                 self.producers.absorb(observed_meanwhile);
                 self.producers_from = self.start;
+                self.observed_from = self.end;
                 self.loading = Loading::Done;
             }
         }

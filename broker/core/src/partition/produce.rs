@@ -55,6 +55,9 @@ impl Partition {
             return unwritten(assignment.writes, produce.writer, log_start);
         }
         check_replicas(assignment, leading, &produce)?;
+        let expiration_ms = self.setup.producer_expiration_ms;
+        self.log
+            .forget_outdated_producer(&produce.header, expiration_ms);
         let producers = self.log.producers().ok_or(ProduceFault::ProducersLoading)?;
         leading.held.check(unread, producers, &produce.header)?;
         let append_time = match assignment.timestamp_type {

@@ -5,6 +5,7 @@ mod committing;
 mod compaction;
 mod following;
 mod handover;
+mod idle_producers;
 mod in_sync;
 mod leading;
 mod mirroring;
