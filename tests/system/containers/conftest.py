@@ -11,6 +11,9 @@ from pathlib import Path
 import pytest
 from harness import ROOT, fail, run
 
+# Compose files publish ports up to 49092. An outgoing connection must not take such a port.
+PREPARE_NETWORK = 'ip link set lo up && echo 50000 60999 >/proc/sys/net/ipv4/ip_local_port_range && exec "$@"'
+
 
 class Engine:
     """A Docker engine with an empty store."""
@@ -21,7 +24,7 @@ class Engine:
         self.log = directory / "engine.log"
         # A killed test leaves nothing: the engine and its containers end with it.
         command = ["setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--pid", "--mount-proc",
-                   "--fork", "--kill-child", "sh", "-c", 'ip link set lo up && exec "$@"', "engine",
+                   "--fork", "--kill-child", "sh", "-c", PREPARE_NETWORK, "engine",
                    "dockerd", "--data-root", directory / "data", "--exec-root", directory / "exec",
                    "--pidfile", directory / "pid",
                    "--host", f"unix://{self.socket}"]
