@@ -344,9 +344,9 @@ impl Producers {
         Some((*first, self.by_id.get(&id)?.epoch))
     }
 
-    /// Whether compaction may have removed the sequences that this batch skips. Compaction removes
-    /// a producer's latest batches only after the producer has expired. This state lacks no batch
-    /// from `observed_from` on.
+    /// Whether compaction may have removed the sequences that this batch skips. Compaction may
+    /// remove the latest batches of an expired producer. This state lacks no batch from
+    /// `observed_from` on.
     pub(crate) fn may_be_outdated(
         &self,
         header: &BatchHeader,
