@@ -1,6 +1,8 @@
 //! A producer that writes again after it has expired, and after compaction has removed its latest
 //! batches.
 
+use std::iter::once;
+
 use ottla_model::batch::empty_batches;
 
 use super::*;
@@ -56,10 +58,8 @@ fn elected_after_copying(later: &[Bytes]) -> Replica {
     elect(follower)
 }
 
-/// Leaders that cannot know whether the producer wrote the batch at offset 1.
-fn leaders_after_compaction() -> [(&'static str, Replica); 5] {
-    let last = stamped(&batch(1), 2, 5);
-    let filler = empty_batches(Offset(1), Offset(2), LeaderEpoch(5)).into();
+/// A replica that has started with a log of the offsets 0 to 2.
+fn restarted() -> Replica {
     let log = LogState {
         log_start: Offset(0),
         log_end: Offset(3),
@@ -68,6 +68,26 @@ fn leaders_after_compaction() -> [(&'static str, Replica); 5] {
     };
     let mut restarted = Replica::with_log(&[], 0);
     restarted.core = Partition::new(restarted.core.setup, log);
+    restarted
+}
+
+/// A replica that has observed every batch, and then read its producers from the log.
+fn reloaded() -> Replica {
+    let others = (0..7).map(|it| stamped(&producer_batch(8, 0, it, 1), i64::from(it) + 1, 5));
+    let headers = Vec::from_iter(once(first_batch()).chain(others).map(|it| header(&it)));
+    let (mut replica, mut effects) = (Replica::with_log(&[], 0), Vec::new());
+    let log = &mut replica.core.log;
+    log.append(&headers);
+    log.truncate(Offset(3), &mut effects);
+    assert!(effects.contains(&Effect::ReloadProducers), "{effects:?}");
+    log.producers_reloaded(only_the_first_batch(), &mut effects);
+    replica
+}
+
+/// Leaders that cannot know whether the producer wrote the batch at offset 1.
+fn leaders_after_compaction() -> [(&'static str, Replica); 6] {
+    let last = stamped(&batch(1), 2, 5);
+    let filler = empty_batches(Offset(1), Offset(2), LeaderEpoch(5)).into();
     let mut tiered = Replica::with_log(&[], 0);
     tiered.core.log.restart_at(Offset(3), &mut Vec::new());
     tiered
@@ -78,7 +98,8 @@ fn leaders_after_compaction() -> [(&'static str, Replica); 5] {
         ("filler", elected_after_copying(&[filler, last.clone()])),
         ("gap", elected_after_copying(&[last])),
         ("gap at the end", elected_after_copying(&[])),
-        ("restart", elect(restarted)),
+        ("restart", elect(restarted())),
+        ("reload", elect(reloaded())),
         ("object store", elect(tiered)),
     ]
 }
@@ -116,4 +137,28 @@ fn timestamps_do_not_matter_if_the_replica_has_seen_all_later_batches() {
     let mut leader = elected_after_copying(&[stamped(&batch(2), 1, 5)]);
     let result = write(&mut leader, batch_after(EXPIRATION_MS, 2));
     assert_eq!(result, Err(ErrorCode::OutOfOrderSequenceNumber));
+}
+
+#[test]
+fn timestamps_do_not_matter_if_the_replica_has_copied_the_batches_after_a_truncation() {
+    let mut replica = restarted();
+    replica.core.log.truncate(Offset(0), &mut Vec::new());
+    let copied = [first_batch(), stamped(&batch(2), 1, 5)];
+    replica.core.log.append(&copied.map(|it| header(&it)));
+    let result = write(&mut elect(replica), batch_after(EXPIRATION_MS, 2));
+    assert_eq!(result, Err(ErrorCode::OutOfOrderSequenceNumber));
+}
+
+#[test]
+fn a_producer_with_an_open_transaction_has_not_expired() {
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.set_producer(ProducerId(7), ProducerEpoch(0), 0);
+    builder.set_transactional();
+    builder.push(&NewRecord::default()).unwrap();
+    let mut in_transaction = Producers::new();
+    in_transaction.observe(&header(&stamped(&builder.build().unwrap(), 0, 5)));
+    let next = header(&batch_after(EXPIRATION_MS, 2));
+    let outdated = [only_the_first_batch(), in_transaction]
+        .map(|it| it.may_be_outdated(&next, Offset(3), EXPIRATION_MS));
+    assert_eq!(outdated, [true, false]);
 }
