@@ -3,7 +3,7 @@
 import pytest
 from harness import wait_for
 from mirror.source import NEWEST, TIMEOUT, Side, jars
-from mirror.test_mirror import call
+from mirror.test_mirror import call, fetch_batches
 from oracle.codec import CONTROL
 
 TOPIC = "t"
@@ -31,14 +31,8 @@ def active_producers(side):
 
 def sequences(side):
     """The first sequence of each batch of records that has a producer id."""
-    found, offset, end = [], 0, side.range(TOPIC)[1]
-    while offset < end:
-        wanted = {"Topic": TOPIC, "Partitions": [{"Partition": 0, "FetchOffset": offset, "PartitionMaxBytes": 1 << 20}]}
-        response = call(leader(side)[1], "Fetch", 12, MaxWaitMs=5_000, MinBytes=1, Topics=[wanted])
-        batches = response["Responses"][0]["Partitions"][0]["Records"]
-        found += [it["BaseSequence"] for it in batches if it["ProducerId"] >= 0 and not it["Flags"] & CONTROL]
-        offset = batches[-1]["BaseOffset"] + batches[-1]["LastOffsetDelta"] + 1
-    return found
+    batches = fetch_batches(leader(side)[1], TOPIC, side.range(TOPIC)[1])
+    return [it["BaseSequence"] for it in batches if it["ProducerId"] >= 0 and not it["Flags"] & CONTROL]
 
 
 def expire_and_move(side):

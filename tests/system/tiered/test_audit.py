@@ -12,7 +12,7 @@ from confluent_kafka.admin import ConfigResource
 from harness import tiers, wait_for
 from harness.s3 import S3, SECRET, request
 from mirror.source import TIMEOUT, Side
-from mirror.test_mirror import call
+from mirror.test_mirror import call, fetch_batches
 from oracle.codec import CONTROL, write_batch
 from tiered.test_directory import alter, consume, folder, write
 from tiered.test_restore import drill, report, start_empty, wipe
@@ -141,14 +141,8 @@ def test_a_transactional_producer_goes_on_after_compaction_and_a_lost_manifest(c
         producer.commit_transaction(TIMEOUT)
 
     def count_markers():
-        count, offset, end = 0, 0, side.range("t")[1]
-        while offset < end:
-            wanted = {"Topic": "t", "Partitions": [{"Partition": 0, "FetchOffset": offset, "PartitionMaxBytes": 1 << 20}]}
-            response = call(cluster.bootstrap, "Fetch", 12, MaxWaitMs=5_000, MinBytes=1, Topics=[wanted])
-            batches = response["Responses"][0]["Partitions"][0]["Records"]
-            count += sum(bool(it["Flags"] & CONTROL) for it in batches)
-            offset = batches[-1]["BaseOffset"] + batches[-1]["LastOffsetDelta"] + 1
-        return count
+        batches = fetch_batches(cluster.bootstrap, "t", side.range("t")[1])
+        return sum(bool(it["Flags"] & CONTROL) for it in batches)
 
     side = Side(cluster.bootstrap)
     tiers.create(cluster, "t", cleanup_policy="compact", delete_retention_ms=0, max_compaction_lag_ms=1,
