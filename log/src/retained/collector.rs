@@ -119,29 +119,28 @@ impl Collector {
         Ok(())
     }
 
+    /// A file that has vanished, since the last listing or during this listing, may be lost.
     fn list_files(&mut self) -> Result<(), LogError> {
         let Shared { disk, dirs, .. } = &*self.shared;
-        let size_of = |number: u64| {
-            let path = file_path(&dirs.retained, number);
-            let size = || disk.open(&path, OpenMode::Existing)?.size();
-            let known = self.sizes.get(&number).copied();
-            let size = known
-                .map_or_else(size, Ok)
-                .or_log("get the size of", &path)?;
-            Ok((number, size))
-        };
         let numbers = match file_numbers(&**disk, &dirs.retained) {
             Err(error) if error.is_not_found() => Vec::new(),
             listed => listed?,
         };
-        if self
-            .sizes
-            .keys()
-            .any(|it| numbers.binary_search(it).is_err())
-        {
+        let mut sizes = BTreeMap::new();
+        for &number in &numbers {
+            let path = file_path(&dirs.retained, number);
+            let size = || disk.open(&path, OpenMode::Existing)?.size();
+            let known = self.sizes.get(&number).copied();
+            match known.map_or_else(size, Ok).or_log("get the size of", &path) {
+                Err(error) if error.is_not_found() => {}
+                size => _ = sizes.insert(number, size?),
+            }
+        }
+        let mut expected = self.sizes.keys().chain(&numbers);
+        if expected.any(|it| !sizes.contains_key(it)) {
             self.shared.retained.suspect_loss();
         }
-        self.sizes = numbers.into_iter().map(size_of).collect::<Result<_, _>>()?;
+        self.sizes = sizes;
         Ok(())
     }
 

@@ -512,6 +512,23 @@ fn a_retained_file_that_vanishes_from_an_open_store_is_found() {
 }
 
 #[test]
+fn a_retained_file_that_vanishes_while_the_collector_lists_it_is_found() {
+    let disk = SimDisk::new();
+    let (store, _) = two_logs(&disk);
+    assert_eq!(with_lost_extents(&store), [0; 0]);
+    let file = retained(&disk).remove(2);
+    std::thread::scope(|scope| {
+        let hold = disk.hold(Call::Open, file.to_str().unwrap());
+        let collector = scope.spawn(|| store.collect_garbage());
+        assert!(hold.wait_until_reached());
+        disk.unlink(&file).unwrap();
+        hold.release();
+        collector.join().unwrap().unwrap();
+    });
+    assert_eq!(with_lost_extents(&store), [0, 1]);
+}
+
+#[test]
 fn corruption_that_the_collector_reads_is_found() {
     let flip = |disk: &SimDisk| {
         let file = retained(disk).remove(2);
