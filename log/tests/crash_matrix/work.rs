@@ -169,7 +169,7 @@ impl Worker {
                 store.checkpoint()
             }
             Step::Settle => self.settle(store),
-            Step::CollectGarbage => store.collect_garbage(),
+            Step::CollectGarbage => collect_garbage(store),
         }
     }
 
@@ -394,6 +394,18 @@ fn set_aside(store: &Store, n: usize) -> Result<(), LogError> {
         batches: before.readable().cloned().collect(),
     });
     Ok(())
+}
+
+/// An injected write error ends only the copy, and is no failure of the store.
+fn collect_garbage(store: &Store) -> Result<(), LogError> {
+    match store.collect_garbage() {
+        Err(LogError::Io { action, source, .. })
+            if action == "write" && source.raw_os_error() == Some(libc::EIO) =>
+        {
+            Ok(())
+        }
+        collected => collected,
+    }
 }
 
 /// Random steps.
