@@ -56,7 +56,7 @@ pub fn config(dir: &Path, identity: BrokerIdentity, controller: SocketAddr) -> B
             Endpoint::new("127.0.0.1", controller.port()),
         )])),
         replica_lag_time_max: Duration::from_secs(10),
-        producer_expiration_ms: 1_000,
+        producer_expiration_ms: 86_400_000,
         retention_check_interval: Duration::from_secs(300),
         compaction_check_interval: Duration::from_secs(15),
         compaction_bytes_per_second: 1 << 20,

@@ -50,7 +50,7 @@ use crate::producers::Producers;
 /// The broker epoch, in an ISR proposal, of a member that has not reported its position in this
 /// leader epoch. The controller does not compare it, as in KIP-903.
 pub const UNKNOWN_BROKER_EPOCH: BrokerEpoch = BrokerEpoch(-1);
-/// How often inactive producers are removed.
+/// How often inactive producers are removed, unless they expire sooner.
 const PRODUCER_EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The current role of this replica.
@@ -167,7 +167,8 @@ impl Partition {
             Input::Tick { wall_ms } => self.on_tick(now, wall_ms, effects),
         }
         if self.expiry_due.is_none() && self.log.producer_count() > 0 {
-            self.expiry_due = Some(now + PRODUCER_EXPIRY_INTERVAL);
+            let expiration = Duration::from_millis(self.setup.producer_expiration_ms as u64);
+            self.expiry_due = Some(now + expiration.min(PRODUCER_EXPIRY_INTERVAL));
         }
         if let (Some((epoch, before)), Some((now_epoch, after))) = (led, self.led_high_watermark())
         {

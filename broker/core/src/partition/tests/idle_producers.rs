@@ -162,3 +162,24 @@ fn a_producer_with_an_open_transaction_has_not_expired() {
         .map(|it| it.may_be_outdated(&next, Offset(3), EXPIRATION_MS));
     assert_eq!(outdated, [true, false]);
 }
+
+#[test]
+fn a_short_expiration_does_not_wait_for_the_usual_interval() {
+    let mut leader = Replica::leader(&[1]);
+    leader.core.setup.producer_expiration_ms = 1_000;
+    leader
+        .core
+        .log
+        .append(&[header(&stamped(&batch_after(0, 0), 0, 1))]);
+    let counts = [0, 1_000, 1_999, 2_000].map(|elapsed_ms| {
+        let (now, wall_ms) = (
+            leader.now + Duration::from_millis(elapsed_ms as u64),
+            TimestampMs(WALL.0 + elapsed_ms),
+        );
+        leader
+            .core
+            .step(now, Input::Tick { wall_ms }, &mut Vec::new());
+        leader.core.log.producer_count()
+    });
+    assert_eq!(counts, [1, 1, 1, 0]);
+}
