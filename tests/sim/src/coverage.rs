@@ -5,9 +5,11 @@ use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 108] = [
+const RARE_PATHS: [&str; 110] = [
     "publisher: repeated",
     "publisher: other content refused",
+    "idle producer: continued on Plain",
+    "idle producer: continued on Compacted",
     "subscriber: acknowledged",
     "subscriber: copied",
     "gRPC: FENCED_MEMBER_EPOCH",

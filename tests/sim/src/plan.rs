@@ -14,9 +14,6 @@ use crate::world::net::Host;
 use crate::world::process::Timing;
 use crate::world::socket::address;
 
-/// The largest `producer.id.expiration.ms`.
-pub const PRODUCER_EXPIRATION_MS: i64 = i32::MAX as i64;
-
 pub const CLIENT_PORT: u16 = 9092;
 pub const INTERNAL_PORT: u16 = 9093;
 /// The listener on which users log in.
@@ -69,10 +66,12 @@ pub enum Workload {
     Publisher,
     /// Groups that `Subscribe` to a growing topic. One group copies it with `PublishAtomic`.
     Subscribers,
+    /// Producers expire within seconds. Some stay idle for longer, and then write again.
+    IdleProducers,
 }
 
 /// With the share of the seeds that have it, in percent.
-pub const WORKLOADS: [(Workload, u32); 26] = [
+pub const WORKLOADS: [(Workload, u32); 27] = [
     (Workload::IdempotentProducer, 70),
     (Workload::TransactionalProducer, 70),
     (Workload::UncommittedReader, 50),
@@ -99,6 +98,7 @@ pub const WORKLOADS: [(Workload, u32); 26] = [
     (Workload::BucketFaults, 50),
     (Workload::Publisher, 25),
     (Workload::Subscribers, 25),
+    (Workload::IdleProducers, 25),
 ];
 
 #[derive(Debug)]
@@ -154,6 +154,7 @@ pub struct Settings {
     tiering: [(&'static str, u64); 8],
     pub segment_bytes: u64,
     pub delete_retention_ms: u64,
+    pub producer_expiration_ms: i64,
 }
 
 impl Plan {
@@ -187,6 +188,7 @@ impl Plan {
         faults.retain(|it| *it != Fault::AwayForDays || !workloads.contains(&Workload::Upgrade));
         let first_free = last + 1 + Host::from(changes_quorum);
         let mirror_nodes = 3 * Host::from(workloads.contains(&Workload::Mirror));
+        let settings = Settings::draw(&workloads);
         Plan {
             spare_controller: changes_quorum.then_some(last + 1),
             mirror_nodes: (first_free..first_free + mirror_nodes).collect(),
@@ -218,7 +220,7 @@ impl Plan {
                     rare: pick(&[10, 100]),
                 },
             },
-            settings: Settings::draw(),
+            settings,
             checks_liveness: percent(30),
         }
     }
@@ -340,6 +342,10 @@ fn draw_workloads() -> Vec<Workload> {
         [Workload::Tiering, Workload::Restore].map(|it| workloads.contains(&it));
     workloads.retain(|it| *it != Workload::Backup || restores);
     workloads.retain(|it| *it != Workload::BucketFaults || (tiers && !upgrades));
+    // These workloads retry for longer than the short expiration, and expect no duplicates.
+    let retrying = [Workload::Mirror, Workload::Publisher, Workload::Subscribers];
+    let may_expire = !retrying.iter().any(|it| workloads.contains(it));
+    workloads.retain(|it| *it != Workload::IdleProducers || may_expire);
     workloads
 }
 
@@ -352,7 +358,8 @@ fn draw_topics(workloads: &[Workload]) -> Vec<TopicKind> {
     } else {
         share
     };
-    topics.retain(|_| percent(share));
+    let needs_compaction = workloads.contains(&Workload::IdleProducers);
+    topics.retain(|it| percent(share) || needs_compaction && *it == TopicKind::Compacted);
     if topics.iter().all(|it| *it == TopicKind::Recreated) {
         topics.push(pick(&TopicKind::LASTING));
     }
@@ -360,7 +367,7 @@ fn draw_topics(workloads: &[Workload]) -> Vec<TopicKind> {
 }
 
 impl Settings {
-    fn draw() -> Settings {
+    fn draw(workloads: &[Workload]) -> Settings {
         let journal_file_bytes = pick(&[16 << 10, 64 << 10, 256 << 10]);
         Settings {
             journal_file_bytes,
@@ -387,6 +394,10 @@ impl Settings {
             ],
             segment_bytes: pick(&[1 << 10, 1 << 10, 4 << 10, 64 << 10]),
             delete_retention_ms: pick(&[0, 1_000, 86_400_000]),
+            producer_expiration_ms: match workloads.contains(&Workload::IdleProducers) {
+                true => pick(&[1_000, 2_000, 3_000]),
+                false => i32::MAX.into(),
+            },
         }
     }
 
@@ -405,6 +416,7 @@ impl Settings {
         config.machine.cores = self.cores;
         config.machine.memory_bytes = 1 << 30;
         config.broker.threads = 1;
+        config.broker.producer_expiration = ms(self.producer_expiration_ms as u64);
         config.broker.replica_lag_time_max = ms(self.replica_lag_ms);
         config.broker.retention_check_interval = ms(self.cleanup_interval_ms);
         config.broker.compaction_check_interval = ms(self.cleanup_interval_ms);
@@ -414,7 +426,6 @@ impl Settings {
     fn apply_cluster_settings(&self, config: &mut NodeConfig) {
         // Nothing that a client still uses expires while a node is away for days.
         let never = i32::MAX.to_string();
-        config.broker.producer_expiration = Duration::from_millis(PRODUCER_EXPIRATION_MS as u64);
         let cluster = [
             ("offsets.retention.minutes", never.clone()),
             ("transactional.id.expiration.ms", never),

@@ -9,8 +9,8 @@ use tracing_subscriber::filter::Targets;
 
 use crate::check::{Commits, Copies, Leaders, Records, Shares, TopicKind, Topics};
 use crate::clients::{
-    Burst, Client, access, admin, bucket, commits, drills, grpc, members, metadata, mirror,
-    produce, publisher, read, restore, schemas, share, subscribers, tiering, transactions,
+    Burst, Client, access, admin, bucket, commits, drills, grpc, idle_producers, members, metadata,
+    mirror, produce, publisher, read, restore, schemas, share, subscribers, tiering, transactions,
 };
 use crate::plan::{Plan, Workload};
 use crate::world::machine::Machine;
@@ -150,7 +150,7 @@ fn copies(workload: Workload) -> usize {
             dice::range(1..=3)
         }
         ShareGroup => dice::range(2..=4),
-        Subscribers => dice::range(3..=5),
+        Subscribers | IdleProducers => dice::range(3..=5),
         _ => 1,
     }
 }
@@ -182,6 +182,7 @@ fn start(workload: Workload, number: usize, client: Client) -> LocalBoxFuture<'s
         Workload::Access => access::run(client).boxed_local(),
         Workload::Publisher => publisher::run(client).boxed_local(),
         Workload::Subscribers => subscribers::run(client, number).boxed_local(),
+        Workload::IdleProducers => idle_producers::run(client).boxed_local(),
         Workload::Upgrade => grpc::upgrade(client).boxed_local(),
     }
 }

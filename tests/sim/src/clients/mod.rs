@@ -9,6 +9,7 @@ pub mod commits;
 mod connection;
 pub mod drills;
 pub mod grpc;
+pub mod idle_producers;
 pub mod members;
 pub mod metadata;
 pub mod mirror;

@@ -10,11 +10,13 @@ use ottla_kafka::messages::produce::{
 };
 use ottla_model::batch::{BatchBuilder, NewRecord};
 use ottla_model::compression::Compression;
-use ottla_model::{ErrorCode as E, ProducerEpoch, ProducerId};
+use ottla_model::{ErrorCode as E, ProducerEpoch, ProducerId, TimestampMs};
 
 use super::{COORDINATOR_MOVED, Client, Failure, back_off, expect};
 use crate::check::{Partition, RecordId, TopicKind, TransactionId};
 use crate::durability;
+use crate::plan::Workload;
+use crate::run::Run;
 use crate::world::trace::require;
 use crate::world::{dice, os};
 
@@ -45,13 +47,21 @@ pub struct Session {
     pub version: i16,
     pub transactional_id: Option<Text>,
     pub acks: i16,
-    /// The next sequence number and the last acknowledged offset.
-    partitions: BTreeMap<Partition, (i32, i64)>,
+    partitions: BTreeMap<Partition, Written>,
+}
+
+/// What a session has written to a partition.
+#[derive(Default)]
+struct Written {
+    next_sequence: i32,
+    /// The last offset and the timestamp of the last acknowledged batch.
+    acknowledged: Option<(i64, TimestampMs)>,
 }
 
 struct Batch {
     records: Vec<RecordId>,
     bytes: Bytes,
+    timestamp: TimestampMs,
     is_compressed: bool,
 }
 
@@ -77,21 +87,23 @@ impl Session {
         may_fail: impl Fn() -> &'static [E],
     ) -> Result<(), Failure> {
         // A partition takes any sequence number from a producer that it does not know.
-        let is_known =
-            self.partitions.contains_key(&partition) && partition.kind == TopicKind::Plain;
+        let may_expire = client.run.plan.has(Workload::IdleProducers);
+        let is_known = self.partitions.contains_key(&partition)
+            && partition.kind == TopicKind::Plain
+            && !may_expire;
+        // An expired producer's retry is stored again. An open transaction prevents the expiry.
+        let may_retry = !may_expire || transaction.is_some();
         let count = if is_known { dice::range(1..=4) } else { 1 };
         let mut batches: Vec<_> = (0..count)
             .map(|_| self.batch(client, partition, transaction))
             .collect();
         let deadline = os::now() + DELIVERY_TIMEOUT_MS;
-        let lost: &[E] = if partition.kind.moves_log_start() {
-            &STATE_LOST
-        } else {
-            &[]
-        };
         loop {
             for response in self.send(client, partition, &batches).await {
                 let result = &response.topics[0].partitions[0];
+                let may_be_lost = partition.kind.moves_log_start()
+                    || may_expire && self.may_be_outdated(&client.run, partition, &batches[0]);
+                let lost: &[E] = if may_be_lost { &STATE_LOST } else { &[] };
                 match expect(
                     "Produce",
                     result.error_code,
@@ -110,11 +122,25 @@ impl Session {
             client.doubt_leader(partition);
             let is_live = client.run.topics.borrow().is_live(partition)
                 || client.run.copies.borrow().contains_key(&partition);
-            if os::now() > deadline || !is_live {
+            if os::now() > deadline || !is_live || !may_retry {
                 return Err(Failure::NoResponse);
             }
             back_off().await;
         }
+    }
+
+    /// Whether a leader may know only an earlier batch than the last one. That is the limit in
+    /// ADR 0013: the producer has expired, but the timestamps of its batches do not show the pause.
+    fn may_be_outdated(&self, run: &Run, partition: Partition, batch: &Batch) -> bool {
+        let expiration_ms = run.plan.settings.producer_expiration_ms;
+        let last = self.partitions[&partition].acknowledged;
+        last.is_some_and(|(_, last)| {
+            let may_have_expired =
+                run.clocks_jumped.get() || run.clock.now().0 - last.0 >= expiration_ms;
+            partition.kind == TopicKind::Compacted
+                && may_have_expired
+                && batch.timestamp.0 - last.0 < expiration_ms
+        })
     }
 
     fn batch(
@@ -128,7 +154,8 @@ impl Session {
             false => Compression::None,
         };
         let mut builder = BatchBuilder::new(compression);
-        let (sequence, _) = self.partitions.entry(partition).or_insert((0, -1));
+        let sequence = &mut self.partitions.entry(partition).or_default().next_sequence;
+        let timestamp = client.run.clock.now();
         builder.set_producer(ProducerId(self.id), ProducerEpoch(self.epoch), *sequence);
         if transaction.is_some() {
             builder.set_transactional();
@@ -140,7 +167,7 @@ impl Session {
         for id in &records {
             let (record, header) = (history.get(*id), id.0.to_string());
             let pushed = builder.push(&NewRecord {
-                timestamp: client.run.clock.now(),
+                timestamp,
                 key: Some(&[record.key]),
                 value: record.value(*id).as_deref(),
                 headers: &[(ID_HEADER, Some(header.as_bytes()))],
@@ -151,6 +178,7 @@ impl Session {
         Batch {
             records,
             bytes: builder.build().expect("a batch"),
+            timestamp,
             is_compressed: compression != Compression::None,
         }
     }
@@ -184,16 +212,17 @@ impl Session {
     }
 
     fn acknowledged(&mut self, client: &Client, partition: Partition, batch: &Batch, base: i64) {
-        let (_, last) = self.partitions.entry(partition).or_default();
+        let acknowledged = &mut self.partitions.entry(partition).or_default().acknowledged;
+        let last = acknowledged.map_or(-1, |it| it.0);
         require!(
             "I1",
-            base > *last,
+            base > last,
             "producer {} got offset {base} of {partition:?} after {last}",
             self.id
         );
         for (id, offset) in batch.records.iter().zip(base..) {
             client.run.records.borrow_mut().place(*id, offset);
-            *last = offset;
+            *acknowledged = Some((offset, batch.timestamp));
         }
         if !batch.is_compressed && self.acks == ACKS_ALL {
             durability::sample(&client.run, batch.records[0]);

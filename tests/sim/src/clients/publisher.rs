@@ -16,7 +16,7 @@ use super::{Client, Failure, back_off, expect};
 use crate::check::Partition;
 use crate::durability;
 use crate::faults::SKEW_MS_MAX;
-use crate::plan::{PRODUCER_EXPIRATION_MS, Workload};
+use crate::plan::Workload;
 use crate::world::dice;
 use crate::world::trace::{self, require};
 
@@ -173,9 +173,10 @@ pub async fn publish_all(
             Err(Failure::Code(code)) => {
                 // An interrupted call can be repeated for half of `producer.id.expiration.ms`.
                 let age_ms = client.run.latest_clock.get() - earliest_clock;
+                let expiration_ms = client.run.plan.settings.producer_expiration_ms;
                 require!(
                     "I21",
-                    code != E::UnknownProducerId || age_ms > PRODUCER_EXPIRATION_MS / 2,
+                    code != E::UnknownProducerId || age_ms > expiration_ms / 2,
                     "a call has expired after at most {age_ms} ms"
                 );
                 break;
