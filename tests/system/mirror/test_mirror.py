@@ -1,6 +1,5 @@
 """Mirrors of one node of Apache Kafka, into one cluster. Each test has its own mirror and topics."""
 
-import contextlib
 import copy
 import json
 import os
@@ -34,8 +33,7 @@ from mirror.source import (
     assert_same_values,
     jars,
 )
-from oracle.codec import Protocol
-from oracle.servers import Connection
+from oracle.raw import call
 
 PASSWORD = "only-in-the-file"
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0.01"}
@@ -106,24 +104,6 @@ def start(target, kafka, name):
     yield start
     for mirror in started:
         target.attempt("mirror", "pause", mirror.name)
-
-
-def call(address, api, version, **fields):
-    protocol = Protocol(jars(NEWEST) / f"kafka-clients-{NEWEST}.jar")
-    with contextlib.closing(Connection(protocol, int(address.rsplit(":", 1)[1]))) as connection:
-        return connection.call(api, version, **fields)
-
-
-def fetch_batches(address, topic, end):
-    """The record batches of partition 0 below the offset `end`, from the partition's leader."""
-    found, offset = [], 0
-    while offset < end:
-        wanted = {"Topic": topic, "Partitions": [{"Partition": 0, "FetchOffset": offset, "PartitionMaxBytes": 1 << 20}]}
-        response = call(address, "Fetch", 12, MaxWaitMs=5_000, MinBytes=1, Topics=[wanted])
-        batches = response["Responses"][0]["Partitions"][0]["Records"]
-        found += batches
-        offset = batches[-1]["BaseOffset"] + batches[-1]["LastOffsetDelta"] + 1
-    return found
 
 
 def set_quota(kafka, kind, name, key, value):

@@ -3,6 +3,7 @@
 from oracle import calls as c
 from oracle.codec import APPEND_TIME, CONTROL, GZIP, TRANSACTIONAL
 from oracle.compare import START, YESTERDAY
+from oracle.servers import find
 from oracle.session import scenario
 
 MALFORMED = {"no batch": {"copies": 0}, "no record": {"count": 0}, "two batches": {"copies": 2},
@@ -105,6 +106,41 @@ def idempotence(s):
     c.produce(s, t, 1, "starts late", producer=producer.id, epoch=0, sequence=7)
     c.produce(s, t, 1, "no transactional id", attributes=TRANSACTIONAL, producer=producer.id, epoch=0,
               sequence=0)
+
+
+def await_producers(s, topic, count):
+    """Waits until partition 0 knows only so many producers."""
+    s.wait("DescribeProducers", lambda it: len(find(it, "ProducerId")) == count, Topics=c.indexes(topic, 0))
+
+
+@scenario
+def expiring_idempotence(s):
+    t, producer = c.create(s, s / "t"), c.Producer(s, None)
+    producer.init()
+    for tag, epoch, sequence in (("", 1, 0), ("next", 1, 2), ("repeated", 1, 2), ("gap", 1, 9), ("old epoch", 0, 0)):
+        c.produce(s, t, tag=tag, producer=producer.id, epoch=epoch, sequence=sequence)
+        await_producers(s, t, 0)
+    c.fetch(s, t)
+
+
+@scenario
+def expiring_transactions(s):
+    t, producer, other = c.create(s, s / "t"), c.Producer(s, s / "x"), c.Producer(s, None)
+    producer.init()
+    other.init()
+    for tag in ("first", "expired"):
+        producer.add(t)
+        producer.write(t, tag=tag)
+        # The later producer expires, but the producer with the open transaction stays.
+        c.produce(s, t, tag=tag, producer=other.id, epoch=0, sequence=0)
+        await_producers(s, t, 1)
+        c.produce(s, t, tag="gap", transaction=producer.name, attributes=TRANSACTIONAL, producer=producer.id,
+                  epoch=producer.epoch, sequence=9)
+        producer.end(True, tag)
+        await_producers(s, t, 0)
+    producer.init()
+    producer.write(t, tag="old epoch", skew=-1)
+    c.fetch(s, t, IsolationLevel=1)
 
 
 @scenario

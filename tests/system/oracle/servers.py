@@ -68,6 +68,11 @@ remote.log.manager.task.interval.ms=300
 log.retention.check.interval.ms=300
 log.initial.task.delay.ms=0
 """
+# Kafka also expires the verification of a transactional batch, which can take seconds on a busy machine.
+EXPIRING = """
+producer.id.expiration.ms=5000
+producer.id.expiration.check.interval.ms=200
+"""
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
 # What that Kafka has, by its file or as a default that it stores.
 AS_KAFKA = {"min.insync.replicas": "1", "group.initial.rebalance.delay.ms": "0",
@@ -194,14 +199,14 @@ def tiering_jars():
 
 
 @contextlib.contextmanager
-def kafka(directory, disks=(), tiered=False):
+def kafka(directory, disks=(), tiered=False, expiring=False):
     libs, log_dirs = jars(), {it: Path(directory, it) for it in disks}
     java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dlog4j2.level=INFO",
             "-cp", f"{libs}/*:{tiering_jars()}/*" if tiered else f"{libs}/*"]
     ports, config, log = free_ports(3), Path(directory, "server.properties"), Path(directory, "log")
     config.write_text(PROPERTIES.format(*ports, user=USER, password=PASSWORD, scram=SCRAM,
                                         log_dirs=",".join(f"{directory}/{it}" for it in disks or ["data"]))
-                      + TIERED.format(directory=directory) * tiered)
+                      + TIERED.format(directory=directory) * tiered + EXPIRING * expiring)
     peers.run(*java, "kafka.tools.StorageTool", "format", "-t", "b3R0bGEtb3JhY2xlLTAwMQ", "-c", config)
     with log.open("w") as output:
         process = subprocess.Popen([*java, "kafka.Kafka", config], stdout=output, stderr=output)
@@ -216,7 +221,7 @@ def kafka(directory, disks=(), tiered=False):
         process.wait()
 
 
-def ottla(start_cluster, protocol, secure, disks=(), tiered=False):
+def ottla(start_cluster, protocol, secure, disks=(), tiered=False, expiring=False):
     port, admin, user = free_ports(2)[0], None, None
     cluster = start_cluster("--nodes", "1", "--base-port", str(port), *["--secure"] * secure)
     if secure:
@@ -227,6 +232,8 @@ def ottla(start_cluster, protocol, secure, disks=(), tiered=False):
         cluster.run("cluster", "alter", "--config=remote.fetch.max.wait.ms=60000")
     else:
         cluster.set_object_store()
+    if expiring:
+        cluster.reconfigure_brokers({"producer_expiration_ms": 1_000})
     log_dirs = cluster.set_log_dirs(cluster.nodes[0], disks) if disks else {}
     server = Server(protocol, (port, admin), (port, user), log_dirs)
     server.call("IncrementalAlterConfigs", 1, Resources=[{"ResourceType": 4, "ResourceName": "", "Configs": [

@@ -15,7 +15,8 @@ READS = ("Describe", "List", "Fetch", "Metadata", "OffsetFetch", "OffsetFor", "C
 
 def scenario(function):
     """Registers a written scenario. Those named `acl_*` run against the closed cluster, `disks_*`
-    against one with two log directories, and `tiered_*` against one with tiered storage."""
+    against one with two log directories, `tiered_*` against one with tiered storage, and `expiring_*`
+    against one whose producers expire within seconds."""
     SCENARIOS[function.__name__] = function
     return function
 

@@ -57,13 +57,15 @@ def test_same_answers(directory, start_cluster, pytestconfig, seconds, requests)
                               seconds=given.seconds or seconds, requests=requests)
     tally, passed, failures = Tally(options.triage), 0, []
 
-    for name in "disks", "tiered":
+    for name in "disks", "tiered", "expiring":
         (directory / name).mkdir()
     with (servers.kafka(directory) as kafka, servers.kafka(directory / "disks", DISKS) as kafka_with_disks,
-          servers.kafka(directory / "tiered", tiered=True) as tiered_kafka):
+          servers.kafka(directory / "tiered", tiered=True) as tiered_kafka,
+          servers.kafka(directory / "expiring", expiring=True) as expiring_kafka):
         ottla, closed = (servers.ottla(start_cluster, kafka.protocol, secure) for secure in (False, True))
         pairs = {"acl": (kafka, closed),
                  "tiered": (tiered_kafka, servers.ottla(start_cluster, kafka.protocol, False, tiered=True)),
+                 "expiring": (expiring_kafka, servers.ottla(start_cluster, kafka.protocol, False, expiring=True)),
                  "disks": (kafka_with_disks, servers.ottla(start_cluster, kafka.protocol, True, DISKS))}
         began = time.monotonic()
         for name, case, function, pick in itertools.chain(written(options), generated(options, tally)):

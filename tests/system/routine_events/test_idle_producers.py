@@ -3,14 +3,14 @@
 import pytest
 from harness import wait_for
 from mirror.source import NEWEST, TIMEOUT, Side, jars
-from mirror.test_mirror import call, fetch_batches
 from oracle.codec import CONTROL
+from oracle.raw import call, fetch_batches
 
 TOPIC = "t"
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": "1000", "max.compaction.lag.ms": "1000",
              "min.cleanable.dirty.ratio": "0"}
-# A partition looks for expired producers every ten minutes, and drops a producer at the second look.
-EXPIRY_SECONDS = 1_500
+# Longer than the move, so that the new leader still knows the earlier batches when the producers continue.
+EXPIRATION_MS = 20_000
 
 
 def prepare(_config):
@@ -57,20 +57,22 @@ def expire_and_move(side):
         write(name, name, "first")
         write(name, "replaced", "second")
     assert len(active_producers(side)) == 2
-    wait_for("the producers to expire", lambda: not active_producers(side), EXPIRY_SECONDS, 5)
+    wait_for("the producers to expire", lambda: not active_producers(side), within=120, interval=1)
     wait_for("compaction to remove the second batches", is_compacted, interval=1)
     source, address = leader(side)
     target = min(set(side.admin.list_topics(timeout=TIMEOUT).brokers) - {source})
     call(address, "AlterPartitionReassignments", 0, TimeoutMs=30_000,
          Topics=[{"Name": TOPIC, "Partitions": [{"PartitionIndex": 0, "Replicas": [target]}]}])
     wait_for("the move", lambda: (it := side.partitions(TOPIC)[0]).replicas == [target] and it.leader == target)
+    wait_for("the new leader to know the first batches",
+             lambda: [it["LastSequence"] for it in active_producers(side)] == [0, 0])
     return write
 
 
 @pytest.mark.long("routine-events")
 @pytest.mark.shape("--controllers", "1", "--brokers", "2")
 def test_expired_producers_continue_on_a_new_replica_of_a_compacted_topic(cluster):
-    cluster.reconfigure_brokers({"producer_expiration_ms": 1_000, "compaction_check_interval_ms": 300})
+    cluster.reconfigure_brokers({"producer_expiration_ms": EXPIRATION_MS, "compaction_check_interval_ms": 300})
     side = Side(cluster.bootstrap)
     write = expire_and_move(side)
     for name in "idempotent", "transactional":

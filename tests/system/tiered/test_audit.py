@@ -12,8 +12,8 @@ from confluent_kafka.admin import ConfigResource
 from harness import tiers, wait_for
 from harness.s3 import S3, SECRET, request
 from mirror.source import TIMEOUT, Side
-from mirror.test_mirror import call, fetch_batches
 from oracle.codec import CONTROL, write_batch
+from oracle.raw import call, fetch_batches
 from tiered.test_directory import alter, consume, folder, write
 from tiered.test_restore import drill, report, start_empty, wipe
 
