@@ -31,6 +31,9 @@ pub struct ControllerCore {
     config: ControllerConfig,
     active: Option<Active>,
     latencies: LatencyReports,
+    /// The earliest time of the next handover because this controller is degraded. The limit
+    /// outlasts an activation, because a failed handover can bring the active role back.
+    may_step_aside: Instant,
     /// The scratch image while not active.
     empty: MetadataImage,
 }
@@ -50,8 +53,6 @@ struct Active {
     /// The earliest time of the next hand-over. Brokers need time to find a new active controller,
     /// and the role must not change too often.
     may_give_way: Instant,
-    /// The same for a degraded controller, whose first handover waits for no broker.
-    may_step_aside: Instant,
     /// The time of the last step of the running drill, or of the activation.
     drill_renewed: Instant,
     config: ControllerConfig,
@@ -63,6 +64,7 @@ impl ControllerCore {
             config,
             active: None,
             latencies: LatencyReports::default(),
+            may_step_aside: Instant::ZERO,
             empty: MetadataImage::default(),
         }
     }
@@ -78,7 +80,6 @@ impl ControllerCore {
             next_pass: now + self.config.preferred_leader_interval,
             latest: now,
             may_give_way: now + 2 * self.config.session_timeout,
-            may_step_aside: now,
             drill_renewed: now,
             config: self.config.clone(),
         });
@@ -302,10 +303,17 @@ impl ControllerCore {
     }
 
     /// The controller that should take over because this one is degraded. Limited in rate.
-    pub fn successor_if_degraded(&mut self, now: Instant, me: NodeId) -> Option<NodeId> {
-        let active = self.active.as_mut().filter(|it| it.may_step_aside <= now)?;
-        let successor = (active.degraded).successor(now, &active.scratch, &self.latencies, me)?;
-        active.may_step_aside = now + cut_off_after(self.config.session_timeout);
+    pub fn successor_if_degraded(
+        &mut self,
+        now: Instant,
+        me: NodeId,
+        members: &[quorum::Member],
+    ) -> Option<NodeId> {
+        let is_allowed = self.may_step_aside <= now;
+        let active = self.active.as_ref().filter(|_| is_allowed)?;
+        let (image, reports) = (&active.scratch, &self.latencies);
+        let successor = (active.degraded).successor(now, image, reports, me, members)?;
+        self.may_step_aside = now + cut_off_after(self.config.session_timeout);
         Some(successor)
     }
 

@@ -16,6 +16,7 @@ use ottla_model::{Instant, MetadataOffset, NodeId};
 use crate::draft::Draft;
 use crate::election::decide_partition;
 use crate::partition_change::Wish;
+use crate::quorum::Member;
 pub(crate) use reports::LatencyReports;
 use reports::{REPORT_TIMEOUT, Speed};
 
@@ -126,6 +127,7 @@ impl DegradedNodes {
         image: &MetadataImage,
         reports: &LatencyReports,
         me: NodeId,
+        members: &[Member],
     ) -> Option<NodeId> {
         let is_degraded = |node: NodeId| match self.undecided.get(&node) {
             Some(all) => all
@@ -133,7 +135,8 @@ impl DegradedNodes {
                 .any(|it| it.resource.kind.is_used_by_controller()),
             None => image.is_degraded_controller(node),
         };
-        let mut others = image.controllers.keys().copied();
+        let able = members.iter().filter(|it| it.can_take_over(image));
+        let mut others = able.map(|it| it.node);
         let successor = others.find(|it| !is_degraded(*it) && !reports.of(now, *it).is_empty());
         successor.filter(|_| is_degraded(me))
     }

@@ -46,6 +46,13 @@ pub struct Member {
     pub is_heard: bool,
 }
 
+impl Member {
+    /// Whether this controller can become the active controller now.
+    pub(crate) fn can_take_over(&self, image: &MetadataImage) -> bool {
+        self.is_voter && self.is_heard && !image.is_removed_controller(self.node)
+    }
+}
+
 /// The controller that answers at the endpoint of one that is to be added.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Found {
@@ -345,9 +352,7 @@ impl Facts<'_> {
                 ..Plan::default()
             });
         }
-        let can = |member: &&Member| {
-            member.is_voter && member.is_heard && member.node != id && voters.contains(&member.node)
-        };
+        let can = |member: &&Member| member.node != id && member.can_take_over(self.image);
         let mut able = self.members.iter().filter(can);
         let successor = match to {
             Some(to) if self.member(to).is_none() => return Err(unknown(to, "to")),

@@ -240,7 +240,8 @@ impl Worker {
     fn give_way(&self) {
         let now = self.shared.clock.now();
         let me = self.quorum.guard().identity().node_id;
-        let successor = self.shared.core.lock().successor_if_degraded(now, me);
+        let members = self.quorum.members_now();
+        let successor = (self.shared.core.lock()).successor_if_degraded(now, me, &members);
         if let Some(to) = successor {
             tracing::warn!(%to, "this controller is degraded, so another one should be active");
             return self.hand_over(Some(to));

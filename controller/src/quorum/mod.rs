@@ -192,15 +192,21 @@ impl Quorum {
         )
     }
 
+    /// The members of the quorum. A voter that has not answered a new leader yet counts as down.
+    pub fn members_now(&self) -> Vec<quorum::Member> {
+        let me = self.guard().identity().node_id;
+        self.view().members(me, |id| self.contact_timeout(id))
+    }
+
     /// The members of the quorum. A new leader first gives every voter the time to answer it, so
     /// that one that is only slower than the majority does not count as down.
     pub async fn members(&self) -> Vec<quorum::Member> {
-        let (me, elections) = (self.guard().identity().node_id, &self.member.elections);
+        let elections = &self.member.elections;
         loop {
             let since = self.member.status.borrow().leader_since;
             let timeout = elections.timeouts(RaftTimeouts::step_down_timeout);
             let is_new = since.is_some_and(|since| since.elapsed() < timeout);
-            let members = self.view().members(me, |id| self.contact_timeout(id));
+            let members = self.members_now();
             if !is_new || members.iter().all(|it| it.is_heard || !it.is_voter) {
                 return members;
             }

@@ -59,6 +59,25 @@ fn syncs(fixture: &mut Fixture, seconds: u32, ms: [u64; 3]) -> Vec<i32> {
     report(fixture, seconds, &ms.map(|it| measured(DataDir, it)))
 }
 
+fn controller_syncs(fixture: &mut Fixture, seconds: u32, ms: [u64; 3]) {
+    report(fixture, seconds, &ms.map(|it| measured(ControllerDir, it)));
+}
+
+fn voters() -> [Member; 3] {
+    [1, 2, 3].map(|id| Member {
+        node: NodeId(id),
+        directory: DirectoryId::from_bytes([id as u8; 16]),
+        endpoint: Endpoint::new(format!("broker{id}"), 9093),
+        is_voter: true,
+        is_heard: true,
+    })
+}
+
+fn successor(fixture: &mut Fixture, me: i32, members: &[Member]) -> Option<i32> {
+    let chosen = (fixture.core).successor_if_degraded(fixture.now, NodeId(me), members);
+    chosen.map(|it| it.0)
+}
+
 #[test]
 fn a_broker_with_a_slow_disk_steps_aside_and_returns_after_its_probation() {
     let (mut fixture, topic) = cluster();
@@ -178,14 +197,41 @@ fn of_several_disks_only_the_slow_one_loses_its_replicas() {
 fn a_degraded_controller_hands_over_at_once_and_keeps_its_replicas() {
     let (mut fixture, topic) = cluster();
     add_controllers(&mut fixture, [1, 2, 3]);
-    report(
-        &mut fixture,
-        1,
-        &[500, 2, 2].map(|it| measured(ControllerDir, it)),
-    );
-    let mut successor = |me| fixture.core.successor_if_degraded(fixture.now, NodeId(me));
-    assert_eq!([2, 1, 1].map(&mut successor), [None, Some(NodeId(2)), None]);
+    controller_syncs(&mut fixture, 1, [500, 2, 2]);
+    let chosen = [2, 1, 1].map(|me| successor(&mut fixture, me, &voters()));
+    assert_eq!(chosen, [None, Some(2), None]);
     assert_eq!(fixture.state(topic), FULL);
+}
+
+/// A controller with a lost directory reports its latencies, but does not answer as a voter.
+#[test]
+fn a_degraded_controller_hands_over_only_to_a_voter_that_answers() {
+    let faults: [fn(&mut Member); 2] = [|it| it.is_heard = false, |it| it.is_voter = false];
+    for fault in faults {
+        let (mut fixture, _) = cluster();
+        add_controllers(&mut fixture, [1, 2, 3]);
+        controller_syncs(&mut fixture, 1, [500, 2, 2]);
+        let mut members = voters();
+        members[1..].iter_mut().for_each(fault);
+        assert_eq!(successor(&mut fixture, 1, &members), None);
+        members[2] = voters()[2].clone();
+        assert_eq!(successor(&mut fixture, 1, &members), Some(3));
+    }
+}
+
+#[test]
+fn a_degraded_controller_that_gets_the_active_role_back_keeps_it_for_a_while() {
+    let (mut fixture, _) = cluster();
+    add_controllers(&mut fixture, [1, 2, 3]);
+    controller_syncs(&mut fixture, 1, [500, 2, 2]);
+    assert_eq!(successor(&mut fixture, 1, &voters()), Some(2));
+    let image = fixture.image().clone();
+    fixture.core.deactivate();
+    fixture.core.activate(fixture.now, image.into());
+    controller_syncs(&mut fixture, 8, [500, 2, 2]);
+    assert_eq!(successor(&mut fixture, 1, &voters()), None);
+    controller_syncs(&mut fixture, 1, [500, 2, 2]);
+    assert_eq!(successor(&mut fixture, 1, &voters()), Some(2));
 }
 
 #[test]
