@@ -326,6 +326,9 @@ impl ElectionTimer {
     }
 
     fn restart(&mut self, now: Instant, event: LastEvent) {
+        if event == LastEvent::Vote {
+            self.timeouts.on_vote();
+        }
         self.last_event = event;
         self.last_event_at = now;
         self.has_waited_for_other = event == LastEvent::PreVoteGranted;

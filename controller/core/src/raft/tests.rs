@@ -177,6 +177,28 @@ fn no_second_election_begins_while_the_vote_is_synced() {
     assert_eq!(it.runs_for(400), asks(&[2], None));
 }
 
+/// An idle quorum learns only from its votes that the disks have become slow.
+#[test]
+fn a_slow_vote_counts_until_the_election_has_a_winner() {
+    let winners: [fn(&mut Controller); 2] = [
+        |it| it.hears(PeerDelays::default()),
+        |it| it.change(|state| state.is_leader = true),
+    ];
+    for win in winners {
+        let mut it = Controller::follower(2);
+        it.syncs_for(1_000);
+        it.change(|state| state.term += 1);
+        assert_eq!(it.runs_for(2_400), asks(&[1, 9], None));
+        assert!(it.grants(1, Ordering::Equal));
+        it.gets_answer(1, true);
+        it.gets_answer(9, true);
+        // The candidate syncs its own vote before it asks for votes.
+        assert_eq!(it.runs_for(2_399), []);
+        win(&mut it);
+        assert_eq!(it.lease(), ms(600));
+    }
+}
+
 #[test]
 fn a_controller_that_waits_for_its_disk_grants_nothing() {
     let mut it = Controller::follower(1);

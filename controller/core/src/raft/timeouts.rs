@@ -74,6 +74,8 @@ pub struct RaftTimeouts {
     writes: VecDeque<Instant>,
     syncs: Samples,
     last_sample_at: Instant,
+    /// From a vote of this controller until it leads, or hears a leader.
+    is_electing: bool,
     /// A leader has its followers here, and a follower its leader.
     peers: BTreeMap<NodeId, Peer>,
     /// While this controller leads: the other voters.
@@ -87,6 +89,7 @@ impl RaftTimeouts {
             writes: VecDeque::new(),
             syncs: Samples::default(),
             last_sample_at: Instant::ZERO,
+            is_electing: false,
             peers: BTreeMap::new(),
             followers: None,
         }
@@ -148,10 +151,10 @@ impl RaftTimeouts {
     }
 
     /// An idle quorum syncs nothing, so the median may be old. The latest sync counts too, for
-    /// twice its duration.
+    /// twice its duration, or until an election has a winner.
     fn finished_sync(&self, now: Instant) -> Duration {
         let (latest, usual) = (self.syncs.latest(), self.syncs.median());
-        match now.since(self.last_sample_at) < 2 * latest {
+        match self.is_electing || now.since(self.last_sample_at) < 2 * latest {
             true => latest.max(usual),
             false => usual,
         }
@@ -181,6 +184,10 @@ impl RaftTimeouts {
         }
     }
 
+    pub(super) fn on_vote(&mut self) {
+        self.is_electing = true;
+    }
+
     pub(super) fn on_round_trip(&mut self, follower: NodeId, round_trip: Duration) {
         let peer = self.peers.entry(follower).or_default();
         peer.round_trips.push(round_trip);
@@ -197,9 +204,11 @@ impl RaftTimeouts {
         };
         self.peers.retain(|id, _| *id == leader);
         self.peers.insert(leader, peer);
+        self.is_electing = false;
     }
 
     pub(super) fn set_followers(&mut self, followers: Option<BTreeSet<NodeId>>) {
+        self.is_electing &= followers.is_none();
         self.followers = followers;
     }
 }
