@@ -343,7 +343,12 @@ fn draw_workloads() -> Vec<Workload> {
     workloads.retain(|it| *it != Workload::Backup || restores);
     workloads.retain(|it| *it != Workload::BucketFaults || (tiers && !upgrades));
     // These workloads retry for longer than the short expiration, and expect no duplicates.
-    let retrying = [Workload::Mirror, Workload::Publisher, Workload::Subscribers];
+    let retrying = [
+        Workload::Mirror,
+        Workload::Publisher,
+        Workload::Subscribers,
+        Workload::ShareGroup,
+    ];
     let may_expire = !retrying.iter().any(|it| workloads.contains(it));
     workloads.retain(|it| *it != Workload::IdleProducers || may_expire);
     workloads
