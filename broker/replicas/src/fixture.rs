@@ -8,11 +8,11 @@ use ottla_broker_base::config::Runtimes;
 use ottla_broker_base::identity::BrokerIdentity;
 use ottla_broker_cluster::fixture::first_change;
 use ottla_broker_core::partition::{Acks, Writer};
-use ottla_log::RealDisk;
+use ottla_log::{LogSettings, RealDisk};
 use ottla_metadata::{AccessChanged, MetadataDelta, MetadataImage};
 use ottla_model::batch::{BatchBuilder, BatchHeader, NewRecord};
 use ottla_model::compression::Compression;
-use ottla_model::{NodeId, PartitionIndex, TopicIdPartition};
+use ottla_model::{NodeId, Offset, PartitionIndex, TopicIdPartition};
 use ottla_shell::metrics::Metrics;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -109,6 +109,26 @@ impl<B> LoneBroker<B> {
     pub fn replica(&self) -> Arc<Replica> {
         let id = TopicIdPartition::new(TOPIC, PartitionIndex(0));
         self.recovered.manager.get(id).expect("a replica")
+    }
+
+    /// Appends `count` records with values of so many bytes, each to a segment of its own. Then
+    /// appends large records until the tail cache has none of the first `count`.
+    pub async fn write_segments(&self, count: i64, bytes: usize) {
+        let replica = self.replica();
+        let log = replica.log();
+        log.set_settings(LogSettings {
+            segment_bytes: 1_024,
+            ..log.settings()
+        });
+        for _ in 0..count {
+            self.write(bytes).await;
+        }
+        let clock = self.recovered.replicas.clock;
+        let deadline = clock.now() + Duration::from_secs(20);
+        while !log.is_behind_cache(Offset(count - 1)) {
+            assert!(clock.now() < deadline, "the tail cache keeps the records");
+            self.write(500_000).await;
+        }
     }
 
     /// Appends one record with a value of so many bytes, and waits until it is committed.

@@ -1,6 +1,7 @@
 //! The replicas of a broker: their logs, their recovery, their replication, and what limits their
 //! writes and reads.
 
+pub mod copy_reads;
 mod damage_found;
 pub mod dirs;
 pub mod disk_reads;

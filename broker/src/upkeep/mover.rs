@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_broker_replicas::copy_reads::read_across_segments;
 use ottla_broker_replicas::dirs::{LogDir, LogDirs};
 use ottla_broker_replicas::manager::ReplicaManager;
 use ottla_broker_replicas::replica::{Claim, Replica, Stored};
@@ -159,7 +160,7 @@ impl Move {
         let from = if is_new { start } else { target.log_end() };
         let batches = match self
             .replica
-            .checked(source.read_blocking(from, end, max_bytes))
+            .checked(read_across_segments(source, from, end, max_bytes))
         {
             Ok(batches) if Some(source.truncations()) == truncations => batches,
             // The log has changed meanwhile, which the next step notices.

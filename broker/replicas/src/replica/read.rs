@@ -7,6 +7,7 @@ use ottla_model::batch::{BatchHeader, next_batch};
 use ottla_model::{LeaderEpoch, NodeId, Offset};
 
 use super::Replica;
+use crate::copy_reads::read_across_segments;
 
 /// The result of a read for a follower.
 pub enum FollowerRead {
@@ -91,7 +92,7 @@ impl Replica {
             };
         }
         drop(inner);
-        let batches = self.checked(self.log().read_blocking(from, limit, max_bytes))?;
+        let batches = self.checked(read_across_segments(&self.log(), from, limit, max_bytes))?;
         let inner = self.inner.lock();
         if inner.core.role() != Role::Leader || inner.core.leader_epoch() != epoch {
             return Ok(FollowerRead::Stale);
@@ -151,6 +152,19 @@ mod tests {
         assert!(matches!(read(), Ok(FollowerRead::Data { .. })));
         replica.retire();
         assert!(matches!(read(), Ok(FollowerRead::Stale)));
+    }
+
+    #[tokio::test]
+    async fn a_follower_gets_several_small_segments_in_one_read() {
+        let lone = LoneBroker::with_replicas_only();
+        lone.write_segments(10, 900).await;
+        let replica = lone.replica();
+        let epoch = replica.with_core(|core| core.leader_epoch());
+        let read = replica.read_for_follower(epoch, Offset::ZERO, 100_000, true);
+        let Ok(FollowerRead::Data { next, .. }) = read else {
+            panic!("the leader sends nothing");
+        };
+        assert_eq!(next, Offset(10));
     }
 
     #[test]
