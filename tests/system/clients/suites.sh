@@ -3,7 +3,8 @@
 #
 #   tests/system/clients/suites.sh BOOTSTRAP [franz-go|franz-go-share|librdkafka]…
 #
-# The cluster needs three brokers. Its settings num.partitions and auto.create.topics.enable change.
+# The cluster needs three brokers. Its settings num.partitions, auto.create.topics.enable and
+# group.share.delivery.count.limit change.
 # The suites are downloaded and built below target/suites/, and log there. docs/kafka.md says which
 # tests are left out, and why. OTTLA is the program, target/release/ottla by default.
 # franz-go-share repeats the tests of share groups RUNS times, 20 by default.
@@ -21,6 +22,8 @@ failed=$logs/failed
 : >"$failed"
 export ottla bootstrap folder logs failed
 
+alter() { "$ottla" cluster alter --bootstrap "$bootstrap" "$@" >/dev/null; }
+
 # franz_go [FLAG OF THE TESTS…]
 franz_go() {
   local module
@@ -28,6 +31,8 @@ franz_go() {
     sed -n 's/.*"Dir": "\(.*\)".*/\1/p')
   cd "$module/pkg/kgo"
   go test -c -o "$folder/kgo.test" .
+  # TestShareGroupETL can release a record five times. franz-go's own CI also sets this limit.
+  alter --config group.share.delivery.count.limit=10
   KGO_SEEDS=$bootstrap KGO_TEST_RECORDS=20000 KGO_LOG_LEVEL=none \
     "$folder/kgo.test" -test.v -test.timeout 20m \
     -test.skip 'Test848RegexBrokerResolves' "$@" \
@@ -72,6 +77,10 @@ librdkafka() {
     cd package/deps/librdkafka
     # DescribeConsumerGroups must wait a second longer than its session timeout of 6 s.
     sed -i '/Wait session timeout + 1s/{n;s/rd_sleep(6)/rd_sleep(7)/}' tests/0081-admin.c
+    # The consumer's metadata refresh creates deleted topics again, so the consumer must end first.
+    sed -i '/test_consumer_close(rk);/,/rd_kafka_destroy(rk);/{
+      /rd_kafka_destroy/d; s/test_consumer_close(rk);/& rd_kafka_destroy(rk);/; s/(rk, /(NULL, /
+    }' tests/0033-regex_subscribe.c
     { ./configure && make libs && make -C tests build; } >"$logs/build" 2>&1
   fi
   cd "$folder/package/deps/librdkafka/tests"
@@ -80,7 +89,6 @@ librdkafka() {
   # Some tests call Kafka's tools.
   "$ottla" install-kafka-tools "$folder/kafka/bin" >/dev/null
   export KAFKA_PATH=$folder/kafka BROKERS=$bootstrap LD_LIBRARY_PATH=../src:../src-cpp
-  alter() { "$ottla" cluster alter --bootstrap "$bootstrap" "$@" >/dev/null; }
   alter --config num.partitions=4 --config auto.create.topics.enable=true
   # 0139 and 0150 do not use the cluster.
   local left_out='0081|0109|0115|0119|0139|0150'
