@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_broker_cluster::decisions::catch_up;
 use ottla_broker_cluster::router::leader_of;
 use ottla_broker_core::gateway::is_transient;
 use ottla_broker_service::BrokerContext;
@@ -13,6 +14,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(200));
 /// How long a topic that was created through another broker may take to arrive here.
 const NEW_TOPIC_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long the controllers may take to confirm a leader.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The attempts of one call.
 pub struct Retry {
@@ -69,6 +72,24 @@ pub async fn while_led_by<T>(
             Err(ApiError::new(ErrorCode::NotLeaderOrFollower, "the leader has changed"))
         }
     }
+}
+
+/// Whether the controllers confirm that the partitions still have their leaders of `asked_in`.
+/// A leader that was replaced may not know that yet, and lacks the newest records.
+pub async fn are_leaders_confirmed(
+    broker: &BrokerContext,
+    asked_in: &MetadataImage,
+    partitions: &[TopicIdPartition],
+) -> bool {
+    if broker.image.current().brokers.len() <= 1 {
+        return true;
+    }
+    let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
+    let caught_up = catch_up(&broker.controllers, &broker.image, deadline).await;
+    let current = broker.image.current();
+    let epoch_in = |image: &MetadataImage, id| image.partition(id).map(|it| it.leader_epoch);
+    let is_unchanged = |id: &TopicIdPartition| epoch_in(&current, *id) == epoch_in(asked_in, *id);
+    caught_up.is_ok() && partitions.iter().all(is_unchanged)
 }
 
 /// The epoch of this broker's registration, unless its metadata may be stale.

@@ -1,6 +1,6 @@
 //! Carries out a [`Pipeline`]: reports to the coordinator, and appends at the leaders.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,14 +16,15 @@ use ottla_broker_core::gateway::{
 use ottla_broker_core::partition::Acks;
 use ottla_broker_service::DataPlane;
 use ottla_broker_service::append::{AppendOptions, append_all};
+use ottla_metadata::MetadataImage;
 use ottla_model::error::ApiError;
-use ottla_model::{NodeId, Offset};
+use ottla_model::{ErrorCode, NodeId, Offset};
 use ottla_shell::env;
 use tokio::sync::mpsc;
 
 use super::{AdmittedCall, NumberedCall, RecordPositions};
 use crate::coordinator::{CoordinatorCall, permit_publisher};
-use crate::retry::{Retry, while_led_by};
+use crate::retry::{Retry, are_leaders_confirmed, while_led_by};
 use crate::{invalid, require_feature};
 
 /// With so many bytes of calls, a stream takes no further call.
@@ -207,11 +208,8 @@ impl Publisher {
                 .on_offsets_added(commit.send(&self.broker, &self.caller).await)?;
         }
         loop {
-            let leaders = by_leader(
-                &self.broker.image.current(),
-                self.pipeline.next_batches(),
-                |it| it.partition,
-            );
+            let asked_in = self.broker.image.current();
+            let leaders = by_leader(&asked_in, self.pipeline.next_batches(), |it| it.partition);
             if leaders.is_empty() {
                 return Ok(());
             }
@@ -231,7 +229,35 @@ impl Publisher {
                     ));
                 }
             }
+            self.confirm_gaps(&asked_in, &mut results).await;
             self.pipeline.on_appended(results)?;
+        }
+    }
+
+    /// A sequence gap fails a call only if the controllers confirm the leader. The producer's
+    /// earlier calls may have reached a newer leader through another broker.
+    async fn confirm_gaps(
+        &self,
+        asked_in: &MetadataImage,
+        results: &mut [(BatchPlace, Result<Offset, ApiError>)],
+    ) {
+        let mut failed = BTreeSet::new();
+        results.sort_by_key(|(place, _)| *place);
+        let errors = results
+            .iter_mut()
+            .filter_map(|(place, result)| Some((place.partition, result.as_mut().err()?)));
+        // The pipeline ignores the errors behind a partition's first.
+        let (partitions, gaps): (Vec<_>, Vec<_>) = errors
+            .filter(|(partition, _)| failed.insert(*partition))
+            .filter(|(_, error)| error.code == ErrorCode::OutOfOrderSequenceNumber)
+            .unzip();
+        if gaps.is_empty() || are_leaders_confirmed(&self.broker, asked_in, &partitions).await {
+            return;
+        }
+        for gap in gaps {
+            let message = "the leader reports a sequence gap, but the controllers have not \
+                           confirmed that leader; try again at any broker";
+            *gap = ApiError::new(ErrorCode::NotLeaderOrFollower, message);
         }
     }
 
@@ -267,3 +293,6 @@ impl Publisher {
         .await
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -10,7 +10,6 @@ use futures::future::{join_all, try_join_all};
 use ottla_access::{LimitKey, Operation, Resource};
 use ottla_broker_base::OffsetAt;
 use ottla_broker_base::memory::Unread;
-use ottla_broker_cluster::decisions::catch_up;
 use ottla_broker_cluster::peers::{At, FetchedBatches, Peer};
 use ottla_broker_cluster::router::{Place, by_leader};
 use ottla_broker_core::gateway::{Cursor, Position, Start};
@@ -20,17 +19,16 @@ use ottla_metadata::MetadataImage;
 use ottla_model::batch::joined;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicIdPartition};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::Subscription;
-use crate::retry::wait_for_metadata;
+use crate::retry::{are_leaders_confirmed, wait_for_metadata};
 
 /// The bytes of one fetch.
 pub const READ_BYTES: usize = 1 << 20;
 /// How long a fetch waits for records, and how long fetched records wait for room.
 pub const MAX_WAIT: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 const PARTITIONS_PER_FETCH: usize = 5_000;
 const LOOKUPS_AT_ONCE: usize = 32;
 
@@ -177,29 +175,13 @@ impl Subscription {
         error.code.is_retriable().then_some(()).ok_or(error)
     }
 
-    /// A leader that was replaced may not know that yet, and lacks the newest records. So an offset
-    /// is out of range only if the controllers confirm the leader. Otherwise the fetch is repeated.
+    /// An offset is out of range only if the controllers confirm the leader. Otherwise the fetch is
+    /// repeated.
     async fn recover(&self, partition: PartitionIndex, error: ApiError) -> Result<(), ApiError> {
-        let image = &self.broker.image;
-        let leader_epoch = || {
-            image
-                .current()
-                .partition(self.id(partition))
-                .map(|it| it.leader_epoch)
-        };
-        let asked_in = leader_epoch();
+        let asked_in = self.broker.image.current();
         match self.skip_deleted(partition, error).await {
-            Err(error)
-                if error.code == ErrorCode::OffsetOutOfRange
-                    && image.current().brokers.len() > 1 =>
-            {
-                let confirmed = catch_up(
-                    &self.broker.controllers,
-                    image,
-                    Instant::now() + CONFIRMATION_TIMEOUT,
-                )
-                .await;
-                match confirmed.is_ok() && leader_epoch() == asked_in {
+            Err(error) if error.code == ErrorCode::OffsetOutOfRange => {
+                match are_leaders_confirmed(&self.broker, &asked_in, &[self.id(partition)]).await {
                     true => Err(error),
                     false => Ok(()),
                 }
