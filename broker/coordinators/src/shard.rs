@@ -4,6 +4,9 @@
 //! waits until all of it is committed, and serves. A leader applies its own records when it writes
 //! them, and holds the replies back until they are committed. If a write fails, its state may be
 //! ahead of the log: it begins again from the log's start.
+//!
+//! Compaction keeps the tombstones and markers that a coordinator has yet to apply. Otherwise a
+//! slow coordinator would apply a record and miss its deletion.
 
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
@@ -122,6 +125,7 @@ impl<M: Machine> Shard<M> {
     ) -> Arc<Shard<M>> {
         // Requests may fill half of it; the rest is for periodic work.
         let (steps, written) = mpsc::channel(2 * WRITES_MAX);
+        replica.keep_tombstones_from(Some(Offset::ZERO));
         Arc::new(Shard {
             clock,
             image,
@@ -410,12 +414,18 @@ impl<M: Machine> Shard<M> {
         inner.life += 1;
         inner.pending = 0;
         inner.machine = M::default();
-        inner.next = Offset::ZERO;
+        self.read_next(inner, Offset::ZERO);
         inner.serving = None;
         inner.metadata = None;
         inner.waiting.clear();
         self.tell_news();
         self.changed.notify_one();
+    }
+
+    /// Sets the offset of the next record to apply.
+    fn read_next(&self, inner: &mut Inner<M>, next: Offset) {
+        inner.next = next;
+        self.replica.keep_tombstones_from(Some(next));
     }
 
     /// Stops serving.
@@ -507,6 +517,7 @@ impl<M: Machine> Shard<M> {
                 inner.machine.take_over(&self.moment(&image), epoch);
                 check(&inner.machine, Checked::TakeOver);
                 inner.serving = Some(epoch);
+                self.replica.keep_tombstones_from(None);
                 self.tell_news();
                 tracing::debug!(partition = %self.replica.id, %epoch, "coordinates");
             }
@@ -543,7 +554,7 @@ impl<M: Machine> Shard<M> {
         }
         check(&inner.machine, Checked::Replay(&applied));
         // Without a batch there is nothing to read up to the limit.
-        inner.next = if next > from { next } else { limit };
+        self.read_next(&mut inner, if next > from { next } else { limit });
         Ok(())
     }
 }

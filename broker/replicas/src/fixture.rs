@@ -133,12 +133,17 @@ impl<B> LoneBroker<B> {
 
     /// Appends one record with a value of so many bytes, and waits until it is committed.
     pub async fn write(&self, bytes: usize) {
+        self.write_record(None, Some(&vec![b'v'; bytes])).await;
+    }
+
+    /// Appends one record, and waits until it is committed.
+    pub async fn write_record(&self, key: Option<&[u8]>, value: Option<&[u8]>) {
         let clock = self.recovered.replicas.clock;
-        let (mut builder, value) = (BatchBuilder::new(Compression::None), vec![b'v'; bytes]);
+        let mut builder = BatchBuilder::new(Compression::None);
         let record = NewRecord {
             timestamp: clock.wall(),
-            key: None,
-            value: Some(&value),
+            key,
+            value,
             headers: &[],
         };
         builder.push(&record).expect("a record that fits");

@@ -148,14 +148,13 @@ impl Compaction {
                 let now = self.clock.wall();
                 let aborted = aborted.iter().map(|it| ((it.producer, it.first), it.last));
                 let backed_up_to = self.tiering.as_ref().and_then(|it| it.uploaded_to(id));
+                let tiered = replica.with_core(Partition::tier).map(|_| Offset::ZERO);
+                let kept_from = [tiered.or(backed_up_to), replica.tombstones_kept_from()];
                 let producers = KnownProducers {
                     remembered,
                     aborted: aborted.collect(),
                     others_compacted_to: replica.with_core(Partition::others_compacted_to),
-                    keeps_tombstones_from: replica
-                        .with_core(Partition::tier)
-                        .map(|_| Offset::ZERO)
-                        .or(backed_up_to),
+                    keeps_tombstones_from: kept_from.into_iter().flatten().min(),
                 };
                 // Later records must not replace those that a restore point has yet to upload.
                 let cut = self.tiering.as_ref().and_then(|it| it.pending_cut(id));
@@ -205,6 +204,9 @@ impl Compaction {
         true
     }
 }
+
+#[cfg(test)]
+mod coordinator_tests;
 
 #[cfg(test)]
 mod tests {

@@ -21,7 +21,8 @@ pub struct KnownProducers {
     pub aborted: BTreeMap<(ProducerId, Offset), Offset>,
     /// The other replicas have compacted their logs below this offset. `None` if there are none.
     pub others_compacted_to: Option<Offset>,
-    /// Tombstones and markers stay from this offset on: another tier may have their records.
+    /// Tombstones and markers stay from this offset on: another tier or a coordinator may have
+    /// their records.
     pub keeps_tombstones_from: Option<Offset>,
 }
 

@@ -83,3 +83,16 @@ async fn the_state_of_a_step_that_panics_is_never_served() {
         assert_eq!(shard.look(|counter| counter.0), Ok(0));
     }
 }
+
+#[tokio::test]
+async fn a_coordinator_that_does_not_serve_releases_the_tombstones_that_it_has_read() {
+    let lone = LoneBroker::with_replicas_only();
+    let (clock, image) = (lone.recovered.replicas.clock, &lone.recovered.image);
+    let shard = Shard::<Counter>::new(clock, Arc::clone(image), lone.replica(), Arc::default());
+    for end in 1..=2 {
+        lone.write(1).await;
+        shard.catch_up().await.unwrap();
+        assert!(!shard.serves());
+        assert_eq!(lone.replica().tombstones_kept_from(), Some(Offset(end)));
+    }
+}

@@ -72,6 +72,8 @@ pub struct Replica {
     /// Changed under the lock of the core.
     stored: RwLock<Stored>,
     is_claimed: AtomicBool,
+    /// See [`Replica::keep_tombstones_from`].
+    tombstones_kept_from: Mutex<Option<Offset>>,
     /// What clients write and read of the topic.
     pub traffic: Arc<Traffic>,
     context: Arc<ReplicaContext>,
@@ -133,6 +135,7 @@ impl Replica {
             id,
             stored: RwLock::new(stored),
             is_claimed: AtomicBool::new(false),
+            tombstones_kept_from: Mutex::default(),
             traffic: context.measures.traffic.of(id.topic),
             context,
             inner: Mutex::new(inner),

@@ -109,6 +109,18 @@ impl Replica {
         self.is_claimed.load(Ordering::Acquire)
     }
 
+    /// Makes compaction keep the tombstones and transaction markers from this offset on.
+    ///
+    /// A pass that is running may still remove some. Earlier passes have removed the records that
+    /// those refer to, so a reader that begins after this call sees neither.
+    pub fn keep_tombstones_from(&self, offset: Option<Offset>) {
+        *self.tombstones_kept_from.lock() = offset;
+    }
+
+    pub fn tombstones_kept_from(&self) -> Option<Offset> {
+        *self.tombstones_kept_from.lock()
+    }
+
     /// The log of this partition in a directory is durable up to a ticket.
     pub fn flushed(&self, dir: DirectoryId, ticket: u64) {
         let now = self.context.clock.now();
