@@ -246,7 +246,7 @@ impl Publisher {
         let errors = results
             .iter_mut()
             .filter_map(|(place, result)| Some((place.partition, result.as_mut().err()?)));
-        // The pipeline ignores the errors behind a partition's first.
+        // The pipeline uses only the first error of each partition.
         let (partitions, gaps): (Vec<_>, Vec<_>) = errors
             .filter(|(partition, _)| failed.insert(*partition))
             .filter(|(_, error)| error.code == ErrorCode::OutOfOrderSequenceNumber)

@@ -111,8 +111,8 @@ impl Replica {
 
     /// Makes compaction keep the tombstones and transaction markers from this offset on.
     ///
-    /// A pass that is running may still remove some. Earlier passes have removed the records that
-    /// those refer to, so a reader that begins after this call sees neither.
+    /// A running pass may still remove a tombstone or a marker, but only if an earlier pass has
+    /// removed its records. So a reader that begins after this call misses no deletion.
     pub fn keep_tombstones_from(&self, offset: Option<Offset>) {
         *self.tombstones_kept_from.lock() = offset;
     }
