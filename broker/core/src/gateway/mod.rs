@@ -23,7 +23,7 @@ pub use ledger::{CALLS_KEPT, Ledger, LedgerRecord, PublisherValue};
 pub use membership::{HeartbeatReply, Membership, NextHeartbeat};
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
-pub use pipeline::{BatchPlace, Pipeline};
+pub use pipeline::{AppendResults, BatchPlace, Pipeline};
 pub use tokens::{AckToken, PublisherId, SubscriberId};
 
 /// Whether waiting ends an error. The broker retries such errors, and its clients get UNAVAILABLE.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use ottla_model::error::ApiError;
-use ottla_model::{Offset, ProducerId, TopicIdPartition};
+use ottla_model::{ErrorCode, Offset, ProducerId, TopicIdPartition};
 
 use super::{
     BATCHES_MAX, CALLS_KEPT, CallReport, CallState, PublishCall, PublishReply, is_transient,
@@ -20,6 +20,40 @@ pub struct BatchPlace {
     pub batch: usize,
     pub partition: TopicIdPartition,
     pub producer: Producer,
+}
+
+/// The results of the batches that were appended at once, with only the first error of each
+/// partition. The batches behind a failed batch are out of order because of that failure.
+#[derive(Debug)]
+pub struct AppendResults(Vec<(BatchPlace, Result<Offset, ApiError>)>);
+
+impl AppendResults {
+    pub fn new(mut results: Vec<(BatchPlace, Result<Offset, ApiError>)>) -> AppendResults {
+        let mut failed = BTreeSet::new();
+        results.sort_by_key(|(place, _)| *place);
+        results.retain(|(place, result)| result.is_ok() || failed.insert(place.partition));
+        AppendResults(results)
+    }
+
+    /// The partitions whose leaders report a sequence gap.
+    pub fn sequence_gaps(&self) -> Vec<TopicIdPartition> {
+        let gaps = self.0.iter().filter(|(_, result)| is_sequence_gap(result));
+        gaps.map(|(place, _)| place.partition).collect()
+    }
+
+    /// Makes the sequence gaps transient, because the controllers have not confirmed the leaders.
+    /// The producer's earlier calls may have reached a newer leader through another broker.
+    pub fn on_leaders_unconfirmed(&mut self) {
+        let message = "the leader reports a sequence gap, but the controllers have not confirmed \
+                       that leader; try again at any broker";
+        for (_, result) in self.0.iter_mut().filter(|it| is_sequence_gap(&it.1)) {
+            *result = Err(ApiError::new(ErrorCode::NotLeaderOrFollower, message));
+        }
+    }
+}
+
+fn is_sequence_gap(result: &Result<Offset, ApiError>) -> bool {
+    matches!(result, Err(error) if error.code == ErrorCode::OutOfOrderSequenceNumber)
 }
 
 #[derive(Debug, Default)]
@@ -124,13 +158,9 @@ impl Pipeline {
 
     /// # Errors
     /// A transient error, after which the broker reports and tries again.
-    pub fn on_appended(
-        &mut self,
-        mut results: Vec<(BatchPlace, Result<Offset, ApiError>)>,
-    ) -> Result<(), ApiError> {
-        results.sort_by_key(|(place, _)| *place);
-        let (mut outcome, mut failed) = (Ok(()), BTreeSet::new());
-        for (place, result) in results {
+    pub fn on_appended(&mut self, results: AppendResults) -> Result<(), ApiError> {
+        let mut outcome = Ok(());
+        for (place, result) in results.0 {
             let call = &mut self.calls[place.call].call;
             match result {
                 Ok(offset) => {
@@ -140,8 +170,6 @@ impl Pipeline {
                         call.state = CallState::Stored;
                     }
                 }
-                // The batches behind a failed batch are out of order because of that failure.
-                Err(_) if !failed.insert(place.partition) => {}
                 Err(error) if is_transient(&error) => outcome = Err(error),
                 Err(error) => call.state = CallState::Failed(error),
             }

@@ -1,6 +1,6 @@
 //! Carries out a [`Pipeline`]: reports to the coordinator, and appends at the leaders.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,14 +11,14 @@ use ottla_access::LimitKey;
 use ottla_broker_base::{Caller, TraceContext};
 use ottla_broker_cluster::router::by_leader;
 use ottla_broker_core::gateway::{
-    BatchPlace, CreatePublisher, Pipeline, PublishCall, PublishReply, PublishReport, PublisherId,
+    AppendResults, BatchPlace, CreatePublisher, Pipeline, PublishCall, PublishReply, PublishReport,
+    PublisherId,
 };
 use ottla_broker_core::partition::Acks;
 use ottla_broker_service::DataPlane;
 use ottla_broker_service::append::{AppendOptions, append_all};
-use ottla_metadata::MetadataImage;
 use ottla_model::error::ApiError;
-use ottla_model::{ErrorCode, NodeId, Offset};
+use ottla_model::{NodeId, Offset};
 use ottla_shell::env;
 use tokio::sync::mpsc;
 
@@ -229,35 +229,12 @@ impl Publisher {
                     ));
                 }
             }
-            self.confirm_gaps(&asked_in, &mut results).await;
+            let mut results = AppendResults::new(results);
+            let gaps = results.sequence_gaps();
+            if !gaps.is_empty() && !are_leaders_confirmed(&self.broker, &asked_in, &gaps).await {
+                results.on_leaders_unconfirmed();
+            }
             self.pipeline.on_appended(results)?;
-        }
-    }
-
-    /// A sequence gap fails a call only if the controllers confirm the leader. The producer's
-    /// earlier calls may have reached a newer leader through another broker.
-    async fn confirm_gaps(
-        &self,
-        asked_in: &MetadataImage,
-        results: &mut [(BatchPlace, Result<Offset, ApiError>)],
-    ) {
-        let mut failed = BTreeSet::new();
-        results.sort_by_key(|(place, _)| *place);
-        let errors = results
-            .iter_mut()
-            .filter_map(|(place, result)| Some((place.partition, result.as_mut().err()?)));
-        // The pipeline uses only the first error of each partition.
-        let (partitions, gaps): (Vec<_>, Vec<_>) = errors
-            .filter(|(partition, _)| failed.insert(*partition))
-            .filter(|(_, error)| error.code == ErrorCode::OutOfOrderSequenceNumber)
-            .unzip();
-        if gaps.is_empty() || are_leaders_confirmed(&self.broker, asked_in, &partitions).await {
-            return;
-        }
-        for gap in gaps {
-            let message = "the leader reports a sequence gap, but the controllers have not \
-                           confirmed that leader; try again at any broker";
-            *gap = ApiError::new(ErrorCode::NotLeaderOrFollower, message);
         }
     }
 

@@ -134,7 +134,7 @@ impl World {
             };
             (place, result)
         });
-        let _ = pipeline.on_appended(results.collect());
+        let _ = pipeline.on_appended(AppendResults::new(results.collect()));
     }
 
     fn publish(&mut self, call: PublishCall) -> Result<Vec<i64>, ErrorCode> {
@@ -284,6 +284,27 @@ fn an_aborted_atomic_call_begins_again_and_commits_only_outside_a_pause() {
 }
 
 #[test]
+fn a_sequence_gap_behind_a_lost_batch_neither_fails_a_call_nor_needs_a_confirmed_leader() {
+    let calls = [call(1, &[0]), call(2, &[0]), call(3, &[0])];
+    let (mut world, mut broker) = (World::new(None), pipeline(calls));
+    broker.on_reply(world.report(&broker).unwrap());
+    world.append_next(&mut broker, 0);
+    let [second, third] = broker.next_batches()[..] else {
+        panic!("the partition knows the producer, so it gets both batches");
+    };
+    let lost = Err(ApiError::new(ErrorCode::NetworkException, ""));
+    let gap = Err(ApiError::new(ErrorCode::OutOfOrderSequenceNumber, ""));
+    let results = AppendResults::new(vec![(third, gap.clone()), (second, lost)]);
+    assert_eq!(results.sequence_gaps(), []);
+    let attempt = broker.on_appended(results).map_err(|it| it.code);
+    assert_eq!(attempt, Err(ErrorCode::NetworkException));
+    assert_eq!(broker.next_batches(), [second, third]);
+
+    let results = AppendResults::new(vec![(second, gap.clone()), (third, gap)]);
+    assert_eq!(results.sequence_gaps(), [second.partition]);
+}
+
+#[test]
 fn a_batch_that_its_leader_refuses_fails_its_round_or_aborts_its_transaction() {
     for (id, second) in [
         (None, Err(ErrorCode::InvalidProducerEpoch)),
@@ -292,9 +313,8 @@ fn a_batch_that_its_leader_refuses_fails_its_round_or_aborts_its_transaction() {
         let (mut world, mut broker) = (World::new(id), pipeline([call(1, &[0]), call(2, &[1])]));
         broker.on_reply(world.report(&broker).unwrap());
         let refusal = Err(ApiError::new(ErrorCode::InvalidRecord, ""));
-        broker
-            .on_appended(vec![(broker.next_batches()[0], refusal)])
-            .unwrap();
+        let results = AppendResults::new(vec![(broker.next_batches()[0], refusal)]);
+        broker.on_appended(results).unwrap();
         world.report(&broker).unwrap();
         assert!(id.is_none() || world.coordinator.is() == State::CompleteAbort);
         assert_eq!(world.publish(call(1, &[0])), Err(ErrorCode::InvalidRecord));
