@@ -9,7 +9,7 @@ use ottla_broker_base::identity::BrokerIdentity;
 use ottla_broker_cluster::fixture::first_change;
 use ottla_broker_core::partition::{Acks, Writer};
 use ottla_log::{LogSettings, RealDisk};
-use ottla_metadata::{AccessChanged, MetadataDelta, MetadataImage};
+use ottla_metadata::{AccessChanged, MetadataDelta, MetadataImage, MetadataRecord};
 use ottla_model::batch::{BatchBuilder, BatchHeader, NewRecord};
 use ottla_model::compression::Compression;
 use ottla_model::{NodeId, Offset, PartitionIndex, TopicIdPartition};
@@ -81,6 +81,20 @@ impl<B> LoneBroker<B> {
             _dir: dir,
             _controller: controller,
         }
+    }
+
+    /// Gives the broker these records, as if the controllers had committed them.
+    pub fn apply(&self, records: impl IntoIterator<Item = MetadataRecord>) {
+        let mut delta = MetadataDelta::new(self.recovered.image.current());
+        for record in records {
+            delta.replay(&record).expect("a valid record");
+        }
+        let change = ImageChange {
+            image: Arc::new(delta.apply()),
+            delta: Some(Arc::new(delta)),
+        };
+        self.recovered.manager.apply(&change);
+        self.recovered.image.publish(change);
     }
 
     /// Replaces what the cluster stores about access.

@@ -7,7 +7,6 @@ use ottla_access::{
 };
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::{Caller, Isolation};
-use ottla_broker_cluster::image::ImageChange;
 use ottla_broker_cluster::peers::Ended;
 use ottla_broker_coordinators::Coordinator;
 use ottla_broker_coordinators::Machine as _;
@@ -27,7 +26,7 @@ use ottla_broker_service::produce::{Produce, ProducePart, submit};
 use ottla_broker_service::transactions;
 use ottla_metadata::{
     AccessChanged, Cause, FeatureLevelChanged, LEVEL_0_3, LEVEL_FEATURE, LeaderChange,
-    MetadataDelta, MetadataRecord, PartitionChanged, PartitionCreated, TopicCreated, TopicDeleted,
+    MetadataRecord, PartitionChanged, PartitionCreated, TopicCreated, TopicDeleted,
 };
 use ottla_model::TopicIdPartition;
 use ottla_model::batch::{BatchBuilder, Ending, Marker, NewRecord};
@@ -67,22 +66,9 @@ fn created(id: u8, name: &str) -> [MetadataRecord; 2] {
     ]
 }
 
-fn apply(broker: &Broker, records: impl IntoIterator<Item = MetadataRecord>) {
-    let mut delta = MetadataDelta::new(broker.image.current());
-    for record in records {
-        delta.replay(&record).unwrap();
-    }
-    let change = ImageChange {
-        image: Arc::new(delta.apply()),
-        delta: Some(Arc::new(delta)),
-    };
-    broker.manager.apply(&change);
-    broker.image.publish(change);
-}
-
 /// Changes the leader of the groups' partition. Its ISR has a broker that never answers if
 /// `stalls`.
-fn elect(broker: &Broker, leader: LeaderChange, stalls: bool) {
+fn elect(lone: &LoneBroker<Arc<Broker>>, leader: LeaderChange, stalls: bool) {
     let isr = Some((1..=1 + i32::from(stalls)).map(NodeId).collect::<Vec<_>>());
     let change = PartitionChanged {
         leader: Some(leader),
@@ -90,7 +76,7 @@ fn elect(broker: &Broker, leader: LeaderChange, stalls: bool) {
         isr,
         ..PartitionChanged::new(partition(10), Cause::Unknown)
     };
-    apply(broker, [change.into()]);
+    lone.apply([change.into()]);
 }
 
 async fn until(holds: impl Fn() -> bool) {
@@ -117,9 +103,9 @@ async fn start() -> LoneBroker<Arc<Broker>> {
         name: LEVEL_FEATURE.to_owned(),
         level: LEVEL_0_3,
     };
-    apply(&lone.broker, [level.into()]);
-    apply(&lone.broker, created(10, Groups::TOPIC));
-    apply(&lone.broker, created(11, Coordinator::TOPIC));
+    lone.apply([level.into()]);
+    lone.apply(created(10, Groups::TOPIC));
+    lone.apply(created(11, Coordinator::TOPIC));
     serving(&lone.broker).await;
     lone
 }
@@ -212,12 +198,12 @@ async fn offsets_end_with_their_topic_also_while_nobody_coordinates() {
             .unwrap();
         assert_eq!(committed(broker, &caller()).await, Ok(Some(0)));
         if !has_coordinator {
-            elect(broker, LeaderChange::None, false);
+            elect(&lone, LeaderChange::None, false);
         }
-        apply(broker, [TopicDeleted { topic: TOPIC }.into()]);
-        apply(broker, created(12, "t"));
+        lone.apply([TopicDeleted { topic: TOPIC }.into()]);
+        lone.apply(created(12, "t"));
         if !has_coordinator {
-            elect(broker, LeaderChange::To(NodeId(1)), false);
+            elect(&lone, LeaderChange::To(NodeId(1)), false);
             serving(broker).await;
         }
         assert_eq!(committed(broker, &caller()).await, Ok(None));
@@ -228,18 +214,18 @@ async fn offsets_end_with_their_topic_also_while_nobody_coordinates() {
 async fn a_coordinator_that_is_replaced_while_it_loads_sends_its_clients_on() {
     let lone = start().await;
     let (broker, caller) = (&lone.broker, caller());
-    elect(broker, LeaderChange::To(NodeId(1)), true);
+    elect(&lone, LeaderChange::To(NodeId(1)), true);
     serving(broker).await;
     let mut uncommitted = Box::pin(commit(&broker.groups, &caller, offset_zero()));
     assert!(futures::poll!(&mut uncommitted).is_pending());
-    elect(broker, LeaderChange::To(NodeId(1)), true);
+    elect(&lone, LeaderChange::To(NodeId(1)), true);
     assert_eq!(uncommitted.await, Err(ErrorCode::NotCoordinator));
     assert_eq!(
         committed(broker, &caller).await,
         Err(ErrorCode::CoordinatorLoadInProgress)
     );
     assert!(is_loading(&broker.groups));
-    elect(broker, LeaderChange::None, true);
+    elect(&lone, LeaderChange::None, true);
     assert_eq!(
         committed(broker, &caller).await,
         Err(ErrorCode::NotCoordinator)
@@ -297,9 +283,9 @@ async fn a_leader_move_during_a_transactional_commit_is_retriable() {
             offset_zero(),
         )
     };
-    elect(broker, LeaderChange::None, false);
+    elect(&lone, LeaderChange::None, false);
     assert_eq!(send().await, Err(ErrorCode::NotCoordinator));
-    elect(broker, LeaderChange::To(NodeId(1)), false);
+    elect(&lone, LeaderChange::To(NodeId(1)), false);
     serving(broker).await;
     assert_eq!(send().await, Ok(vec![Ok(())]));
 }
@@ -345,7 +331,7 @@ async fn a_partition_that_a_broker_does_not_know_yet_does_not_lose_its_marker() 
 #[tokio::test]
 async fn a_pattern_matches_only_topics_that_the_member_may_describe() {
     let lone = start().await;
-    apply(&lone.broker, created(12, "t-hidden"));
+    lone.apply(created(12, "t-hidden"));
     let app = restricted(
         &lone,
         &[(ResourceKind::Group, "g"), (ResourceKind::Topic, "t")],

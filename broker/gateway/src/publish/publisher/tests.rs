@@ -1,24 +1,11 @@
-use ottla_broker_cluster::image::ImageChange;
 use ottla_broker_core::gateway::is_transient;
 use ottla_broker_core::transactions::Producer;
 use ottla_broker_replicas::fixture::{LoneBroker, caller};
-use ottla_metadata::{
-    BrokerRegistered, Endpoint, FeatureLevelChanged, LEVEL_0_4, LEVEL_FEATURE, MetadataDelta,
-    MetadataRecord,
-};
+use ottla_metadata::{BrokerRegistered, Endpoint, FeatureLevelChanged, LEVEL_0_4, LEVEL_FEATURE};
 use ottla_model::{DirectoryId, ErrorCode, IncarnationId, ProducerEpoch, ProducerId};
 
 use super::*;
 use crate::publish::{PublishRecord, TopicWrite};
-
-fn apply(broker: &DataPlane, record: impl Into<MetadataRecord>) {
-    let mut delta = MetadataDelta::new(broker.image.current());
-    delta.replay(&record.into()).unwrap();
-    broker.image.publish(ImageChange {
-        image: Arc::new(delta.apply()),
-        delta: Some(Arc::new(delta)),
-    });
-}
 
 /// Appends a call to which the coordinator has given this base sequence. Returns the result of the
 /// attempt, and the error with which the call has failed for good.
@@ -63,7 +50,7 @@ async fn a_sequence_gap_fails_a_call_only_if_no_other_broker_can_be_the_leader()
         name: LEVEL_FEATURE.to_owned(),
         level: LEVEL_0_4,
     };
-    apply(broker, level);
+    lone.apply([level.into()]);
     assert_eq!(append(broker, 0).await, (Ok(()), None));
     let gap = Some(ErrorCode::OutOfOrderSequenceNumber);
     assert_eq!(append(broker, 5).await, (Ok(()), gap));
@@ -80,7 +67,7 @@ async fn a_sequence_gap_fails_a_call_only_if_no_other_broker_can_be_the_leader()
         rack: None,
         version: "0".to_owned(),
     };
-    apply(broker, second_broker);
+    lone.apply([second_broker.into()]);
     // The controller never answers, so the leader stays unconfirmed.
     let (attempt, failure) = append(broker, 5).await;
     assert_eq!(failure, None);
