@@ -98,12 +98,13 @@ KILLED = """import os, ottla
 print(ottla.Server()._process.pid, flush=True)
 os.kill(os.getpid(), 9)"""
 
-# The package goes into an overlay, which ends with its mount namespace.
+# The package goes into an overlay, which ends with its mount namespace. Triggers do not run:
+# man-db's trigger scans all manual pages of the machine, which takes a minute on a busy machine.
 INSTALL_DEB = """mount -t tmpfs overlay "$0" && cd "$0" && mkdir upper work root
 mount -t overlay -o lowerdir=/,upperdir=upper,workdir=work overlay root
 mount --rbind /dev root/dev && mount --rbind /proc root/proc && cp "$1" root/ottla.deb
 exec chroot root sh -ec '
-    dpkg --install /ottla.deb >&2
+    dpkg --install --no-triggers /ottla.deb >&2
     ottla server check-config --config /etc/ottla/ottla.toml >/dev/null
     exec setpriv --reuid ottla --regid ottla --clear-groups ottla dev --output json'"""
 
