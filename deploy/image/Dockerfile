@@ -2,7 +2,7 @@
 #   docker build -f deploy/image/Dockerfile -t ottla .
 #   docker build -f deploy/image/Dockerfile -t ottla-kafka --target kafka .
 # For a finished binary, build.sh replaces the first stage.
-FROM rust:1.95-slim-trixie AS files
+FROM rust:1.100-slim-trixie AS files
 WORKDIR /source
 COPY . .
 RUN cargo build --profile dist --locked --bin ottla \

@@ -149,32 +149,39 @@ macro_rules! number {
 number!(
     /// Identifies a node (a broker, a controller or both) in its cluster. It must not be given to
     /// another machine while the old one may return.
-    NodeId, i32
+    NodeId,
+    i32
 );
 number!(
     /// Identifies one registration of a broker: the metadata offset of its registration record.
     /// Requests with an older epoch are refused (KIP-380).
-    BrokerEpoch, i64
+    BrokerEpoch,
+    i64
 );
 number!(
     /// Rises with every change of a partition's leader (KIP-101).
-    LeaderEpoch, i32
+    LeaderEpoch,
+    i32
 );
 number!(
     /// Rises with every change of a partition's metadata (KIP-497).
-    PartitionEpoch, i32
+    PartitionEpoch,
+    i32
 );
 number!(
     /// The index of a partition within its topic.
-    PartitionIndex, i32
+    PartitionIndex,
+    i32
 );
 number!(
     /// Identifies an idempotent producer (KIP-98).
-    ProducerId, i64
+    ProducerId,
+    i64
 );
 number!(
     /// Fences earlier instances of the same producer (KIP-98).
-    ProducerEpoch, i16
+    ProducerEpoch,
+    i16
 );
 
 impl ProducerId {

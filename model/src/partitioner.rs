@@ -10,15 +10,14 @@ pub fn murmur2(data: &[u8]) -> u32 {
     const R: u32 = 24;
 
     let mut hash = SEED ^ (data.len() as u32);
-    let mut chunks = data.chunks_exact(4);
-    for chunk in &mut chunks {
-        let mut k = u32::from_le_bytes([chunk[0], chunk[1], chunk[2], chunk[3]]);
+    let (chunks, tail) = data.as_chunks();
+    for chunk in chunks {
+        let mut k = u32::from_le_bytes(*chunk);
         k = k.wrapping_mul(M);
         k ^= k >> R;
         k = k.wrapping_mul(M);
         hash = hash.wrapping_mul(M) ^ k;
     }
-    let tail = chunks.remainder();
     for (index, byte) in tail.iter().enumerate() {
         hash ^= u32::from(*byte) << (8 * index);
     }

@@ -316,7 +316,7 @@ impl<S: Service<Request<Body>>> Service<Request<Body>> for ReadByItself<S> {
 
 #[cfg(test)]
 mod tests {
-    use bytes::{BufMut as _, Bytes, BytesMut};
+    use bytes::{Bytes, BytesMut};
     use http_body::Frame;
 
     use super::*;

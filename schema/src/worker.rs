@@ -176,7 +176,7 @@ impl Job {
 
 /// Encodes a job or its result. Both ends are the same program, so the format has no version.
 pub fn encode(message: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(message).unwrap_or_default()
+    postcard::to_vec(message).unwrap_or_default()
 }
 
 pub fn decode<'a, T: Deserialize<'a>>(message: &'a [u8]) -> Result<T> {

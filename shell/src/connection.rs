@@ -128,7 +128,7 @@ impl Connection {
         let before = self
             .0
             .share
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, grow);
         if let Ok(before) = before {
             let grown = bytes.min(most - before);
             self.0.unread_bytes.add_permits(grown);

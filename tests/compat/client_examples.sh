@@ -17,18 +17,20 @@ cargo test --no-run --quiet --message-format json-render-diagnostics "$@" >"$wor
 metadata=$(jq -r 'select(.reason == "compiler-artifact" and .target.name == "ottla_client" and (.profile.test | not))
     | .filenames[] | select(endswith(".rmeta"))' "$work/artifacts.json")
 [ -f "$metadata" ] || { echo "client_examples: Cargo names no single build of the client: $metadata" >&2; exit 2; }
-libraries=$(dirname "$metadata")
+# Each crate has a folder of its own.
+mapfile -t libraries < <(jq -r '.filenames[]? | select(test("\\.(rlib|so)$")) | "-Ldependency=" + sub("/[^/]*$"; "")' \
+    "$work/artifacts.json")
 
 # Cargo builds some crates twice, such as prost for build scripts. The examples need the builds that the client uses,
 # and rustc names those on the linker's command line. The linker is `true`, so nothing is linked.
 echo 'use ottla_client as _; fn main() {}' |
-    rustc - --edition 2021 --extern "ottla_client=${metadata%.rmeta}.rlib" -L "dependency=$libraries" \
+    rustc - --edition 2021 --extern "ottla_client=${metadata%.rmeta}.rlib" "${libraries[@]}" \
         -C linker=true -C linker-flavor=gcc --print link-args -o "$work/probe" >"$work/link-args"
 externs=()
 while read -r file; do
-    crate=${file#lib}
-    [ ! -f "$libraries/$file" ] || externs+=(--extern "${crate%-*}=$libraries/$file")
-done < <(grep -oE 'lib\w+-[0-9a-f]+\.rlib' "$work/link-args")
+    crate=${file##*/lib}
+    externs+=(--extern "${crate%-*}=$file")
+done < <(grep -oE '[^"]*/out/lib\w+-[0-9a-f]+\.rlib' "$work/link-args")
 
 # doc_examples FILE: writes each Rust block of the file's doc comments to FILE-LINE.rs, and prints that name.
 # The block becomes a closure, because it may use `?` and end with a Result.
@@ -69,7 +71,7 @@ for release in "${releases[@]}"; do
         if [ -z "${compiles[$hash]:-}" ]; then
             compiles[$hash]=yes
             rustc "$example" --edition "$edition" --crate-name example --emit metadata --cap-lints allow \
-                -L "dependency=$libraries" "${externs[@]}" --out-dir out || compiles[$hash]=no
+                "${libraries[@]}" "${externs[@]}" --out-dir out || compiles[$hash]=no
         fi
         if [ "${compiles[$hash]}" = yes ]; then
             passed=$((passed + 1))

@@ -22,7 +22,7 @@ impl RefusedBytes {
         if !was_in_place {
             let _ = self
                 .0
-                .fetch_update(Relaxed, Relaxed, |it| Some(it.saturating_sub(appended)));
+                .try_update(Relaxed, Relaxed, |it| Some(it.saturating_sub(appended)));
         } else if appended > 0 && refused > 0 {
             self.0.fetch_add(refused, Relaxed);
         }

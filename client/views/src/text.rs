@@ -68,7 +68,7 @@ impl Table {
     pub fn new<'a>(columns: impl IntoIterator<Item = &'a str>) -> Table {
         let mut table = comfy_table::Table::new();
         table
-            .load_preset(presets::NOTHING)
+            .load_style(presets::NOTHING)
             .set_content_arrangement(ContentArrangement::Disabled)
             .set_header(columns);
         Table { table }

@@ -27,6 +27,7 @@ struct Shared {
     clock: Clock,
     /// The timer's deadline has moved forward.
     is_due_sooner: Notify,
+    write_synced: Notify,
 }
 
 /// A write that is not synced yet. It counts as synced when this is dropped.
@@ -40,6 +41,7 @@ impl Drop for PendingWrite {
     fn drop(&mut self) {
         let began = self.began;
         self.elections.note(Input::WriteSynced { began });
+        self.elections.0.write_synced.notify_waiters();
     }
 }
 
@@ -51,6 +53,7 @@ impl Elections {
             timer: Mutex::new(timer),
             clock,
             is_due_sooner: Notify::new(),
+            write_synced: Notify::new(),
         }))
     }
 
@@ -70,6 +73,19 @@ impl Elections {
         PendingWrite {
             elections: self.clone(),
             began: self.note(Input::WriteBegan),
+        }
+    }
+
+    /// Waits until the writes that have begun so far are synced.
+    pub async fn wait_for_writes(&self) {
+        let now = self.0.clock.now();
+        loop {
+            let synced = self.0.write_synced.notified();
+            let oldest = self.timeouts(|it, _| it.oldest_write());
+            if oldest.is_none_or(|began| began > now) {
+                return;
+            }
+            synced.await;
         }
     }
 
@@ -170,8 +186,8 @@ impl Member {
         if term <= self.status.borrow().term {
             return;
         }
-        let request = VoteRequest::new(Vote::new(term, voted_for), self.store.last_log_id());
+        let vote = Vote::new(term, voted_for);
         // If Raft has stopped, the next effect ends the task.
-        drop(self.vote(request).await);
+        drop(self.vote(vote, self.store.last_log_id()).await);
     }
 }

@@ -73,7 +73,8 @@ pub fn encode_entry(entry: &Entry) -> io::Result<Bytes> {
 }
 
 fn encode(kind: u8, body: &impl Serialize) -> io::Result<Bytes> {
-    let bytes = postcard::to_extend(body, vec![kind]).map_err(io::Error::other)?;
+    let mut bytes = vec![kind];
+    postcard::to_extend(body, &mut bytes).map_err(io::Error::other)?;
     Ok(bytes.into())
 }
 

@@ -12,7 +12,7 @@ use super::guard::Guard;
 use super::log_store::LogStore;
 use super::network::Peers;
 use super::status::is_followed;
-use super::types::{Raft, TypeConfig, VoteRequest, VoteResponse};
+use super::types::{LogId, Raft, TypeConfig, Vote, VoteRequest, VoteResponse};
 
 /// Handles of the member. Clones refer to the same member.
 #[derive(Clone)]
@@ -39,9 +39,17 @@ impl Member {
     /// own lease is far longer.
     pub async fn vote(
         &self,
-        mut request: VoteRequest,
+        vote: Vote,
+        last_log_id: Option<LogId>,
     ) -> Result<VoteResponse, RaftError<TypeConfig>> {
-        request.leadership_transfer = true;
+        // openraft skips its lease for a transfer that its current leader asked for. The metrics
+        // may still show an earlier vote.
+        let current = self.raft.with_raft_state(|state| *state.vote_ref()).await?;
+        let request = VoteRequest {
+            vote,
+            last_log_id,
+            leadership_transfer_from: Some(current),
+        };
         self.raft.vote(request).await
     }
 }

@@ -17,8 +17,7 @@ use openraft::errors::{
 };
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
 };
 use openraft::{OptionalSend, alias::VoteOf};
 use ottla_controller_core::raft::Input;
@@ -38,10 +37,12 @@ use super::elections::Elections;
 use super::guard::Guard;
 use super::lent_stream::lend;
 use super::types::{
-    AppendRequest, LogId, Snapshot, TypeConfig, VoteRequest, VoteResponse, VoterNode, node_id,
-    raft_id,
+    AppendRequest, AppendResult, LogId, Snapshot, TypeConfig, VoteRequest, VoteResponse, VoterNode,
+    node_id, raft_id,
 };
-use super::wire::{PreVoteBody, SnapshotHead, decode, encode, millis};
+use super::wire::{
+    AppendResponseBody, PreVoteBody, SnapshotHead, VoteBody, decode, encode, millis,
+};
 use crate::connection::channel;
 
 /// How long the response to an append, a heartbeat or a vote request may take. It may wait for
@@ -184,7 +185,7 @@ impl Peers {
         to: NodeId,
         vote: VoteRequest,
     ) -> Result<VoteResponse, Status> {
-        decode(&self.pre_vote(to, &PreVoteBody::Vote(vote)).await?)
+        decode(&self.pre_vote(to, &PreVoteBody::Vote(vote.into())).await?)
     }
 
     async fn pre_vote(&self, to: NodeId, ask: &PreVoteBody) -> Result<Bytes, Status> {
@@ -301,7 +302,7 @@ impl Peer {
         &self,
         mut requests: impl Stream<Item = AppendRequest> + Send + Unpin + 'static,
         is_heartbeat: bool,
-    ) -> Result<BoxStream<'static, Result<StreamAppendResult<TypeConfig>, Failure>>, Failure> {
+    ) -> Result<BoxStream<'static, Result<AppendResult, Failure>>, Failure> {
         let (ttl, follower) = (CALL_TIMEOUT, self.target);
         // openraft delays the first request while it backs off, so the deadline starts after it.
         let Some(first) = requests.next().await else {
@@ -343,7 +344,8 @@ impl Peer {
                     let sync = Duration::from_millis(answer.sync_ms.into());
                     peer.elections.note(Input::FollowerSync { follower, sync });
                 }
-                let decoded = next.and_then(|answer| decode(&answer.body));
+                let decoded = next.and_then(|answer| decode::<AppendResponseBody>(&answer.body));
+                let decoded = decoded.map(|body| body.map_err(Into::into));
                 let failed = decoded.is_err();
                 yield decoded.map_err(|status| peer.failed(status, action, ttl));
                 if failed {
@@ -383,11 +385,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, Failure> {
+    ) -> Result<AppendResult, Failure> {
         let requests = futures::stream::iter([rpc]);
         let mut answers = self.peer().append_stream(requests, self.is_urgent).await?;
         match answers.next().await {
-            Some(answer) => answer.map(AppendEntriesResponse::from),
+            Some(answer) => answer,
             None => Err(RPCError::Network(NetworkError::from_string(
                 "an append stream ended without a response",
             ))),
@@ -398,10 +400,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, Failure>>, Failure>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult, Failure>>, Failure>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -421,7 +420,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let failed = |status| peer.failed(status, RPCTypes::Vote, ttl);
         let message = v1::VoteRequest {
             envelope: peer.envelope(),
-            body: encode(&rpc).map_err(&failed)?,
+            body: encode(&VoteBody::from(rpc)).map_err(&failed)?,
         };
         let mut client = peer.client.clone();
         let answer = within(ttl, client.vote(with_ttl(message, ttl))).await;

@@ -182,6 +182,7 @@ fn raft_config() -> Result<openraft::Config, StartError> {
         // The election timer sends heartbeats and starts elections. So these three only bound
         // openraft's calls and its lease, and must be longer than any timeout of ours.
         enable_tick: false,
+        enable_elect: false,
         heartbeat_interval: 60_000,
         election_timeout_min: 120_000,
         election_timeout_max: 180_000,

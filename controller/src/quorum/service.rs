@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _};
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::StreamAppendError;
+use openraft::raft::AppendError;
 use ottla_controller_core::raft::{Input, PeerDelays, PreVote};
 use ottla_model::NodeId;
 use ottla_model::checksum::crc32c;
@@ -23,10 +23,10 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::last_leader::LastLeader;
 use super::member::Member;
-use super::types::{
-    AppendRequest, LogId, Snapshot, TransferLeaderRequest, VoteRequest, VoteResponse, node_id,
+use super::types::{AppendRequest, LogId, Snapshot, TransferLeaderRequest, VoteResponse, node_id};
+use super::wire::{
+    AppendResponseBody, PreVoteBody, SnapshotHead, VoteBody, check_vote, decode, encode, millis,
 };
-use super::wire::{PreVoteBody, SnapshotHead, check_vote, decode, encode, millis};
 
 /// Answers of one append stream that wait for the network.
 const ANSWERS_MAX: usize = 64;
@@ -85,7 +85,7 @@ impl RaftHandler {
         is_dead && self.grant_pre_vote(candidate, last_log_id)
     }
 
-    fn would_vote(&self, candidate: NodeId, request: &VoteRequest) -> VoteResponse {
+    fn would_vote(&self, candidate: NodeId, request: &VoteBody) -> VoteResponse {
         let own = self.member.raft.metrics().borrow_watched().vote;
         let is_granted = request.vote >= own && self.grant_pre_vote(candidate, request.last_log_id);
         VoteResponse::new(own, self.member.store.last_log_id(), is_granted)
@@ -149,7 +149,7 @@ impl RaftService for RaftHandler {
             return Ok(Response::new(futures::stream::empty().boxed()));
         };
         let from = self.sender(&peer, first.envelope.as_ref())?;
-        append_request(from, &first.body)?;
+        let mut is_heartbeat = append_request(from, &first.body)?.entries.is_empty();
         let (sender, receiver) = mpsc::channel(ANSWERS_MAX);
         let (raft, elections) = (self.member.raft.clone(), self.member.elections.clone());
         let messages = futures::stream::iter([Ok(first)]).chain(messages);
@@ -160,12 +160,23 @@ impl RaftService for RaftHandler {
             let answers = raft.stream_append(requests);
             futures::pin_mut!(answers);
             while let Some(answer) = answers.next().await {
-                if matches!(answer, Ok(Ok(_) | Err(StreamAppendError::Conflict(_)))) {
+                // openraft acknowledges a heartbeat while earlier entries wait for their sync. A
+                // controller whose disk hangs must not count as a working voter.
+                if std::mem::take(&mut is_heartbeat) && matches!(answer, Ok(Ok(_))) {
+                    tokio::select! {
+                        () = elections.wait_for_writes() => {}
+                        () = sender.closed() => break,
+                    }
+                }
+                if matches!(answer, Ok(Ok(_) | Err(AppendError::Conflict { .. }))) {
                     let (leader, delays) = (from, *reported.lock());
                     elections.note(Input::LeaderHeard { leader, delays });
                 }
                 let sync_ms = millis(elections.timeouts(|it, now| it.report_to(now, from)).sync);
-                let answer = answer.map_err(stopped).and_then(|answer| encode(&answer));
+                let answer = answer.map_err(stopped).and_then(|answer| {
+                    let body: AppendResponseBody = answer.map_err(Into::into);
+                    encode(&body)
+                });
                 let answer = answer.map(|body| v1::AppendResponse { sync_ms, body });
                 if sender.send(answer).await.is_err() {
                     break;
@@ -183,10 +194,10 @@ impl RaftService for RaftHandler {
         let peer = Peer::of(&request);
         let message = request.into_inner();
         let from = self.sender(&peer, message.envelope.as_ref())?;
-        let vote: VoteRequest = decode(&message.body)?;
+        let vote: VoteBody = decode(&message.body)?;
         check_vote(&vote.vote, from)?;
-        let answer = self.member.vote(vote).await.map_err(stopped)?;
-        let body = encode(&answer)?;
+        let answer = self.member.vote(vote.vote, vote.last_log_id).await;
+        let body = encode(&answer.map_err(stopped)?)?;
         Ok(Response::new(v1::VoteResponse { body }))
     }
 

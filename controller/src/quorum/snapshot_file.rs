@@ -144,7 +144,7 @@ impl SnapshotDir {
 }
 
 fn encode(snapshot: &StoredSnapshot) -> io::Result<Vec<u8>> {
-    let meta = postcard::to_stdvec(&snapshot.meta).map_err(io::Error::other)?;
+    let meta = postcard::to_vec(&snapshot.meta).map_err(io::Error::other)?;
     let length = HEAD_BYTES + meta.len() + snapshot.image.len() + CHECKSUM_BYTES;
     let mut out = Vec::with_capacity(length);
     out.extend_from_slice(MAGIC);

@@ -229,15 +229,15 @@ fn a_sync_that_fails_stops_the_node_with_the_reason() {
 }
 
 /// A vote of a term that is far ahead, in the name of a controller, which no lease holds up.
-fn vote_of(candidate: u64, term: u64) -> types::VoteRequest {
+fn vote_of(candidate: u64, term: u64) -> wire::VoteBody {
     let leader = openraft::impls::leader_id_std::LeaderId::new(term, candidate);
-    types::VoteRequest {
+    wire::VoteBody {
         vote: types::Vote {
             leader_id: leader,
             committed: false,
         },
         last_log_id: None,
-        leadership_transfer: true,
+        is_leadership_transfer: true,
     }
 }
 
@@ -253,7 +253,7 @@ fn a_damaged_or_false_vote_under_a_good_envelope_changes_no_term() {
         let good = wire::encode(&vote_of(1, 70)).unwrap();
         let mut bodies = vec![
             bytes::Bytes::new(),
-            bytes::Bytes::from(postcard::to_stdvec(&vote_of(1, 70)).unwrap()),
+            bytes::Bytes::from(postcard::to_vec(&vote_of(1, 70)).unwrap()),
             [&good[..], &[0]].concat().into(),
             wire::encode(&(vote_of(1, 70), 7u8)).unwrap(),
             wire::encode(&vote_of(2, 70)).unwrap(),

@@ -17,7 +17,6 @@ openraft::declare_raft_types!(
         Term = u64,
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>,
         Vote = openraft::impls::Vote<Self::LeaderId>,
-        AsyncRuntime = openraft::TokioRuntime,
 );
 
 pub type Entry = openraft::alias::EntryOf<TypeConfig>;
@@ -30,6 +29,7 @@ pub type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
 pub type VoteResponse = openraft::raft::VoteResponse<TypeConfig>;
 pub type TransferLeaderRequest = openraft::raft::TransferLeaderRequest<TypeConfig>;
 pub type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
+pub type AppendResult = openraft::raft::AppendResult<TypeConfig>;
 pub type Raft = openraft::Raft<TypeConfig, super::state_machine::StateMachine>;
 
 /// A voter as the quorum's membership knows it: a node id *and* the directory it votes from, so

@@ -9,18 +9,40 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
-use super::types::{LogId, SnapshotMeta, Vote, VoteRequest, node_id};
+use super::types::{LogId, SnapshotMeta, TypeConfig, Vote, VoteRequest, node_id};
 
 /// The highest accepted term: one election per millisecond for nine thousand years. A term may be
 /// far ahead of the receiver's own, because a controller that was away for long must be able to
 /// return. But a term near the maximum of its type would make further elections impossible.
 const TERM_MAX: u64 = 1 << 48;
 
+/// What the `Vote` call carries. openraft's own request has another encoding than releases read.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct VoteBody {
+    pub vote: Vote,
+    pub last_log_id: Option<LogId>,
+    /// The leader asked for this election. Versions up to 0.3 then vote within their lease.
+    pub is_leadership_transfer: bool,
+}
+
+impl From<VoteRequest> for VoteBody {
+    fn from(request: VoteRequest) -> VoteBody {
+        VoteBody {
+            vote: request.vote,
+            last_log_id: request.last_log_id,
+            is_leadership_transfer: request.leadership_transfer_from.is_some(),
+        }
+    }
+}
+
+/// The response to an append.
+pub type AppendResponseBody = openraft::raft::StreamAppendResult<TypeConfig>;
+
 /// What the `PreVote` call carries.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum PreVoteBody {
-    /// openraft's pre-vote request, with openraft's response.
-    Vote(VoteRequest),
+    /// Asks whether the receiver would grant this vote. The answer is openraft's response.
+    Vote(VoteBody),
     /// Asks whether the receiver also finds that the leader's process ended, and whether the
     /// sender's log is long enough for its vote. The answer is a boolean. It allows an election
     /// before the lease expires.
@@ -42,7 +64,7 @@ pub struct SnapshotHead {
 /// The body of a call: the message, and behind it the CRC-32C of its bytes.
 pub fn encode(body: &impl Serialize) -> Result<Bytes, Status> {
     let no_encoding = |error| Status::internal(format!("cannot encode a message: {error}"));
-    let mut bytes = postcard::to_stdvec(body).map_err(no_encoding)?;
+    let mut bytes = postcard::to_vec(body).map_err(no_encoding)?;
     let crc = crc32c(&bytes);
     bytes.extend_from_slice(&crc.to_be_bytes());
     Ok(bytes.into())
@@ -86,4 +108,50 @@ pub fn check_vote(vote: &Vote, from: NodeId) -> Result<(), Status> {
 /// A measured duration, as appends and their responses report it.
 pub fn millis(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::raft::AppendError;
+    use openraft::vote::RaftLeaderId as _;
+
+    use super::super::types::{AppendResult, VoteResponse};
+    use super::*;
+
+    fn bytes(body: &impl Serialize) -> Vec<u8> {
+        postcard::to_vec(body).unwrap()
+    }
+
+    fn log_id() -> LogId {
+        LogId::new(Vote::new(4, 1).leader_id.to_committed(), 9)
+    }
+
+    #[test]
+    fn votes_have_the_bytes_that_releases_read() {
+        let mut request = VoteRequest::new(Vote::new(5, 2), Some(log_id()));
+        let ordinary = VoteBody::from(request.clone());
+        assert_eq!(bytes(&ordinary), [5, 1, 2, 0, 1, 4, 9, 0]);
+        let pre_vote = PreVoteBody::Vote(ordinary);
+        assert_eq!(bytes(&pre_vote), [0, 5, 1, 2, 0, 1, 4, 9, 0]);
+        request.leadership_transfer_from = Some(Vote::new_committed(4, 1));
+        assert_eq!(bytes(&VoteBody::from(request)), [5, 1, 2, 0, 1, 4, 9, 1]);
+        let response = VoteResponse::new(Vote::new(5, 2), Some(log_id()), true);
+        assert_eq!(bytes(&response), [5, 1, 2, 0, 1, 1, 4, 9]);
+    }
+
+    #[test]
+    fn responses_to_appends_have_the_bytes_that_releases_read() {
+        let sent = |result: AppendResult| {
+            let body: AppendResponseBody = result.map_err(Into::into);
+            bytes(&body)
+        };
+        let (log_id, hint) = (log_id(), None);
+        assert_eq!(sent(Ok(Some(log_id))), [0, 1, 4, 9]);
+        assert_eq!(
+            sent(Err(AppendError::Conflict { log_id, hint })),
+            [1, 0, 4, 9]
+        );
+        let later = AppendError::HigherVote(Vote::new_committed(5, 2));
+        assert_eq!(sent(Err(later)), [1, 1, 5, 1, 2, 1]);
+    }
 }

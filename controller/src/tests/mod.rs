@@ -9,6 +9,7 @@ mod contacts;
 mod founding;
 mod harness;
 mod history;
+mod hung_disk;
 mod replacing;
 mod sessions;
 mod takeover;

@@ -239,7 +239,7 @@ impl Collector {
         self.shared.retained.remove(number)?;
         let bytes = self.sizes.remove(&number).unwrap_or(0);
         let retained = &self.shared.counters.retained_bytes;
-        let _ = retained.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| {
+        let _ = retained.try_update(Ordering::Relaxed, Ordering::Relaxed, |it| {
             it.checked_sub(bytes)
         });
         Ok(())

@@ -130,8 +130,10 @@ impl<'a> ExtentList<'a> {
         let bytes = (count * ENTRY_BYTES) as usize;
         let read = || {
             let read = self.source.read(indexes.start * ENTRY_BYTES, bytes)?;
-            let entries = read.chunks_exact(ENTRY_BYTES as usize);
-            Ok(entries.filter_map(Extent::decode).collect::<Vec<_>>())
+            let entries = read.as_chunks::<{ ENTRY_BYTES as usize }>().0.iter();
+            Ok(entries
+                .filter_map(|it| Extent::decode(it))
+                .collect::<Vec<_>>())
         };
         match read() {
             // A truncation may have rewritten an entry during the read.

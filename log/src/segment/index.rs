@@ -291,7 +291,7 @@ impl SparseIndex {
         let offsets = read_file(disk, &index_path(dir, base))?;
         let times = read_file(disk, &time_index_path(dir, base))?;
         let mut index = SparseIndex::new(base);
-        for entry in offsets.chunks_exact(OFFSET_ENTRY) {
+        for entry in offsets.as_chunks::<OFFSET_ENTRY>().0 {
             let relative = u32::from_be_bytes(*entry.first_chunk()?);
             let at = u32::from_be_bytes(*entry.last_chunk()?);
             let last = index.offsets.last().copied().unwrap_or((0, 0));
@@ -300,7 +300,7 @@ impl SparseIndex {
             }
             index.offsets.push((relative, at));
         }
-        for entry in times.chunks_exact(TIME_ENTRY) {
+        for entry in times.as_chunks::<TIME_ENTRY>().0 {
             let timestamp = i64::from_be_bytes(*entry.first_chunk()?);
             let relative = u32::from_be_bytes(*entry.last_chunk()?);
             let rises = index

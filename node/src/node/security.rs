@@ -229,7 +229,7 @@ impl Security {
             return;
         }
         let mut last = String::new();
-        for round in 0_u64.. {
+        for round in 0..=u64::MAX {
             if round.is_multiple_of(EXPIRY_ROUNDS) {
                 for warning in certificates::warnings(&self.expiries) {
                     tracing::warn!("{warning}");

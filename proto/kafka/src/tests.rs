@@ -15,7 +15,7 @@ use crate::messages::topics::*;
 use crate::{DecodeError, Message, Reader, Records, RequestHeader, Text, Writer};
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 /// The last version of any message.
 const VERSION_MAX: i16 = 20;

@@ -1,7 +1,7 @@
 use ottla_schema::Format::Json;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Map, Value, json};
 
 use super::*;
@@ -199,7 +199,7 @@ fn add_keyword(to: &mut Value, random: &mut StdRng, depth: usize) {
     ];
     match random.random_range(0..if depth == 0 { 9 } else { 17 }) {
         0 | 1 => to["type"] = json!(types.choose(random)),
-        2 => to["type"] = json!(Vec::from_iter(types[..6].choose_multiple(random, 2))),
+        2 => to["type"] = json!(Vec::from_iter(types[..6].sample(random, 2))),
         3 => to[bounds[random.random_range(0..bounds.len())]] = json!(number),
         4 => to["enum"] = json!([value(random, 0), value(random, 1)]),
         5 => to["required"] = json!([name]),

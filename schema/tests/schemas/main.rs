@@ -100,7 +100,7 @@ fn size_and_nesting_have_limits() {
 
 #[test]
 fn mangled_schemas_and_payloads_are_refused_or_read_without_a_panic() {
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
     let random = &mut rand::rngs::StdRng::seed_from_u64(1);
     let mut mangled = |bytes: &[u8]| {
         let (mut bytes, length) = (bytes.to_vec(), bytes.len());

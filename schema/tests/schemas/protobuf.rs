@@ -5,7 +5,7 @@ use prost::Message as _;
 use prost_reflect::prost_types::FileDescriptorProto;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Map, Value, json};
 
 use super::*;

@@ -14,6 +14,7 @@ mod spawner;
 pub mod worker;
 
 use std::cell::RefCell;
+use std::convert::Infallible;
 use std::fmt::Debug;
 use std::future::{Future, poll_fn};
 use std::io;
@@ -24,7 +25,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use ottla_log::{Disk, RealDisk};
 use rand::distr::uniform::{SampleRange, SampleUniform};
 use rand::distr::{Distribution, StandardUniform};
-use rand::{Rng as _, RngCore};
+use rand::{Rng as _, RngExt as _, TryRng};
 
 use crate::tasks::Supervisor;
 pub use network::{Acceptor, Detached, Network, Socket, Tcp};
@@ -155,19 +156,22 @@ pub fn random_range<T: SampleUniform>(range: impl SampleRange<T>) -> T {
 
 struct CurrentRng;
 
-impl RngCore for CurrentRng {
-    fn next_u32(&mut self) -> u32 {
-        self.next_u64() as u32
+impl TryRng for CurrentRng {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+        Ok(self.next_u64() as u32)
     }
 
-    fn next_u64(&mut self) -> u64 {
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
         let mut bytes = [0; 8];
         self.fill_bytes(&mut bytes);
-        u64::from_le_bytes(bytes)
+        Ok(u64::from_le_bytes(bytes))
     }
 
-    fn fill_bytes(&mut self, bytes: &mut [u8]) {
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
         with(|env| env.random.fill(bytes));
+        Ok(())
     }
 }
 

@@ -24,7 +24,8 @@ pub fn binary() -> &'static Path {
             return PathBuf::from(given);
         }
         let this = std::env::current_exe().expect("the test's own path");
-        build(this.ancestors().nth(2).expect("target/PROFILE/deps/TEST"))
+        let output = this.ancestors().nth(5);
+        build(output.expect("target/PROFILE/build/PACKAGE/HASH/out/TEST"))
     })
 }
 

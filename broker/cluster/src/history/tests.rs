@@ -88,7 +88,7 @@ impl FakeController {
         };
         v1::ReadHistoryResponse {
             response: Some(v1::DescribeHistoryResponse {
-                gaps: Some(gap).filter(|_| self.missing > 0).into_iter().collect(),
+                gaps: (self.missing > 0).then_some(gap).into_iter().collect(),
                 answered_by: self.id,
                 ..v1::DescribeHistoryResponse::default()
             }),

@@ -25,7 +25,7 @@ fn batches(mut records: &[u8]) -> impl Iterator<Item = (BatchHeader, &[u8])> {
     std::iter::from_fn(move || {
         let (header, batch, rest) = next_batch(records).ok()?;
         records = rest;
-        Some((header, batch)).filter(|_| header.base_offset.0 < i64::MAX / 2)
+        (header.base_offset.0 < i64::MAX / 2).then_some((header, batch))
     })
 }
 

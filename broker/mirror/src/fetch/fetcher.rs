@@ -46,7 +46,7 @@ struct Part {
 pub(super) async fn run(link: Arc<Link>, leader: i32) {
     let (mut moment, waiter) = (None, Arc::new(Waiter::default()));
     let source = link.source.apart();
-    for round in 0_usize.. {
+    for round in 0..=usize::MAX {
         let assigned = link.assigned.notified();
         moment = Moment::now(&link, moment);
         // The mirror is deleted. The link is about to end, unless the mirror is created again.

@@ -91,9 +91,10 @@ fn any_free(count: usize) -> anyhow::Result<Vec<(u16, u16)>> {
         .iter()
         .map(|listener| Ok(listener.local_addr()?.port()))
         .collect::<anyhow::Result<Vec<u16>>>()?;
-    Ok(ports
-        .chunks_exact(2)
-        .map(|pair| (pair[0], pair[1]))
+    let (pairs, _) = ports.as_chunks();
+    Ok(pairs
+        .iter()
+        .map(|&[first, second]| (first, second))
         .collect())
 }
 

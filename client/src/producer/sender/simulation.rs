@@ -9,7 +9,7 @@ use ottla_model::batch::{NewRecord, decode_records, validate_batch};
 use ottla_model::compression::Compression;
 use ottla_model::{PartitionIndex, TopicId};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 
 use super::*;
 use crate::error::ProduceError;

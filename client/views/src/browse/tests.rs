@@ -5,7 +5,7 @@ use ottla_model::{PartitionIndex, TimestampMs};
 use ottla_schema::decoding::{Encoded, Search, pack};
 use ottla_schema::worker::{Job, Output, Worker};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 use crate::place::Place;

@@ -84,7 +84,7 @@ fn only_the_leader_proposes() {
 
 #[test]
 fn the_isr_has_its_leader_and_replicas_only_once_each() {
-    refused_as(ErrorCode::InvalidRequest, |c| c.isr.truncate(0));
+    refused_as(ErrorCode::InvalidRequest, |c| c.isr.clear());
     refused_as(ErrorCode::InvalidRequest, |c| c.isr[0].0 = NodeId(3));
     refused_as(ErrorCode::InvalidRequest, |c| c.isr.push(c.isr[1]));
     refused_as(ErrorCode::InvalidRequest, |c| c.isr[1].0 = NodeId(4));

@@ -14,7 +14,7 @@ use ottla_views::access::alter;
 use ottla_views::access::users::{
     ITERATIONS_DEFAULT, Secret as Password, all, remove_password, set_password,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::distr::Alphanumeric;
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 //! and crashes.
 
 use super::*;
-use crate::disk::{Disk as _, OpenMode, Random};
+use crate::disk::{OpenMode, Random};
 use crate::segment::{Scanner, index_path, log_path, time_index_path};
 
 /// Segments with many index entries, whose files are updated often.
@@ -44,8 +44,8 @@ fn active_entries(disk: &SimDisk, log: &PartitionLog) -> Vec<(u32, u32)> {
     };
     let bytes = read(disk, &index_path(log.dir(), active)).unwrap_or_default();
     let field = |entry: &[u8], at: usize| u32::from_be_bytes(entry[at..at + 4].try_into().unwrap());
-    bytes
-        .chunks_exact(8)
+    let entries = bytes.as_chunks::<8>().0.iter();
+    entries
         .map(|entry| (field(entry, 0), field(entry, 4)))
         .collect()
 }
@@ -84,7 +84,7 @@ fn check_files(disk: &SimDisk, log: &PartitionLog, context: &str) {
             continue;
         };
         let mut last = (0, 0);
-        for entry in bytes.chunks_exact(8) {
+        for entry in bytes.as_chunks::<8>().0 {
             let relative = u32::from_be_bytes(entry[..4].try_into().unwrap());
             let at = u32::from_be_bytes(entry[4..].try_into().unwrap());
             // Reading ends where the entries stop rising, or leave the segment.
@@ -264,7 +264,7 @@ fn a_wrong_entry_is_found_when_it_is_used_and_mended() {
 /// The entries of a time index file: timestamp and offset.
 fn time_entries(disk: &SimDisk, log: &PartitionLog, base: Offset) -> Vec<(i64, Offset)> {
     let bytes = read(disk, &time_index_path(log.dir(), base)).unwrap();
-    let entries = bytes.chunks_exact(12).map(|entry| {
+    let entries = bytes.as_chunks::<12>().0.iter().map(|entry| {
         let timestamp = i64::from_be_bytes(entry[..8].try_into().unwrap());
         let relative = u32::from_be_bytes(entry[8..].try_into().unwrap());
         (timestamp, base + i64::from(relative))
@@ -291,7 +291,7 @@ fn entries_name_a_batch_by_its_last_offset_as_kafkas_do() {
             batches.insert(header.last_offset(), (at, header.max_timestamp.0));
         }
         let bytes = read(&disk, &index_path(log.dir(), segment.base)).unwrap();
-        for entry in bytes.chunks_exact(8) {
+        for entry in bytes.as_chunks::<8>().0 {
             let relative = u32::from_be_bytes(entry[..4].try_into().unwrap());
             let at = u32::from_be_bytes(entry[4..].try_into().unwrap());
             let batch = batches.get(&(segment.base + i64::from(relative)));

@@ -1,7 +1,7 @@
 //! The saved state of a log's producers, and when it is no longer valid.
 
 use super::*;
-use crate::disk::{Disk as _, OpenMode};
+use crate::disk::OpenMode;
 use crate::segment::base_of;
 
 /// Saves `state` as of now.

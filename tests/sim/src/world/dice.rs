@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use rand::distr::uniform::{SampleRange, SampleUniform};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 
 thread_local! {
     static DICE: RefCell<StdRng> = RefCell::new(StdRng::seed_from_u64(0));

@@ -3,7 +3,6 @@
 use ottla_kafka::messages::acls::{CreatableAcl, DeletedAclsFilter};
 use ottla_kafka::messages::cluster::{AlteredLogDir, LogDirsTopic};
 use ottla_kafka::messages::configs::{AlteredResource, DescribedResource, IncrementalResource};
-use ottla_kafka::messages::delegation_tokens::*;
 use ottla_kafka::messages::fetch::{FetchPartition, FetchTopic};
 use ottla_kafka::messages::group_offsets::{
     CommitPartition, CommitTopic, OffsetDeletePartition, OffsetDeleteTopic, OffsetFetchGroup,

@@ -113,7 +113,7 @@ fn extents_without_a_tag_are_read() {
     assert!(!lists.is_empty());
     for (path, _) in lists {
         let mut bytes = (&disk as &dyn Disk).read(&path).unwrap().to_vec();
-        for entry in bytes.chunks_exact_mut(32) {
+        for entry in bytes.as_chunks_mut::<32>().0 {
             entry[16..20].fill(0);
             let crc = ottla_model::checksum::crc32c(&entry[..28]);
             entry[28..].copy_from_slice(&crc.to_be_bytes());
