@@ -1,15 +1,14 @@
 """Downloads the other systems from public registries with the usual clients, and builds their load
 generators."""
 
+import shutil
 import subprocess
 import sys
 import venv
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-KAFKA = "4.3.0"
-# The server that Ottla is compared with.
-KAFKA_SERVER = "4.4.0"
+KAFKA = "4.4.0"
 CONFLUENT_KAFKA = "2.16.2"
 
 POM = """<project xmlns="http://maven.apache.org/POM/4.0.0">
@@ -23,7 +22,7 @@ POM = """<project xmlns="http://maven.apache.org/POM/4.0.0">
 """
 # The server, its tools, and the logging library of its distribution.
 JARS = [("org.apache.kafka", "kafka_2.13", KAFKA), ("org.apache.kafka", "kafka-tools", KAFKA),
-        ("org.apache.logging.log4j", "log4j-slf4j-impl", "2.25.4")]
+        ("org.apache.logging.log4j", "log4j-slf4j-impl", "2.26.1")]
 
 
 def run(*command, **options):
@@ -39,6 +38,8 @@ def maven(folder: Path, release: str, jars: list[tuple[str, str, str]]) -> Path:
     libs = folder / "libs"
     stamp = folder / f"fetched-{release}"
     if not stamp.exists():
+        # Jars of another release would share the class path.
+        shutil.rmtree(libs, ignore_errors=True)
         folder.mkdir(parents=True, exist_ok=True)
         dependencies = "\n".join(
             f"    <dependency><groupId>{group}</groupId><artifactId>{artifact}</artifactId>"
@@ -54,14 +55,13 @@ def kafka(folder):
     """Kafka's jars and the load generator over its client; returns the class path."""
     libs, classes = maven(folder, KAFKA, JARS), folder / "classes"
     classes.mkdir(exist_ok=True)
-    run("javac", "-cp", f"{libs}/*", "-d", classes, HERE / "KafkaLoad.java")
+    run("javac", "--release", "25", "-cp", f"{libs}/*", "-d", classes, HERE / "KafkaLoad.java")
     return f"{classes}:{libs}/*"
 
 
 def server_jars(target: Path) -> Path:
     """The jars of the server that Ottla is compared with, and of its tools."""
-    jars = [(group, name, KAFKA_SERVER if group == "org.apache.kafka" else it) for group, name, it in JARS]
-    return maven(target / f"kafka-{KAFKA_SERVER}", KAFKA_SERVER, jars)
+    return maven(target / f"kafka-{KAFKA}", KAFKA, JARS)
 
 
 def franzload(target: Path) -> Path:

@@ -28,7 +28,7 @@ class Batch:
     path: str
 
     @staticmethod
-    def parse(line: str) -> "Batch":
+    def parse(line: str) -> Batch:
         topic, partition, request, at, size, path = line.split(maxsplit=5)
         return Batch(int(topic), int(partition), int(request), int(at), int(size), path)
 

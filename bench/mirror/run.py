@@ -52,7 +52,7 @@ class Ends:
     """Lists the high watermarks of the topic in a cluster."""
 
     def __init__(self, system: System) -> None:
-        protocol = Protocol(peers.server_jars(TARGET) / f"kafka-clients-{peers.KAFKA_SERVER}.jar")
+        protocol = Protocol(peers.server_jars(TARGET) / f"kafka-clients-{peers.KAFKA}.jar")
         self.connections = [Connection(protocol, port) for port, _ in system.ports]
 
     def __call__(self) -> list[int]:

@@ -4,7 +4,7 @@ kill -9: the longest time between two acknowledgements, from each kill until the
     bench/run pause [--kills 20] [--ottla target/release/ottla] [CLIENT…]
 
 The clients have their default settings, and all write small records to one partition at the same
-time. Needs Java 17 or newer with Maven; the clients are downloaded on the first run."""
+time. Needs Java 25 or newer with Maven; the clients are downloaded on the first run."""
 
 import argparse
 import math

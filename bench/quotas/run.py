@@ -4,7 +4,7 @@ ten times its quota.
     bench/run quotas [--short] [--ottla target/release/ottla] [CLIENT…]
 
 Fails if a client gets 5 % more or less than its quota, or if the others' 99th percentile more than
-doubles. `--short` is for CI: it measures less, and not the others. Needs Java 17 or newer with
+doubles. `--short` is for CI: it measures less, and not the others. Needs Java 25 or newer with
 Maven; the clients are downloaded on the first run."""
 
 import argparse

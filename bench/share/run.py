@@ -3,7 +3,7 @@ servers. Then Ottla's memory with a backlog and with a tenth of it. Each cluster
 
     bench/run share [--ottla target/release/ottla] [--quick]
 
-Takes about ten minutes. Needs Java 17 with Maven, Go, and 5 GiB of free space."""
+Takes about ten minutes. Needs Java 25 with Maven, Go, and 5 GiB of free space."""
 
 import argparse
 import select

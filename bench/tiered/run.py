@@ -11,13 +11,11 @@ import statistics
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
-from typing import TypeVar
 
 import machine
 from harness import Cluster, running_cluster, tiers, wait_for
 from harness.s3 import S3, request
 
-T = TypeVar("T")
 PARTITIONS = 4
 MIB = 1 << 20
 LOCAL_BYTES, SEGMENT_BYTES = 96 * MIB, 32 * MIB
@@ -30,7 +28,7 @@ def cpu_seconds(cluster: Cluster) -> float:
     return float(sum(machine.cpu_seconds(it["pid"]) for it in cluster.nodes))
 
 
-def with_memory(cluster: Cluster, work: Callable[[], T]) -> tuple[T, str]:
+def with_memory[T](cluster: Cluster, work: Callable[[], T]) -> tuple[T, str]:
     """The result, and the resident memory of the largest node meanwhile, which is sampled every 100 ms."""
     samples = []
     with ThreadPoolExecutor(1) as pool:

@@ -33,7 +33,7 @@ platform_tag() {
 mkdir -p "$target"
 tools=$(cd "$target" && pwd)/wheel-tools
 [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
-"$tools/bin/pip" install --quiet --disable-pip-version-check hatchling==1.27.0 wheel==0.46.3 grpcio-tools==1.86.1
+"$tools/bin/pip" install --quiet --disable-pip-version-check hatchling==1.33.0 wheel==0.48.0 grpcio-tools==1.86.1
 
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT

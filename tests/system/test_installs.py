@@ -146,7 +146,7 @@ def test_wheel(directory, ottla):
     venv.create(directory / "venv", with_pip=True)
     programs = directory / "venv/bin"
     run(programs / "pip", "install", "--constraint", REQUIREMENTS, f"{only(directory, '*.whl')}[grpc]",
-        "pytest==8.4.2", "confluent-kafka")
+        "pytest==9.2.0", "confluent-kafka")
     serves(directory, ["ottla", "dev", "--output", "json"], path=programs)
 
     run(programs / "python", "-c", "import grpc, ottla; from ottla.v1 import log_pb2 as pb, log_pb2_grpc as rpc\n"

@@ -12,7 +12,6 @@ from concurrent.futures import ThreadPoolExecutor
 import peers
 import pytest
 from harness import TARGET, fail, wait_for
-from harness.java import KAFKA_FOLDER, kafka_classpath
 
 pytestmark = pytest.mark.long("kafka-tools")
 
@@ -323,20 +322,20 @@ def test_tutorial(sides):
     follow(sides, TUTORIAL)
 
 
-def test_share_tutorial(share_sides):
-    _, ottla = share_sides
+def test_share_tutorial(sides):
+    _, ottla = sides
     ottla.run("kafka-topics", "--create --topic jobs --partitions 1")
     ottla.run("kafka-console-producer", "--topic jobs", "one\ntwo\nthree\nfour\n")
-    follow(share_sides, SHARE_TUTORIAL)
+    follow(sides, SHARE_TUTORIAL)
     ottla.run("kafka-topics", "--delete --topic jobs")
 
 
-def test_share_group_with_members(share_sides):
+def test_share_group_with_members(sides):
     """Both see a member of each kind, neither changes the group, and a signal ends both alike."""
-    apache, ottla = share_sides
+    apache, ottla = sides
     ottla.run("kafka-topics", "--create --topic queue --partitions 2")
     members = [side.start("kafka-console-share-consumer", "--topic queue --group both")
-               for side in share_sides]
+               for side in sides]
     try:
         wait_until("both members have partitions", lambda: ottla.run(
             "kafka-share-groups", "--describe --group both --members")[1].count(" queue:") == 2)
@@ -484,24 +483,14 @@ def links(cluster):
     return cluster.data_dir / "bin"
 
 
-def java_with(cluster, libs):
+@pytest.fixture(scope="module")
+def java(cluster):
+    libs = peers.server_jars(TARGET)
     logging = cluster.data_dir / "log4j2.xml"
     logging.write_text(LOGGING)
     # Classes are only kept if the class path has nothing but jars.
     java = [*JAVA, f"-Dlog4j2.configurationFile={logging}", "-cp", f"{libs}/*"]
-    return [*java, keep_classes(java, cluster.bootstrap, cluster.data_dir / f"{libs.parent.name}.jsa")]
-
-
-@pytest.fixture(scope="module")
-def java(cluster):
-    kafka_classpath()
-    return java_with(cluster, KAFKA_FOLDER / "libs")
-
-
-@pytest.fixture(scope="module")
-def share_sides(cluster, links):
-    """Only Kafka's newest tools for share groups have all the flags."""
-    return tools(java_with(cluster, peers.server_jars(TARGET)), links, cluster.bootstrap)
+    return [*java, keep_classes(java, cluster.bootstrap, cluster.data_dir / "tools.jsa")]
 
 
 @pytest.fixture(scope="module")

@@ -11,7 +11,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 from harness import TARGET, fail
 
-SENTRY = ("sentry-kafka-schemas", "3.0.2")
+SENTRY = ("sentry-kafka-schemas", "3.0.4")
 DEFINITIONS = """import json, sentry_kafka_schemas as it
 print(json.dumps({name: it.get_topic(name)["topic_creation_config"] for name in it.list_topics()}))"""
 LARGE = {"message.max.bytes": 60_000_000}

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import os
 import re
 import shutil
@@ -14,6 +12,7 @@ from concurrent import futures
 from contextlib import ExitStack
 from importlib import metadata
 from pathlib import Path
+from typing import Self
 
 _READY = b"Kafka Server started"
 _STOP_TIMEOUT_S = 10
@@ -89,7 +88,7 @@ class Server:
         """Ends the server and removes its data."""
         self._cleanup.close()
 
-    def __enter__(self) -> Server:  # noqa: PYI034 (typing.Self needs Python 3.11)
+    def __enter__(self) -> Self:
         if self._process.poll() is not None:
             raise StartError("this server has stopped; make a new one")
         return self

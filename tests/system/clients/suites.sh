@@ -27,7 +27,7 @@ alter() { "$ottla" cluster alter --bootstrap "$bootstrap" "$@" >/dev/null; }
 # franz_go [FLAG OF THE TESTS…]
 franz_go() {
   local module
-  module=$(go mod download -json github.com/twmb/franz-go@v1.22.4 |
+  module=$(go mod download -json github.com/twmb/franz-go@v1.22.6 |
     sed -n 's/.*"Dir": "\(.*\)".*/\1/p')
   cd "$module/pkg/kgo"
   go test -c -o "$folder/kgo.test" .

@@ -133,8 +133,7 @@ def test_tools_print_what_apaches_tools_print(nodes):
     at, partition = ("--bootstrap-server", node.address), ("--topic", "t", "--partition", 0)
     same("transactions", "TransactionsCommand", *at, "list")
     same("transactions", "TransactionsCommand", *at, "describe-producers", *partition)
-    # These tools are older than Kafka 4.4, and have no name for its metadata version.
-    same("features", "FeatureCommand", *at, "describe", read=lambda it: it.replace("UNKNOWN 33", "4.4-IV2   "))
+    same("features", "FeatureCommand", *at, "describe")
     same("cluster", "ClusterTool", "list-endpoints", "--bootstrap-controller", node.controller)
     same("log-dirs", "LogDirsCommand", *at, "--describe", "--topic-list", "t", read=lambda it: json.loads(it.splitlines()[2]))
     assert len(nodes.kafka("transactions", "find-hanging", "--topic", "t", "--max-transaction-timeout", 0).splitlines()) == 1

@@ -6,7 +6,7 @@
   <artifactId>frameworks</artifactId>
   <version>1</version>
   <properties>
-    <kafka>4.3.0</kafka>
+    <kafka>4.4.0</kafka>
   </properties>
   <dependencies>
     <dependency>
@@ -29,7 +29,7 @@
     <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter-api</artifactId>
-      <version>5.13.1</version>
+      <version>6.1.3</version>
     </dependency>
     <dependency>
       <groupId>org.hamcrest</groupId>

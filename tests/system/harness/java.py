@@ -9,19 +9,18 @@ from .base import TARGET, run
 
 # Options for short runs on a small machine.
 QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
-KAFKA_FOLDER = TARGET / "clients" / "kafka"
 
 
 @functools.cache
 def kafka_classpath():
     """Apache Kafka's server, tools and client."""
-    return peers.kafka(KAFKA_FOLDER)
+    return peers.kafka(TARGET / f"kafka-{peers.KAFKA}")
 
 
 def compile_client(source):
     """Compiles a program that uses Kafka's client; returns its class path."""
     classes = TARGET / "clients" / "java"
-    run("javac", "-cp", kafka_classpath(), "-d", classes, source)
+    run("javac", "--release", "25", "-cp", kafka_classpath(), "-d", classes, source)
     return f"{classes}:{kafka_classpath()}"
 
 
@@ -34,6 +33,6 @@ def build(project, *more_classpath):
         run("mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={folder}/libs")
         shutil.copy(pom, stamp)
     if sources := list(project.glob("*.java")):
-        run("javac", *(f"-J{it}" for it in QUICK_JVM), "-proc:none", "-cp", classpath, "-d", folder / "classes",
+        run("javac", "--release", "25", *(f"-J{it}" for it in QUICK_JVM), "-proc:none", "-cp", classpath, "-d", folder / "classes",
             *sources)
     return classpath

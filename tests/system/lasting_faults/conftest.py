@@ -15,7 +15,7 @@ def fault(directory):
 @pytest.fixture
 def cluster(start_cluster, directory, fault):
     library = directory / "slow_syncs.so"
-    run("cc", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("slow_syncs.c"))
+    run("cc", "-std=gnu23", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("slow_syncs.c"))
     os.environ.update(LD_PRELOAD=str(library), SLOW_SYNCS=str(fault))
     cluster = start_cluster("--nodes", "3")
     cluster.callback(fault.unlink, missing_ok=True)

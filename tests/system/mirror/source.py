@@ -16,7 +16,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from harness import TARGET, fail, free_ports, run, wait_for
 from harness.java import QUICK_JVM
 
-NEWEST, OLDER = peers.KAFKA_SERVER, "3.9.1"
+NEWEST, OLDER = peers.KAFKA, "3.9.1"
 TIMEOUT = 90
 QUIET = {"log_level": 0}
 

@@ -14,7 +14,7 @@ import peers
 from harness import TARGET, fail, free_ports, wait_for
 from oracle.codec import Protocol
 
-KAFKA = peers.KAFKA_SERVER
+KAFKA = peers.KAFKA
 TIMEOUT = 120
 USER, PASSWORD = "alice", "secret-of-alice"
 CLOSED = {"ErrorCode": "connection closed"}

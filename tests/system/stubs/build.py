@@ -15,7 +15,7 @@ from harness.java import QUICK_JVM
 PROGRAMS = Path(__file__).parent / "programs"
 BUILT = TARGET / "stubs"
 PAGE = (ROOT / "docs/grpc.md").read_text()
-GRPC_JAVA, PROTOBUF_JAVA = "1.85.1", "4.36.2"
+GRPC_JAVA, PROTOBUF_JAVA = "1.86.0", "4.37.1"
 
 
 def maven_program(group, name, version):

@@ -16,7 +16,7 @@ from harness import TARGET, fail, free_ports, run, wait_for
 from harness.s3 import BUCKET, KEY, SECRET, Proxy, request
 
 PROGRAMS = TARGET / "emulators"
-AZURITE, FAKE_GCS = "azurite@3.37.0", "github.com/fsouza/fake-gcs-server@v1.56.1"
+AZURITE, FAKE_GCS = "azurite@3.38.0", "github.com/fsouza/fake-gcs-server@v1.56.1"
 
 
 def install():
