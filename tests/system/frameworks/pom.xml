@@ -49,7 +49,7 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-mirror</artifactId>
-      <version>${kafka}</version>
+      <version>4.3.2</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
