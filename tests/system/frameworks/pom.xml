@@ -22,9 +22,15 @@
     </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-streams</artifactId>
+      <version>${kafka}</version>
+      <classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-clients</artifactId>
       <version>${kafka}</version>
-      <classifier>test</classifier>
+      <classifier>test-fixtures</classifier>
     </dependency>
     <dependency>
       <groupId>org.junit.jupiter</groupId>
