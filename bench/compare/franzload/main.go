@@ -121,11 +121,11 @@ func create() result {
 	admin := kadm.NewClient(connect())
 	admin.SetTimeoutMillis(120_000)
 	configs := map[string]*string{
-		"min.insync.replicas":  kadm.StringPtr(fmt.Sprint(min(2, *replicas))),
-		"file.delete.delay.ms": kadm.StringPtr("0"),
+		"min.insync.replicas":  new(fmt.Sprint(min(2, *replicas))),
+		"file.delete.delay.ms": new("0"),
 	}
 	if *flush {
-		configs["flush.messages"] = kadm.StringPtr("1")
+		configs["flush.messages"] = new("1")
 	}
 	var first []*kgo.Record
 	for _, name := range topicNames() {

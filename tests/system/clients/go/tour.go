@@ -111,7 +111,7 @@ func tour(brokers []string, topic string) {
 	consumer, err := sarama.NewConsumerFromClient(client)
 	must(err)
 	values := map[string]bool{}
-	for partition := int32(0); partition < 3; partition++ {
+	for partition := range int32(3) {
 		end, err := client.GetOffset(topic, partition, sarama.OffsetNewest)
 		must(err)
 		records := read(consumer, topic, partition, sarama.OffsetOldest, end)
