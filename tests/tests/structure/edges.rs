@@ -12,7 +12,6 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("ottla-platform", &[]),
     ("ottla-tls", &[]),
     ("ottla-auth", &["ottla-access"]),
-    ("base2histogram", &[]),
     ("ottla-metadata", &["ottla-access", "ottla-model"]),
     ("ottla-kafka", &[]),
     ("ottla-schema", &["ottla-access", "ottla-model"]),
