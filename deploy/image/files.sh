@@ -26,11 +26,7 @@ chmod 1777 "$rootfs/tmp"
 chmod 777 "$rootfs"/{var/lib/kafka/data,bitnami/kafka,kafka}
 install -m 755 "$binary" "$rootfs/ottla"
 "$rootfs/ottla" --version >/dev/null
-# The program's shared libraries, at the places where it looks for them. ldd fails for a static one.
-{ ldd "$binary" 2>/dev/null || true; } | awk '/=> \//{print $3} /^\t\/lib/{print $1}' |
-    while read -r library; do
-        install -D -m 755 "$library" "$rootfs$library"
-    done
+"$here/libraries.sh" "$binary" "$rootfs"
 # For the JWKS of an identity provider with a public certificate.
 install -D -m 644 "$bundle" "$rootfs/etc/ssl/certs/ca-certificates.crt"
 # Host names are looked up in files first, then by DNS.

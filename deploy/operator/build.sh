@@ -19,11 +19,7 @@ trap 'rm -rf "$context"' EXIT
 rootfs="$context/rootfs"
 mkdir -p "$rootfs/etc"
 install -m 755 "$binary" "$rootfs/ottla-operator"
-# The program's shared libraries, at the places where it looks for them.
-ldd "$binary" | awk '/=> \//{print $3} /^\t\/lib/{print $1}' | while read -r library; do
-    mkdir -p "$rootfs$(dirname "$library")"
-    cp -L "$library" "$rootfs$library"
-done
+"$here/../image/libraries.sh" "$binary" "$rootfs"
 # Host names are looked up in files first, then by DNS.
 printf 'hosts: files dns\n' > "$rootfs/etc/nsswitch.conf"
 cp "$here/Dockerfile" "$context/Dockerfile"
