@@ -56,7 +56,7 @@ def read(cluster, topic, count):
 
 def test_sentry(cluster, admin):
     topics = json.loads(peers.run(peers.python(TARGET / "sentry", *SENTRY), "-c", DEFINITIONS))
-    if len(topics) != 76:
+    if len(topics) != 77:
         fail(f"Sentry has {len(topics)} topics")
     results(admin.create_topics([NewTopic(name, 1, 3, config=it) for name, it in topics.items()]))
     cluster.healthy()
