@@ -19,7 +19,7 @@ from pathlib import Path
 import machine
 import peers
 from harness import ROOT, TARGET, free_ports, wait_for
-from harness.java import build, kafka_classpath
+from harness.java import kafka_classpath, mirror_maker_classpath
 from oracle.codec import Protocol
 from oracle.servers import Connection
 from systems import LINGER_MS, SMALL_BATCH, Kafka, Ottla, System
@@ -86,7 +86,7 @@ def mirror_maker(kafka: Kafka, ottla: Ottla) -> Iterator[int]:
     settings = ottla.folder / "mirror.properties"
     settings.write_text(text.replace("factor = 3", f"factor = {len(ottla.nodes)}") + (
         f"tasks.max = 2\nnew.producer.batch.size = {SMALL_BATCH}\nnew.producer.linger.ms = {LINGER_MS}\n"))
-    classpath = build(ROOT / "tests/system/frameworks", kafka_classpath())
+    classpath = mirror_maker_classpath()
     with (ottla.folder / "mirror-maker.log").open("w") as log:
         process = subprocess.Popen(["java", *kafka.jvm, "-cp", classpath, "org.apache.kafka.connect.mirror.MirrorMaker",
                                     settings], stdout=log, stderr=log)

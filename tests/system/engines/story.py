@@ -38,9 +38,9 @@ class Story:
         self.cluster.callback(process.send_signal, stop_signal)
         return process
 
-    def java(self, name, *arguments):
+    def java(self, name, *arguments, classpath=None):
         return self.start(name, "java", *self.jvm, f"-Djava.io.tmpdir={self.directory}",
-                          "-cp", self.classpath, *arguments)
+                          "-cp", classpath or self.classpath, *arguments)
 
     def kill(self, name):
         process = self.processes.pop(name)

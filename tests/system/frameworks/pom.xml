@@ -1,5 +1,4 @@
-<!-- Kafka Streams with Apache's own smoke test, Kafka Connect with its file connectors, and
-     MirrorMaker 2. -->
+<!-- Kafka Streams with Apache's own smoke test, and Kafka Connect with its file connectors. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>ottla</groupId>
@@ -51,11 +50,6 @@
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-file</artifactId>
       <version>${kafka}</version>
-    </dependency>
-    <dependency>
-      <groupId>org.apache.kafka</groupId>
-      <artifactId>connect-mirror</artifactId>
-      <version>4.3.2</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from engines.story import Story
 from harness import ROOT, fail, free_ports, run
-from harness.java import build, kafka_classpath
+from harness.java import build, kafka_classpath, mirror_maker_classpath
 
 pytestmark = pytest.mark.shape("--nodes", "3")
 long = pytest.mark.long("frameworks")
@@ -297,7 +297,7 @@ def test_mirror(cluster, story, classpath):
     text = text.replace("new.example.com:9092", cluster.bootstrap)
     settings = cluster.data_dir / "mirror.properties"
     settings.write_text(text)
-    story.java("mirror", "org.apache.kafka.connect.mirror.MirrorMaker", settings)
+    story.java("mirror", "org.apache.kafka.connect.mirror.MirrorMaker", settings, classpath=mirror_maker_classpath())
 
     def copied():
         if "orders" not in cluster.topics():

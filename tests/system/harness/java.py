@@ -9,12 +9,19 @@ from .base import TARGET, run
 
 # Options for short runs on a small machine.
 QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+MIRROR_MAKER = "4.3.2"
 
 
 @functools.cache
 def kafka_classpath():
     """Apache Kafka's server, tools and client."""
     return peers.kafka(TARGET / f"kafka-{peers.KAFKA}")
+
+
+def mirror_maker_classpath():
+    """MirrorMaker 2, which runs only with the Kafka jars of its own release."""
+    jars = [("org.apache.kafka", "connect-mirror", MIRROR_MAKER), ("org.slf4j", "slf4j-simple", "1.7.36")]
+    return f"{peers.maven(TARGET / 'mirror-maker', MIRROR_MAKER, jars)}/*"
 
 
 def compile_client(source):
