@@ -350,13 +350,15 @@ class Kubelet(threading.Thread):
         return folder
 
     def refresh_exported(self):
-        for folder, path in list(self.exported.items()):
-            try:
-                data = self.get(path)["data"]
-            except Refused:
-                # It is gone, with its cluster.
-                continue
-            write_atomically(folder, {key: base64.b64decode(it) for key, it in data.items()})
+        # The test's thread calls this too.
+        with self.lock:
+            for folder, path in list(self.exported.items()):
+                try:
+                    data = self.get(path)["data"]
+                except Refused:
+                    # It is gone, with its cluster.
+                    continue
+                write_atomically(folder, {key: base64.b64decode(it) for key, it in data.items()})
 
     def look(self):
         self.provision()
