@@ -350,7 +350,7 @@ class Kubelet(threading.Thread):
         return folder
 
     def refresh_exported(self):
-        # The test's thread calls this too.
+        # The kubelet's thread and the test's thread write the same folders.
         with self.lock:
             for folder, path in list(self.exported.items()):
                 try:
