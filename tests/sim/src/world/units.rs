@@ -14,9 +14,9 @@ use super::{os, trace};
 
 /// The most steps of a process in one millisecond.
 const STEPS_MAX: usize = 64;
-/// The longest that a call waits for the timers of other units. It is below the interval of
-/// checkpoints, so that their timer hides no lost signal.
-const TIMER_WAIT_MS_MAX: u64 = 5_000;
+/// The longest that a step waits for the timers of other units in total. The limit is below the
+/// interval of checkpoints, so that their timer hides no lost signal.
+const TIMER_WAIT_MAX: Duration = Duration::from_secs(5);
 
 pub struct Units(Mutex<State>);
 
@@ -28,6 +28,8 @@ struct State {
     is_hung: bool,
     /// How long the running step has slept.
     slept: Duration,
+    /// The part of `slept` that waited for timers. The rest are sleeps, such as slow syncs.
+    timer_wait: Duration,
 }
 
 /// The time before a step of a unit.
@@ -91,6 +93,7 @@ impl Units {
                 sync_ms: 0,
             },
             slept: Duration::ZERO,
+            timer_wait: Duration::ZERO,
         }))
     }
 
@@ -130,7 +133,8 @@ impl Units {
                 return;
             };
             self.step(number);
-            self.0.lock().slept = Duration::ZERO;
+            let mut state = self.0.lock();
+            (state.slept, state.timer_wait) = (Duration::ZERO, Duration::ZERO);
         }
     }
 
@@ -190,11 +194,11 @@ impl State {
             }
             _ => None,
         });
-        let (left, number) = timers
-            .min()
-            .filter(|(left, _)| *left <= TIMER_WAIT_MS_MAX)?;
-        self.slept = self.slept.max(Duration::from_millis(left));
-        Some(number)
+        let (due_in_ms, number) = timers.min()?;
+        let wait = Duration::from_millis(due_in_ms).saturating_sub(self.slept);
+        self.slept += wait;
+        self.timer_wait += wait;
+        (self.timer_wait <= TIMER_WAIT_MAX).then_some(number)
     }
 
     fn find(&mut self, number: u64) -> &mut Started {
@@ -236,5 +240,50 @@ impl Scheduler for Units {
 
     fn threads(&self, _: usize) -> usize {
         1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Waits for a timer of one second so many times, and then sets its signal.
+    struct Timers(u64, Arc<Signal>);
+
+    impl Unit for Timers {
+        fn step(&mut self) -> Next {
+            if self.0 == 0 {
+                self.1.set();
+                return Next::Never;
+            }
+            self.0 -= 1;
+            Next::OnSignal(Some(Duration::from_secs(1)))
+        }
+
+        fn is_waited_for(&self) -> bool {
+            true
+        }
+    }
+
+    /// The time of a call that sleeps for ten seconds, and then waits for so many timers.
+    fn wait_after_a_sleep(timers: u64) -> Duration {
+        let units = Units::new(Delay { usual: 0, rare: 0 });
+        let expired = Arc::<Signal>::default();
+        let unit = Box::new(Timers(timers, Arc::clone(&expired)));
+        units.add("timers", Arc::default(), unit, Needs::Disk);
+        units.wait(&expired, Some(Duration::from_secs(10)));
+        units.wait(&expired, None);
+        units.0.lock().slept
+    }
+
+    #[test]
+    fn a_sleep_does_not_count_as_a_wait_for_timers() {
+        assert_eq!(wait_after_a_sleep(5), Duration::from_secs(15));
+    }
+
+    #[test]
+    #[should_panic(expected = "a deadlock")]
+    fn a_periodic_timer_does_not_hide_a_deadlock() {
+        wait_after_a_sleep(6);
     }
 }
