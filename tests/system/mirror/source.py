@@ -15,6 +15,7 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import TARGET, fail, free_ports, run, wait_for
 from harness.java import QUICK_JVM
+from oracle import raw
 
 NEWEST, OLDER = peers.KAFKA, "3.9.1"
 TIMEOUT = 90
@@ -170,6 +171,15 @@ class Kafka(Side, contextlib.ExitStack):
             return all("Kafka Server started" in it.read_text() for it in logs.values())
 
         wait_for("Kafka", have_started, 240)
+        # A node that has started may not know the other brokers yet. If a Metadata response omits a
+        # broker, librdkafka fails the admin requests that it has sent to that broker.
+        wait_for("every Kafka node to list the running brokers",
+                 lambda: all(self.brokers_listed_by(it) == set(self.processes) for it in self.processes))
+        self.admin = AdminClient(self.settings)
+
+    def brokers_listed_by(self, node):
+        response = raw.call(self.addresses[node]["PLAINTEXT"], "Metadata", 12, Topics=[])
+        return {it["NodeId"] for it in response["Brokers"]}
 
     def kill(self, node):
         process = self.processes.pop(node)
