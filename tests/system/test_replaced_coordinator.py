@@ -10,7 +10,6 @@ from harness.java import QUICK_JVM
 from harness.links import behind_relays
 from oracle import servers
 from oracle.calls import joining
-from oracle.codec import Protocol
 
 NAME = "x"
 PARTITION = ord(NAME) % 50
@@ -62,11 +61,10 @@ def succeed(what, call):
 @pytest.mark.parametrize("client", [Producer, StaticMember])
 def test_a_replaced_coordinator_fences_no_client(cluster, client):
     libs = servers.jars()
-    protocol = Protocol(libs / f"kafka-clients-{servers.KAFKA}.jar")
     relays = behind_relays(cluster)
     brokers = {}
     for node in cluster.with_role("broker"):
-        connection = servers.Connection(protocol, int(node["client"].rpartition(":")[2]))
+        connection = servers.Connection(servers.kafka_protocol(), int(node["client"].rpartition(":")[2]))
         brokers[node["id"]] = cluster.enter_context(contextlib.closing(connection))
 
     def coordinator(broker):

@@ -8,9 +8,7 @@ import urllib.request
 import pytest
 from confluent_kafka import Producer
 from harness import run, wait_for
-from mirror.source import NEWEST, jars
-from oracle.codec import Protocol
-from oracle.servers import Connection
+from oracle.servers import Connection, kafka_protocol
 
 # More than the buffers of a socket take.
 LARGE = 20 << 20
@@ -30,8 +28,7 @@ def write(cluster, partition, size):
 
 
 def fetches(cluster, partitions):
-    protocol = Protocol(jars(NEWEST) / f"kafka-clients-{NEWEST}.jar")
-    connection = Connection(protocol, int(cluster.bootstrap.rpartition(":")[2]))
+    connection = Connection(kafka_protocol(), int(cluster.bootstrap.rpartition(":")[2]))
     for it in partitions:
         topic = {"Topic": "t", "Partitions": [{"Partition": it, "FetchOffset": 0, "PartitionMaxBytes": 1}]}
         connection.send("Fetch", 4, {"ReplicaId": -1, "MaxWaitMs": 60_000, "MinBytes": 1, "MaxBytes": 1, "Topics": [topic]})

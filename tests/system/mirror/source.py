@@ -172,7 +172,7 @@ class Kafka(Side, contextlib.ExitStack):
 
         wait_for("Kafka", have_started, 240)
         # A node that has started may not know the other brokers yet. If a Metadata response omits a
-        # broker, librdkafka fails the admin requests that it has sent to that broker.
+        # broker, librdkafka fails the pending admin requests to that broker.
         wait_for("every Kafka node to list the running brokers",
                  lambda: all(self.brokers_listed_by(it) == set(self.processes) for it in self.processes))
         self.admin = AdminClient(self.settings)

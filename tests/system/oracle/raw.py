@@ -1,19 +1,12 @@
 """Single Kafka requests to a broker on loopback, for tests that need fields that clients hide."""
 
 import contextlib
-import functools
 
-from oracle.codec import Protocol
-from oracle.servers import KAFKA, Connection, jars
-
-
-@functools.cache
-def protocol():
-    return Protocol(jars() / f"kafka-clients-{KAFKA}.jar")
+from oracle.servers import Connection, kafka_protocol
 
 
 def call(address, api, version, **fields):
-    with contextlib.closing(Connection(protocol(), int(address.rsplit(":", 1)[1]))) as connection:
+    with contextlib.closing(Connection(kafka_protocol(), int(address.rsplit(":", 1)[1]))) as connection:
         return connection.call(api, version, **fields)
 
 

@@ -189,6 +189,11 @@ def jars():
     return peers.server_jars(TARGET)
 
 
+@functools.cache
+def kafka_protocol():
+    return Protocol(jars() / f"kafka-clients-{KAFKA}.jar")
+
+
 def tiering_jars():
     """The folder of Kafka's plugin that tiers into a directory."""
     folder = TARGET / f"kafka-{KAFKA}" / "tiering"
@@ -211,7 +216,7 @@ def kafka(directory, disks=(), tiered=False, expiring=False):
     with log.open("w") as output:
         process = subprocess.Popen([*java, "kafka.Kafka", config], stdout=output, stderr=output)
     try:
-        protocol = Protocol(libs / f"kafka-clients-{KAFKA}.jar")
+        protocol = kafka_protocol()
         until("Kafka", lambda: process.poll() is not None or "Kafka Server started" in log.read_text())
         if process.poll() is not None:
             fail(f"Kafka did not start:\n{log.read_text()[-3000:]}")
