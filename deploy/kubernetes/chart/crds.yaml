@@ -66,7 +66,7 @@ spec:
                       description: Name of the environment variable. May consist of any printable ASCII characters except '='.
                       type: string
                     value:
-                      description: 'Variable references $(VAR_NAME) are expanded using the previously defined environment variables in the container and any service environment variables. If a variable cannot be resolved, the reference in the input string will be unchanged. Double $$ are reduced to a single $, which allows for escaping the $(VAR_NAME) syntax: i.e. "$$(VAR_NAME)" will produce the string literal "$(VAR_NAME)". Escaped references will never be expanded, regardless of whether the variable exists or not. Defaults to "".'
+                      description: "Variable references $(VAR_NAME) are expanded using the previously defined environment variables in the container and any service environment variables. If a variable cannot be resolved, the reference in the input string will be unchanged. Double $$ are reduced to a single $, which allows for escaping the $(VAR_NAME) syntax: i.e. \"$$(VAR_NAME)\" will produce the string literal \"$(VAR_NAME)\". Escaped references will never be expanded, regardless of whether the variable exists or not. Defaults to \"\"."
                       type: string
                     valueFrom:
                       description: Source for the environment variable's value. Cannot be used if value is not empty.
@@ -78,7 +78,7 @@ spec:
                               description: The key to select.
                               type: string
                             name:
-                              description: 'Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
+                              description: "Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names"
                               type: string
                             optional:
                               description: Specify whether the ConfigMap or its key must be defined
@@ -88,7 +88,7 @@ spec:
                           - name
                           type: object
                         fieldRef:
-                          description: 'Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels[''<KEY>'']`, `metadata.annotations[''<KEY>'']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs.'
+                          description: "Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels['<KEY>']`, `metadata.annotations['<KEY>']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs."
                           properties:
                             apiVersion:
                               description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
@@ -123,17 +123,17 @@ spec:
                           - volumeName
                           type: object
                         resourceFieldRef:
-                          description: 'Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported.'
+                          description: "Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported."
                           properties:
                             containerName:
-                              description: 'Container name: required for volumes, optional for env vars'
+                              description: "Container name: required for volumes, optional for env vars"
                               type: string
                             divisor:
                               description: Specifies the output format of the exposed resources, defaults to "1"
                               nullable: true
                               x-kubernetes-int-or-string: true
                             resource:
-                              description: 'Required: resource to select'
+                              description: "Required: resource to select"
                               type: string
                           required:
                           - resource
@@ -145,7 +145,7 @@ spec:
                               description: The key of the secret to select from.  Must be a valid secret key.
                               type: string
                             name:
-                              description: 'Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
+                              description: "Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names"
                               type: string
                             optional:
                               description: Specify whether the Secret or its key must be defined
@@ -176,7 +176,7 @@ spec:
                   description: LocalObjectReference contains enough information to let you locate the referenced object inside the same namespace.
                   properties:
                     name:
-                      description: 'Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
+                      description: "Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names"
                       type: string
                   required:
                   - name
@@ -219,7 +219,7 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: this type needs a host
-                  rule: '!(self.type in [''nodePort'', ''proxy'']) || has(self.host)'
+                  rule: "!(self.type in ['nodePort', 'proxy']) || has(self.host)"
                 - message: the host needs {id}, because each broker has an address of its own
                   rule: self.type != 'proxy' || self.host.contains('{id}')
               listeners:
@@ -310,21 +310,21 @@ spec:
                   type: object
                   x-kubernetes-validations:
                   - message: the names client, internal, nodes and bootstrap are reserved
-                    rule: '!(self.name in [''client'', ''internal'', ''nodes'', ''bootstrap''])'
+                    rule: "!(self.name in ['client', 'internal', 'nodes', 'bootstrap'])"
                   - message: the container ports 9092 and 9093 are reserved
-                    rule: '!(self.containerPort in [9092, 9093])'
+                    rule: "!(self.containerPort in [9092, 9093])"
                   - message: this type needs a host
-                    rule: '!(self.type in [''nodePort'', ''proxy'']) || has(self.host)'
+                    rule: "!(self.type in ['nodePort', 'proxy']) || has(self.host)"
                   - message: the host needs {id}, because each broker has an address of its own
-                    rule: '!(self.type in [''loadBalancer'', ''proxy'']) || !has(self.host) || self.host.contains(''{id}'')'
+                    rule: "!(self.type in ['loadBalancer', 'proxy']) || !has(self.host) || self.host.contains('{id}')"
                   - message: the type internal has no host and no annotations
                     rule: self.type != 'internal' || !(has(self.host) || has(self.annotations))
                   - message: port needs the type loadBalancer or proxy
-                    rule: '!has(self.port) || self.type in [''loadBalancer'', ''proxy'']'
+                    rule: "!has(self.port) || self.type in ['loadBalancer', 'proxy']"
                   - message: clientAuth needs the protocol SSL or SASL_SSL
-                    rule: '!has(self.clientAuth) || (has(self.protocol) && self.protocol in [''SSL'', ''SASL_SSL''])'
+                    rule: "!has(self.clientAuth) || (has(self.protocol) && self.protocol in ['SSL', 'SASL_SSL'])"
                   - message: saslMechanisms needs the protocol SASL_PLAINTEXT or SASL_SSL
-                    rule: '!has(self.saslMechanisms) || (has(self.protocol) && self.protocol in [''SASL_PLAINTEXT'', ''SASL_SSL''])'
+                    rule: "!has(self.saslMechanisms) || (has(self.protocol) && self.protocol in ['SASL_PLAINTEXT', 'SASL_SSL'])"
                 maxItems: 32
                 type: array
                 x-kubernetes-list-map-keys:
@@ -366,7 +366,7 @@ spec:
                     format: int64
                     type: integer
                   fsGroupChangePolicy:
-                    description: 'fsGroupChangePolicy defines behavior of changing ownership and permission of the volume before being exposed inside Pod. This field will only apply to volume types which support fsGroup based ownership(and permissions). It will have no effect on ephemeral volume types such as: secret, configmaps and emptydir. Valid values are "OnRootMismatch" and "Always". If not specified, "Always" is used. Note that this field cannot be set when spec.os.name is windows.'
+                    description: "fsGroupChangePolicy defines behavior of changing ownership and permission of the volume before being exposed inside Pod. This field will only apply to volume types which support fsGroup based ownership(and permissions). It will have no effect on ephemeral volume types such as: secret, configmaps and emptydir. Valid values are \"OnRootMismatch\" and \"Always\". If not specified, \"Always\" is used. Note that this field cannot be set when spec.os.name is windows."
                     type: string
                   runAsGroup:
                     description: The GID to run the entrypoint of the container process. Uses runtime default if unset. May also be set in SecurityContext.  If set in both SecurityContext and PodSecurityContext, the value specified in SecurityContext takes precedence for that container. Note that this field cannot be set when spec.os.name is windows.
@@ -1033,15 +1033,89 @@ spec:
                           type: array
                         limits:
                           additionalProperties:
-                            description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                            description: |-
+                              Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.
+
+                              The serialization format is:
+
+                              ``` <quantity>        ::= <signedNumber><suffix>
+
+                              	(Note that <suffix> may be empty, from the "" case in <decimalSI>.)
+
+                              <digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= "+" | "-" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei
+
+                              	(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)
+
+                              <decimalSI>       ::= m | "" | k | M | G | T | P | E
+
+                              	(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)
+
+                              <decimalExponent> ::= "e" <signedNumber> | "E" <signedNumber> ```
+
+                              No matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.
+
+                              When a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.
+
+                              Before serializing, Quantity will be put in "canonical form". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:
+
+                              - No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.
+
+                              The sign will be omitted unless the number is negative.
+
+                              Examples:
+
+                              - 1.5 will be serialized as "1500m" - 1.5Gi will be serialized as "1536Mi"
+
+                              Note that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.
+
+                              Non-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)
+
+                              This format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation.
                             x-kubernetes-int-or-string: true
-                          description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                          description: "Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
                           type: object
                         requests:
                           additionalProperties:
-                            description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                            description: |-
+                              Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.
+
+                              The serialization format is:
+
+                              ``` <quantity>        ::= <signedNumber><suffix>
+
+                              	(Note that <suffix> may be empty, from the "" case in <decimalSI>.)
+
+                              <digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= "+" | "-" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei
+
+                              	(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)
+
+                              <decimalSI>       ::= m | "" | k | M | G | T | P | E
+
+                              	(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)
+
+                              <decimalExponent> ::= "e" <signedNumber> | "E" <signedNumber> ```
+
+                              No matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.
+
+                              When a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.
+
+                              Before serializing, Quantity will be put in "canonical form". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:
+
+                              - No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.
+
+                              The sign will be omitted unless the number is negative.
+
+                              Examples:
+
+                              - 1.5 will be serialized as "1500m" - 1.5Gi will be serialized as "1536Mi"
+
+                              Note that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.
+
+                              Non-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)
+
+                              This format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation.
                             x-kubernetes-int-or-string: true
-                          description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                          description: "Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
                           type: object
                       type: object
                     roles:
@@ -1167,7 +1241,7 @@ spec:
                 nullable: true
                 type: string
               version:
-                description: 'The version of the nodes: the tag of their image. A change restarts them one by one.'
+                description: "The version of the nodes: the tag of their image. A change restarts them one by one."
                 nullable: true
                 type: string
               volumeMounts:
@@ -1220,7 +1294,7 @@ spec:
                       nullable: true
                       properties:
                         defaultMode:
-                          description: 'defaultMode is optional: mode bits used to set permissions on created files by default. Must be an octal value between 0000 and 0777 or a decimal value between 0 and 511. YAML accepts both octal and decimal values, JSON requires decimal values for mode bits. Defaults to 0644. Directories within the path are not affected by this setting. This might be in conflict with other options that affect the file mode, like fsGroup, and the result can be other mode bits set.'
+                          description: "defaultMode is optional: mode bits used to set permissions on created files by default. Must be an octal value between 0000 and 0777 or a decimal value between 0 and 511. YAML accepts both octal and decimal values, JSON requires decimal values for mode bits. Defaults to 0644. Directories within the path are not affected by this setting. This might be in conflict with other options that affect the file mode, like fsGroup, and the result can be other mode bits set."
                           format: int32
                           type: integer
                         items:
@@ -1232,7 +1306,7 @@ spec:
                                 description: key is the key to project.
                                 type: string
                               mode:
-                                description: 'mode is Optional: mode bits used to set permissions on this file. Must be an octal value between 0000 and 0777 or a decimal value between 0 and 511. YAML accepts both octal and decimal values, JSON requires decimal values for mode bits. If not specified, the volume defaultMode will be used. This might be in conflict with other options that affect the file mode, like fsGroup, and the result can be other mode bits set.'
+                                description: "mode is Optional: mode bits used to set permissions on this file. Must be an octal value between 0000 and 0777 or a decimal value between 0 and 511. YAML accepts both octal and decimal values, JSON requires decimal values for mode bits. If not specified, the volume defaultMode will be used. This might be in conflict with other options that affect the file mode, like fsGroup, and the result can be other mode bits set."
                                 format: int32
                                 type: integer
                               path:
@@ -1244,7 +1318,7 @@ spec:
                             type: object
                           type: array
                         name:
-                          description: 'Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
+                          description: "Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names"
                           type: string
                         optional:
                           description: optional specify whether the ConfigMap or its keys must be defined
@@ -1266,7 +1340,7 @@ spec:
                           description: nodePublishSecretRef is a reference to the secret object containing sensitive information to pass to the CSI driver to complete the CSI NodePublishVolume and NodeUnpublishVolume calls. This field is optional, and  may be empty if no secret is required. If the secret object contains more than one secret, all secret references are passed.
                           properties:
                             name:
-                              description: 'Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
+                              description: "Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names"
                               type: string
                           required:
                           - name
@@ -1290,7 +1364,7 @@ spec:
                       nullable: true
                       properties:
                         defaultMode:
-                          description: 'defaultMode is Optional: mode bits used to set permissions on created files by default. Must be an octal value between 0000 and 0777 or a decimal value between 0 and 511. YAML accepts both octal and decimal values, JSON requires decimal values for mode bits. Defaults to 0644. Directories within the path are not affected by this setting. This might be in conflict with other options that affect the file mode, like fsGroup, and the result can be other mode bits set.'
+                          description: "defaultMode is Optional: mode bits used to set permissions on created files by default. Must be an octal value between 0000 and 0777 or a decimal value between 0 and 511. YAML accepts both octal and decimal values, JSON requires decimal values for mode bits. Defaults to 0644. Directories within the path are not affected by this setting. This might be in conflict with other options that affect the file mode, like fsGroup, and the result can be other mode bits set."
                           format: int32
                           type: integer
                         items:
@@ -1302,7 +1376,7 @@ spec:
                                 description: key is the key to project.
                                 type: string
                               mode:
-                                description: 'mode is Optional: mode bits used to set permissions on this file. Must be an octal value between 0000 and 0777 or a decimal value between 0 and 511. YAML accepts both octal and decimal values, JSON requires decimal values for mode bits. If not specified, the volume defaultMode will be used. This might be in conflict with other options that affect the file mode, like fsGroup, and the result can be other mode bits set.'
+                                description: "mode is Optional: mode bits used to set permissions on this file. Must be an octal value between 0000 and 0777 or a decimal value between 0 and 511. YAML accepts both octal and decimal values, JSON requires decimal values for mode bits. If not specified, the volume defaultMode will be used. This might be in conflict with other options that affect the file mode, like fsGroup, and the result can be other mode bits set."
                                 format: int32
                                 type: integer
                               path:
@@ -1317,7 +1391,7 @@ spec:
                           description: optional field specify whether the Secret or its keys must be defined
                           type: boolean
                         secretName:
-                          description: 'secretName is the name of the secret in the pod''s namespace to use. More info: https://kubernetes.io/docs/concepts/storage/volumes#secret'
+                          description: "secretName is the name of the secret in the pod's namespace to use. More info: https://kubernetes.io/docs/concepts/storage/volumes#secret"
                           type: string
                       type: object
                   required:
@@ -1325,7 +1399,7 @@ spec:
                   type: object
                   x-kubernetes-validations:
                   - message: set one of secret, configMap and csi
-                    rule: '[has(self.secret), has(self.configMap), has(self.csi)].exists_one(it, it)'
+                    rule: "[has(self.secret), has(self.configMap), has(self.csi)].exists_one(it, it)"
                 maxItems: 64
                 type: array
               volumesOnDeletion:
@@ -1346,13 +1420,13 @@ spec:
             - message: set version or image
               rule: has(self.version) || has(self.image)
             - message: each listener needs a containerPort of its own
-              rule: '!has(self.listeners) || self.listeners.all(a, self.listeners.exists_one(b, a.containerPort == b.containerPort))'
+              rule: "!has(self.listeners) || self.listeners.all(a, self.listeners.exists_one(b, a.containerPort == b.containerPort))"
           status:
             description: What is known of a cluster.
             nullable: true
             properties:
               bootstrap:
-                default: ''
+                default: ""
                 description: Where clients connect first.
                 type: string
               conditions:
@@ -1377,11 +1451,11 @@ spec:
                     status:
                       description: Whether it holds.
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       type: string
                     type:
-                      description: '`Ready`, `Progressing`, `UpgradeFinished` or `Passed`.'
+                      description: "`Ready`, `Progressing`, `UpgradeFinished` or `Passed`."
                       type: string
                   required:
                   - lastTransitionTime
@@ -1399,11 +1473,11 @@ spec:
                   description: What is known of one of `listeners`.
                   properties:
                     bootstrap:
-                      default: ''
+                      default: ""
                       description: Where its clients connect first.
                       type: string
                     name:
-                      default: ''
+                      default: ""
                       description: Its name.
                       type: string
                   type: object
@@ -1424,7 +1498,7 @@ spec:
                       description: Whether it serves clients.
                       type: boolean
                     pool:
-                      default: ''
+                      default: ""
                       description: Its pool.
                       type: string
                     rack:
@@ -1432,13 +1506,13 @@ spec:
                       nullable: true
                       type: string
                     state:
-                      default: ''
-                      description: '`ready`, or what it lacks.'
+                      default: ""
+                      description: "`ready`, or what it lacks."
                       type: string
                   type: object
                 type: array
               summary:
-                default: ''
+                default: ""
                 description: How many nodes are ready, such as `2/3`.
                 type: string
             type: object
@@ -1570,11 +1644,11 @@ spec:
                     status:
                       description: Whether it holds.
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       type: string
                     type:
-                      description: '`Ready`, `Progressing`, `UpgradeFinished` or `Passed`.'
+                      description: "`Ready`, `Progressing`, `UpgradeFinished` or `Passed`."
                       type: string
                   required:
                   - lastTransitionTime
@@ -1678,7 +1752,7 @@ spec:
                       description: Whether the permission holds for all names that begin with `name`.
                       type: boolean
                     resource:
-                      description: '`topic`, `group`, `cluster` or `transactional-id`.'
+                      description: "`topic`, `group`, `cluster` or `transactional-id`."
                       type: string
                   required:
                   - operations
@@ -1706,7 +1780,7 @@ spec:
                     nullable: true
                     type: number
                   requestPercentage:
-                    description: 'The part of a broker''s threads that requests may take: 100 for one thread.'
+                    description: "The part of a broker's threads that requests may take: 100 for one thread."
                     format: double
                     nullable: true
                     type: number
@@ -1743,11 +1817,11 @@ spec:
                     status:
                       description: Whether it holds.
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       type: string
                     type:
-                      description: '`Ready`, `Progressing`, `UpgradeFinished` or `Passed`.'
+                      description: "`Ready`, `Progressing`, `UpgradeFinished` or `Passed`."
                       type: string
                   required:
                   - lastTransitionTime
@@ -1763,7 +1837,7 @@ spec:
                 nullable: true
                 type: string
               secret:
-                default: ''
+                default: ""
                 description: The Secret with what the user needs to connect.
                 type: string
             type: object
@@ -1819,7 +1893,7 @@ spec:
         description: A scheduled failover drill on an Ottla cluster
         properties:
           spec:
-            description: 'A drill that runs on a schedule. The cluster needs `config.drills.enabled: true`.'
+            description: "A drill that runs on a schedule. The cluster needs `config.drills.enabled: true`."
             properties:
               cluster:
                 description: The OttlaCluster, in the same namespace.
@@ -1860,7 +1934,7 @@ spec:
                 nullable: true
                 type: string
               schedule:
-                description: 'When it runs, as in a CronJob: `0 10 * * 2`.'
+                description: "When it runs, as in a CronJob: `0 10 * * 2`."
                 maxLength: 200
                 minLength: 1
                 type: string
@@ -1896,11 +1970,11 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: rack applies only to the drill rack
-              rule: '!has(self.rack) || self.drill == ''rack'''
+              rule: "!has(self.rack) || self.drill == 'rack'"
             - message: node does not apply to the drills controller and rack
-              rule: '!has(self.node) || !(self.drill in [''controller'', ''rack''])'
+              rule: "!has(self.node) || !(self.drill in ['controller', 'rack'])"
             - message: durationSeconds does not apply to the drills controller, broker and rack
-              rule: '!has(self.durationSeconds) || !(self.drill in [''controller'', ''broker'', ''rack''])'
+              rule: "!has(self.durationSeconds) || !(self.drill in ['controller', 'broker', 'rack'])"
           status:
             description: What is known of a drill.
             nullable: true
@@ -1927,11 +2001,11 @@ spec:
                     status:
                       description: Whether it holds.
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       type: string
                     type:
-                      description: '`Ready`, `Progressing`, `UpgradeFinished` or `Passed`.'
+                      description: "`Ready`, `Progressing`, `UpgradeFinished` or `Passed`."
                       type: string
                   required:
                   - lastTransitionTime
@@ -2036,7 +2110,7 @@ spec:
             - message: the cluster cannot change
               rule: self.cluster == oldSelf.cluster
             - message: config needs bootstrap.servers or source.config.file
-              rule: '''bootstrap.servers'' in self.config || ''source.config.file'' in self.config'
+              rule: "'bootstrap.servers' in self.config || 'source.config.file' in self.config"
           status:
             description: What is known of a mirror.
             nullable: true
@@ -2063,11 +2137,11 @@ spec:
                     status:
                       description: Whether it holds.
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       type: string
                     type:
-                      description: '`Ready`, `Progressing`, `UpgradeFinished` or `Passed`.'
+                      description: "`Ready`, `Progressing`, `UpgradeFinished` or `Passed`."
                       type: string
                   required:
                   - lastTransitionTime

@@ -35,9 +35,10 @@ fn definitions() -> [CustomResourceDefinition; 5] {
 }
 
 /// The definitions as a file for `kubectl apply`.
-pub fn definitions_text() -> serde_yaml::Result<String> {
-    let each = definitions().map(|it| serde_yaml::to_string(&it).map(|it| format!("---\n{it}")));
-    each.into_iter().collect()
+pub fn definitions_text() -> Result<String, serde_saphyr::SerializeError> {
+    let no_folding = serde_saphyr::ser_options! { folded_wrap_chars: usize::MAX };
+    let documents = serde_saphyr::to_string_multiple_with_options(&definitions(), no_folding)?;
+    Ok(format!("---\n{documents}"))
 }
 
 #[cfg(test)]
