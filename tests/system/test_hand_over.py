@@ -4,7 +4,7 @@ import os
 import signal
 
 import pytest
-from harness import wait_for
+from harness import pause, wait_for
 
 
 # The command must arrive before the paused controller counts as down.
@@ -14,7 +14,7 @@ def test_the_next_voter_takes_over_from_a_paused_successor(start_cluster):
     active = cluster.node(cluster.active_controller())
     log = cluster.data_dir / f"node-{active['id']}" / "node.log"
     paused, other = (node for node in cluster.with_role("controller") if node is not active)
-    os.kill(paused["pid"], signal.SIGSTOP)
+    pause(paused["pid"])
     try:
         cluster.attempt("quorum", "step-down", "--to", str(paused["id"]), "--timeout", "3s")
         wait_for("a successor", lambda: "another controller is active" in log.read_text())

@@ -13,7 +13,22 @@ impl Hanging {
     fn new(pid: i32) -> Hanging {
         let pid = Pid::from_raw(pid).expect("a process");
         kill_process(pid, Signal::STOP).expect("it runs");
-        Hanging(pid)
+        let hanging = Hanging(pid);
+        // Threads can still serve requests for a while after the signal was sent.
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while hanging.has_running_thread() {
+            assert!(Instant::now() < deadline, "the process does not stop");
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        hanging
+    }
+
+    fn has_running_thread(&self) -> bool {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.0.as_raw_pid()));
+        threads.expect("the process runs").flatten().any(|thread| {
+            let status = std::fs::read_to_string(thread.path().join("status"));
+            status.is_ok_and(|it| !it.contains("State:\tT"))
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import shlex
+import signal
 import socket
 import subprocess
 import time
@@ -44,6 +45,21 @@ def is_running(pid):
         return state != "Z" or threads > 1
     except (FileNotFoundError, ProcessLookupError):
         return False
+
+
+def is_paused(pid):
+    """Whether all threads of a process are stopped."""
+    for thread in Path(f"/proc/{pid}/task").iterdir():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if (thread / "stat").read_text().rpartition(")")[2].split()[0] != "T":
+                return False
+    return True
+
+
+def pause(pid):
+    """Stops a process until SIGCONT. Threads can still serve requests for a while after SIGSTOP was sent."""
+    os.kill(pid, signal.SIGSTOP)
+    wait_for(f"process {pid} to stop", lambda: is_paused(pid), interval=0.005)
 
 
 # Below the ephemeral ports and the fixed ones of tests. No port is handed out twice.

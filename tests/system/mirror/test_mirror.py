@@ -22,7 +22,7 @@ from confluent_kafka.admin import (
     ScramMechanism,
     UserScramCredentialUpsertion,
 )
-from harness import free_ports, run, wait_for
+from harness import free_ports, pause, run, wait_for
 from mirror.source import (
     NEWEST,
     TIMEOUT,
@@ -603,7 +603,7 @@ def test_a_denied_describe_is_not_reported_as_a_deleted_topic(secured_pair):
 def test_the_status_of_promoted_topics_says_that_the_source_hangs(secured_pair):
     source, target, mirror = secured_pair
     mirror.run("promote", "--all")
-    os.kill(source.node(1)["pid"], signal.SIGSTOP)
+    pause(source.node(1)["pid"])
     try:
         assert "cannot watch the source" in target.attempt("mirror", "status", "--timeout", "2s").stdout
         mirror.run("delete")

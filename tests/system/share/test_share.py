@@ -10,7 +10,7 @@ import urllib.request
 import pytest
 from clients import logins
 from confluent_kafka.admin import NewPartitions
-from harness import tiers, wait_for
+from harness import pause, tiers, wait_for
 from mirror.source import Side
 from share.queues import (
     ACCEPT,
@@ -402,7 +402,7 @@ def test_a_retry_writes_no_dead_letter_twice(start_cluster, jvm, size):
         queue.configure({"errors.deadletterqueue.topic.name": queue.dead_letter_topic,
                          "errors.deadletterqueue.copy.record.enable": "true"})
         consumer.service, at_coordinator = queue.service(leader), queue.service(coordinator)
-        os.kill(follower["pid"], signal.SIGSTOP)
+        pause(follower["pid"])
         try:
             consumer.answer(held[1:2], REJECT)
             wait_for("the error", lambda: queue.describe(at_coordinator).dead_letter_error, TIMEOUT)
