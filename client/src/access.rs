@@ -2,11 +2,9 @@
 
 use ottla_proto::v1;
 use ottla_proto::v1::access_service_client::AccessServiceClient;
-use tonic::Status;
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::failure::Failure;
 use crate::retry::{Call, call_service};
 
 /// The permissions, users and quotas of a cluster. Cheap to clone.
@@ -19,7 +17,7 @@ pub struct Access {
 macro_rules! call {
     ($access:expr, $what:literal, $method:ident, $request:expr) => {{
         let call = Call::new(&$access.client, $what);
-        call_service!(call, AccessServiceClient::$method, $request, failure)
+        call_service!(call, AccessServiceClient::$method, $request)
     }};
 }
 
@@ -116,8 +114,4 @@ impl Access {
     ) -> Result<v1::ExplainAccessResponse, ClientError> {
         call!(self, "explaining a permission", explain_access, question)
     }
-}
-
-fn failure(status: &Status) -> Failure {
-    Failure::of_new_call(status, "it does not know permissions, users and quotas")
 }

@@ -123,8 +123,7 @@ impl Client {
     /// and its open transaction is aborted.
     ///
     /// # Errors
-    /// `INVALID_REQUEST` and `INVALID_TRANSACTION_TIMEOUT` for settings that are refused,
-    /// `UNSUPPORTED_VERSION` if the brokers run a version without transactions.
+    /// `INVALID_REQUEST` and `INVALID_TRANSACTION_TIMEOUT` for settings that are refused.
     pub async fn transactional_producer(
         &self,
         config: TransactionalConfig,

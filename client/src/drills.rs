@@ -5,7 +5,6 @@ use ottla_proto::v1::drill_service_client::DrillServiceClient;
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::failure::Failure;
 use crate::retry::{Call, call_service};
 
 /// The calls of one drill. Each needs Alter on the cluster. Cheap to clone.
@@ -16,10 +15,7 @@ pub struct Drill {
 }
 
 macro_rules! call {
-    ($call:expr, $method:ident, $request:expr) => {{
-        let failure = |status: &_| Failure::of_new_call(status, "it has no drills");
-        call_service!($call, DrillServiceClient::$method, $request, failure)
-    }};
+    ($call:expr, $method:ident, $request:expr) => {{ call_service!($call, DrillServiceClient::$method, $request) }};
 }
 
 impl Drill {

@@ -4,7 +4,6 @@
 use std::error::Error;
 use std::io;
 
-use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 use ottla_proto::status::from_status;
 use tonic::{Code, Status};
@@ -35,16 +34,6 @@ impl Failure {
         } else {
             Failure::Broken(text)
         }
-    }
-
-    /// Classifies the failure of a call that brokers of earlier versions do not know. `missing`
-    /// says what they do not do.
-    pub(crate) fn of_new_call(status: &Status, missing: &str) -> Failure {
-        if status.code() != Code::Unimplemented || from_status(status).is_some() {
-            return Failure::classify(status);
-        }
-        let message = format!("the broker runs an older version: {missing}");
-        Failure::Refused(ApiError::new(ErrorCode::UnsupportedVersion, message))
     }
 
     pub(crate) fn reason(&self) -> String {
@@ -137,7 +126,9 @@ fn peer_words(code: Code, text: &str) -> Option<&'static str> {
              without encryption",
         )
     } else if code == Code::Unimplemented {
-        Some("the server there does not support this call; is it a broker's client port?")
+        Some(
+            "the server there does not support this call; is it a broker's client port, and does it run this version?",
+        )
     } else {
         None
     }
@@ -145,6 +136,7 @@ fn peer_words(code: Code, text: &str) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_model::ErrorCode;
     use ottla_proto::status::to_status;
 
     use super::*;
@@ -171,17 +163,6 @@ mod tests {
         assert_eq!(other, "a word of its own");
         let silent = describe(&Status::deadline_exceeded("late"));
         assert_eq!(silent, "no answer in time: late");
-    }
-
-    #[test]
-    fn a_broker_that_does_not_know_a_new_call_is_an_older_one() {
-        let told = Failure::of_new_call(&Status::unimplemented(""), "it does not tell");
-        let Failure::Refused(error) = told else {
-            panic!("{told:?}");
-        };
-        assert_eq!(error.code, ErrorCode::UnsupportedVersion);
-        let gone = Failure::of_new_call(&Status::unavailable("gone"), "");
-        assert!(matches!(gone, Failure::Broken(_)));
     }
 
     #[test]

@@ -13,8 +13,6 @@ use crate::error::ClientError;
 use crate::failure::Failure;
 use crate::retry::{Call, call_service};
 
-const MISSING: &str = "it has no mirrors";
-
 /// The mirrors of a cluster. An empty list of topics stands for the whole mirror. A refusal is
 /// `POLICY_VIOLATION` with its reason, or `RESOURCE_NOT_FOUND`. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -23,10 +21,7 @@ pub struct Mirrors {
 }
 
 macro_rules! call {
-    ($call:expr, $method:ident, $request:expr) => {{
-        let failure = |status: &_| Failure::of_new_call(status, MISSING);
-        call_service!($call, MirrorServiceClient::$method, $request, failure)
-    }};
+    ($call:expr, $method:ident, $request:expr) => {{ call_service!($call, MirrorServiceClient::$method, $request) }};
 }
 
 fn of_topics(name: &str, topics: &[String]) -> v1::MirrorTopicsRequest {
@@ -246,7 +241,7 @@ impl Mirrors {
         let call = async {
             let mut client = MirrorServiceClient::new(self.client.connections().calls(&endpoint)?);
             let response = client.verify_mirror_partition(request).await;
-            response.map_err(|status| Failure::of_new_call(&status, MISSING))
+            response.map_err(|status| Failure::classify(&status))
         };
         call.await
             .map(tonic::Response::into_inner)

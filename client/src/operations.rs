@@ -21,12 +21,7 @@ pub struct Operations {
 macro_rules! call {
     ($operations:expr, $what:literal, $method:ident, $request:expr) => {{
         let call = Call::new(&$operations.client, $what);
-        call_service!(
-            call,
-            OperationsServiceClient::$method,
-            $request,
-            Failure::classify
-        )
+        call_service!(call, OperationsServiceClient::$method, $request)
     }};
 }
 
@@ -34,8 +29,7 @@ macro_rules! call {
 macro_rules! backup_call {
     ($operations:expr, $what:literal, $method:ident, $request:expr) => {{
         let call = Call::new(&$operations.client, $what).with_whole_timeout();
-        let failure = |status: &_| Failure::of_new_call(status, "it has no restore points");
-        call_service!(call, OperationsServiceClient::$method, $request, failure)
+        call_service!(call, OperationsServiceClient::$method, $request)
     }};
 }
 
@@ -188,7 +182,7 @@ impl Operations {
     /// What one broker has measured within the last 24 hours. There are no retries.
     ///
     /// # Errors
-    /// `UNSUPPORTED_VERSION` if the broker runs a version without time series.
+    /// If the broker does not answer.
     pub async fn time_series(
         &self,
         broker: BrokerTarget,
@@ -202,8 +196,7 @@ impl Operations {
             async move {
                 let mut client = OperationsServiceClient::new(connections.calls(&endpoint)?);
                 let response = client.describe_time_series(request).await;
-                let missing = "it keeps no time series";
-                let response = response.map_err(|status| Failure::of_new_call(&status, missing));
+                let response = response.map_err(|status| Failure::classify(&status));
                 Ok(response?.into_inner())
             }
         })

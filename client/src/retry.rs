@@ -212,7 +212,7 @@ pub(crate) fn is_unknown_topic(code: ErrorCode) -> bool {
 
 /// Makes a [`Call`] with a method of a gRPC client. `$failure` classifies the status of an error.
 macro_rules! call_service {
-    ($call:expr, $service:ident :: $method:ident, $request:expr, $failure:expr) => {{
+    ($call:expr, $service:ident :: $method:ident, $request:expr) => {{
         let message = $request;
         $call
             .run(|connections, endpoint, limit| {
@@ -223,7 +223,9 @@ macro_rules! call_service {
                     let client = $service::new(connections.calls(&endpoint)?);
                     let mut client = client.max_decoding_message_size(limit);
                     let response = client.$method(request).await;
-                    Ok(response.map_err(|it| $failure(&it))?.into_inner())
+                    Ok(response
+                        .map_err(|status| $crate::failure::Failure::classify(&status))?
+                        .into_inner())
                 }
             })
             .await

@@ -3,22 +3,16 @@
 use bytes::Bytes;
 use ottla_proto::v1;
 use ottla_proto::v1::schema_service_client::SchemaServiceClient;
-use tonic::Status;
 
 use crate::admin::BrokerTarget;
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::failure::Failure;
 use crate::retry::{Call, call_service};
 
 /// The schema registry, over this client's connections. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Schemas {
     client: Client,
-}
-
-fn failure(status: &Status) -> Failure {
-    Failure::of_new_call(status, "it has no schema registry")
 }
 
 impl Schemas {
@@ -40,7 +34,7 @@ impl Schemas {
         let (method, path) = (method.to_owned(), path.to_owned());
         let request = v1::CallRegistryRequest { method, path, body };
         let call = Call::new(&self.client, "calling the schema registry");
-        call_service!(call, SchemaServiceClient::call_registry, request, failure)
+        call_service!(call, SchemaServiceClient::call_registry, request)
     }
 
     /// The clients whose records have failed schema validation at one broker.
@@ -54,12 +48,7 @@ impl Schemas {
         let endpoint = broker.endpoint(&self.client)?;
         let call = Call::new(&self.client, "listing schema violations").once_at(endpoint);
         let request = v1::ListSchemaViolationsRequest {};
-        let listed = call_service!(
-            call,
-            SchemaServiceClient::list_schema_violations,
-            request,
-            failure
-        );
+        let listed = call_service!(call, SchemaServiceClient::list_schema_violations, request);
         Ok(listed?.violations)
     }
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use ottla_controller_core::Request;
 use ottla_controller_core::balance::{self, Move, Pace, Spread};
-use ottla_metadata::LEVEL_0_2;
 use ottla_model::admin::{AdminRequest, Chosen, Reassign};
 use ottla_shell::env::spawn_blocking;
 use tokio::time::sleep;
@@ -55,8 +54,7 @@ impl Balancer {
     async fn look(&mut self) {
         let image = self.feed.current().image;
         let now = self.decisions.now();
-        let is_able = image.level() >= LEVEL_0_2 && balance::room(&image) > 0;
-        if !is_able || self.pace.rests(&image, now) {
+        if balance::room(&image) == 0 || self.pace.rests(&image, now) {
             return;
         }
         let config = image.cluster_config().clone();

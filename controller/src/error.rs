@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use ottla_log::LogError;
+use ottla_metadata::LevelTooOld;
 use ottla_model::{ClusterId, DirectoryId, NodeId};
 
 /// The remedy for a damaged directory, where the node cannot join as a new voter by itself.
@@ -88,6 +89,8 @@ pub enum FatalError {
         "the cluster is at feature level {level}, but this version knows none above {known}; install a later version"
     )]
     UnknownLevel { level: u16, known: u16 },
+    #[error("node {node} runs an earlier version: {reason}")]
+    OldLevel { node: NodeId, reason: LevelTooOld },
     #[error("Raft has stopped: {0}")]
     Consensus(String),
 }

@@ -16,6 +16,7 @@ mod identity;
 mod liveness;
 mod metrics;
 mod node;
+mod old_level;
 mod quorum;
 mod rpc;
 mod sizes;

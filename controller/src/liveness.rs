@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use ottla_controller_core::Request;
-use ottla_metadata::{Cause, Endpoint};
+use ottla_metadata::{BrokerRegistration, Cause, Endpoint};
 use ottla_model::{BrokerEpoch, IncarnationId, NodeId};
 use ottla_proto::v1;
 use ottla_proto::v1::replica_service_client::ReplicaServiceClient;
@@ -151,6 +151,17 @@ impl Prober {
     /// Whether the broker's process has certainly ended.
     async fn finds_gone(&self, suspect: &Suspect) -> bool {
         self.probe(suspect).await == Found::Gone
+    }
+
+    /// Whether the process of this registration answers.
+    pub async fn finds_alive(&self, broker: &BrokerRegistration) -> bool {
+        let suspect = Suspect {
+            broker: broker.broker,
+            epoch: broker.epoch,
+            incarnation: broker.incarnation,
+            internal_endpoint: broker.internal_endpoint.clone(),
+        };
+        self.probe(&suspect).await == Found::Alive
     }
 
     async fn probe(&self, suspect: &Suspect) -> Found {

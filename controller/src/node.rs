@@ -31,6 +31,7 @@ use crate::history::History;
 use crate::identity::Identity;
 use crate::liveness::{self, Prober};
 use crate::metrics::{self, Measures};
+use crate::old_level::OldLevelGuard;
 use crate::quorum::{Guard, OnFatal, Quorum, QuorumParts, QuorumStatus};
 use crate::rpc::{ControllerHandler, Timings};
 use crate::sizes::Sizes;
@@ -93,6 +94,12 @@ impl ControllerNode {
             })
             .start_on(&raft_runtime);
             let core = ControllerCore::new(config.controller.clone());
+            let prober = Prober {
+                dialer: config.dialer,
+                timeout: config.probe_timeout,
+            };
+            let old_level = OldLevelGuard::new(&quorum, &feed, &prober, &config.version);
+            Task::finite("old-level-guard", old_level.clone().run()).start_on(&decision_runtime);
             let (decisions, worker) = Worker::new(
                 core,
                 Clock::start(),
@@ -101,11 +108,8 @@ impl ControllerNode {
                 measures,
                 config.version.clone(),
             );
-            Task::lasting("controller-decisions", worker.run()).start_on(&decision_runtime);
-            let prober = Prober {
-                dialer: config.dialer,
-                timeout: config.probe_timeout,
-            };
+            Task::lasting("controller-decisions", worker.run(old_level))
+                .start_on(&decision_runtime);
             let (id, session) = (config.node_id, config.controller.session_timeout);
             let unseen = liveness::look_after_unseen(decisions.clone(), prober.clone());
             let asking = AskOthers::new(decisions.clone(), &feed, id, session, &prober);

@@ -74,7 +74,7 @@ impl Sizes {
         sizes
     }
 
-    /// Brokers of earlier versions do not tell sizes; all their replicas count as empty.
+    /// The replicas of a broker that does not answer count as empty.
     async fn ask(&self, broker: &BrokerRegistration) -> Vec<v1::ReplicaSize> {
         let endpoint = &broker.internal_endpoint;
         let channel = channel(broker.broker, endpoint, &self.dialer, Arc::default());

@@ -89,7 +89,6 @@ impl Versions {
             .values()
             .filter(|it| it.controller != self.me)
         {
-            // Earlier versions do not tell theirs.
             let answer = self.quorum.greet(known.controller, GREET_TIMEOUT).await;
             let version = answer.ok().and_then(|it| version_of(known.directory, it));
             let version = version.unwrap_or_default();

@@ -4,7 +4,7 @@ kind: OttlaCluster
 metadata:
   name: demo
 spec:
-  version: "0.4.0"
+  version: "0.5.0"
   pools:
     - name: nodes
       replicas: 3

@@ -15,8 +15,8 @@ mod properties;
 pub use batch::MetadataBatch;
 pub use delta::{MetadataDelta, ReplayError};
 pub use image::{
-    Activation, Activations, BrokerRegistration, ControllerRegistration, LEVEL_0_2, LEVEL_0_3,
-    LEVEL_0_4, LEVEL_FEATURE, LEVEL_NEWEST, LEVELS, Level, MetadataImage, MirrorImage,
+    Activation, Activations, BrokerRegistration, ControllerRegistration, LEVEL_FEATURE,
+    LEVEL_NEWEST, LEVEL_OLDEST, LEVELS, Level, LevelTooOld, MetadataImage, MirrorImage,
     PartitionImage, TopicImage, Topics, overrides, release,
 };
 pub use record::{

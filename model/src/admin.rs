@@ -154,8 +154,8 @@ pub struct Elected {
     /// The number of leaders that changed.
     pub count: i32,
     /// One result for each partition that was named. Of all partitions, only those that needed an
-    /// election. `None` if the active controller runs an earlier version.
-    pub partitions: Option<Vec<Election>>,
+    /// election.
+    pub partitions: Vec<Election>,
 }
 
 /// The election of one partition's leader.

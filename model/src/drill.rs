@@ -39,7 +39,7 @@ pub enum FaultKind {
 }
 
 impl FaultKind {
-    /// The faults after which a node is found degraded. They need feature level 4.
+    /// The faults after which a node is found degraded.
     pub const DEGRADING: [FaultKind; 3] = [
         FaultKind::SlowDisk,
         FaultKind::HungDisk,

@@ -286,7 +286,7 @@ pub fn elected(elected: &Elected) -> v1::ElectLeadersResponse {
     };
     v1::ElectLeadersResponse {
         elected: elected.count,
-        results: elected.partitions.as_deref().map(results),
+        results: Some(results(&elected.partitions)),
     }
 }
 
@@ -301,12 +301,10 @@ fn elected_from(wire: v1::ElectLeadersResponse) -> Converted<Elected> {
                 .map_or(Ok(()), |error| Err(ApiError::from(&error))),
         })
     };
-    let results = wire.results.map(|it| it.partitions.into_iter());
+    let results = wire.results.unwrap_or_default().partitions.into_iter();
     Ok(Elected {
         count: wire.elected,
-        partitions: results
-            .map(|it| it.map(election).collect::<Converted<_>>())
-            .transpose()?,
+        partitions: results.map(election).collect::<Converted<_>>()?,
     })
 }
 
@@ -548,34 +546,9 @@ pub fn reply_if_empty(request: &AdminRequest) -> Option<AdminReply> {
     is_empty.then(|| {
         AdminReply::Elected(Elected {
             count: 0,
-            partitions: Some(Vec::new()),
+            partitions: Vec::new(),
         })
     })
-}
-
-/// Whether a reply comes from a controller of an earlier version that does not know the request.
-pub fn is_unsupported(request: &AdminRequest, reply: &Converted<AdminReply>) -> bool {
-    match (request, reply) {
-        // It elected preferred leaders instead, which happens from time to time anyway.
-        (AdminRequest::ElectLeaders(elect), Ok(AdminReply::Elected(elected))) => {
-            elect.unclean && elected.partitions.is_none()
-        }
-        (_, Ok(_)) => false,
-        // Every version knows these.
-        (
-            AdminRequest::CreateTopic(_)
-            | AdminRequest::AlterTopic(_)
-            | AdminRequest::CreatePartitions(_)
-            | AdminRequest::DeleteTopic(_)
-            | AdminRequest::UnregisterBroker(_)
-            | AdminRequest::ElectLeaders(_),
-            Err(_),
-        ) => false,
-        // It finds the request empty.
-        (_, Err(error)) => {
-            error.code == ErrorCode::InvalidRequest && error.field.as_deref() == Some("request")
-        }
-    }
 }
 
 #[cfg(test)]

@@ -30,8 +30,6 @@ pub const PRODUCE_PATH: &str = "/ottla.v1.LogService/Produce";
 pub const PUBLISH_STREAM_PATH: &str = "/ottla.v1.LogService/PublishStream";
 /// The call whose messages carry batches to consumers.
 pub const FETCH_PATH: &str = "/ottla.v1.LogService/Fetch";
-/// The call whose messages carry batches to followers.
-pub const REPLICATE_PATH: &str = "/ottla.v1.ReplicaService/Replicate";
 
 /// The prefix of each message: the compression flag and the length.
 const PREFIX_BYTES: usize = 5;

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Programs written for a released Rust client still compile: type-checks the examples of every release, also those
+# Programs written for a released Rust client still compile: type-checks the examples of the latest release, also those
 # in the client's documentation, against client/. Needs jq and the full git history.
 #
 #     tests/compat/client_examples.sh [CARGO OPTION…]
@@ -48,41 +48,28 @@ doc_examples() {
         out { sub(/^ *#( |$)/, ""); print >out }' "$1"
 }
 
-# By the hash of an example's text: whether it compiles. Most examples are the same in several releases.
-declare -A compiles
-failed=0 total=0
-mapfile -t releases <tests/compat/releases.txt
-for release in "${releases[@]}"; do
-    git rev-parse --quiet --verify "$release^{commit}" >/dev/null || {
-        echo "client_examples: commit $release is missing; fetch the full history" >&2
-        exit 2
-    }
-    mkdir "$work/$release"
-    git archive "$release" Cargo.toml client tests | tar -x -C "$work/$release"
-    pushd "$work" >/dev/null
-    edition=$(sed -n 's/^edition = "\(.*\)"$/\1/p' "$release/Cargo.toml")
-    find "$release" -path '*/examples/*.rs' -exec awk '/ottla_client/ { print FILENAME; nextfile }' {} + >examples
-    find "$release/client/src" -name '*.rs' >sources
-    while read -r source; do doc_examples "$source"; done <sources >>examples
-    mapfile -t examples < <(sort examples)
-    passed=0
-    for example in "${examples[@]}"; do
-        hash=$edition-$(git hash-object "$example")
-        if [ -z "${compiles[$hash]:-}" ]; then
-            compiles[$hash]=yes
-            rustc "$example" --edition "$edition" --crate-name example --emit metadata --cap-lints allow \
-                "${libraries[@]}" "${externs[@]}" --out-dir out || compiles[$hash]=no
-        fi
-        if [ "${compiles[$hash]}" = yes ]; then
-            passed=$((passed + 1))
-        else
-            echo "client_examples: $example no longer compiles" >&2
-            failed=1
-        fi
-    done
-    popd >/dev/null
-    echo "client_examples: $passed of ${#examples[@]} examples of $release compile"
-    total=$((total + ${#examples[@]}))
+release=$(tail -n 1 tests/compat/releases.txt)
+git rev-parse --quiet --verify "$release^{commit}" >/dev/null || {
+    echo "client_examples: commit $release is missing; fetch the full history" >&2
+    exit 2
+}
+mkdir "$work/$release"
+git archive "$release" Cargo.toml client tests | tar -x -C "$work/$release"
+cd "$work"
+edition=$(sed -n 's/^edition = "\(.*\)"$/\1/p' "$release/Cargo.toml")
+find "$release" -path '*/examples/*.rs' -exec awk '/ottla_client/ { print FILENAME; nextfile }' {} + >examples
+find "$release/client/src" -name '*.rs' >sources
+while read -r source; do doc_examples "$source"; done <sources >>examples
+mapfile -t examples < <(sort examples)
+[ ${#examples[@]} -gt 0 ] || { echo "client_examples: $release has no example" >&2; exit 2; }
+passed=0
+for example in "${examples[@]}"; do
+    if rustc "$example" --edition "$edition" --crate-name example --emit metadata --cap-lints allow \
+        "${libraries[@]}" "${externs[@]}" --out-dir out; then
+        passed=$((passed + 1))
+    else
+        echo "client_examples: $example no longer compiles" >&2
+    fi
 done
-[ "$total" -gt 0 ] || { echo "client_examples: no release has an example" >&2; exit 2; }
-exit "$failed"
+echo "client_examples: $passed of ${#examples[@]} examples of $release compile"
+[ "$passed" = ${#examples[@]} ]

@@ -1,17 +1,17 @@
-"""A running cluster of a released version is upgraded node by node, goes back, is upgraded again, and
+"""A running cluster of the latest release is upgraded node by node, goes back, is upgraded again, and
 then raised to the newest feature level, all under load. If that is above the old version's, an old node
-is refused afterwards. No record may be lost or doubled, and committed offsets and transactions survive."""
+is refused afterwards. No record may be lost or doubled, and committed offsets and transactions survive.
+
+A cluster that runs below feature level 4 is not upgraded node by node, and the attempt changes nothing."""
 
 import json
 import subprocess
+from pathlib import Path
 
-from harness import TOPIC, Writer, audit_topic, fail, is_running, releases, wait_for
-from stubs.calls import Log, refusal
+import pytest
+from harness import TOPIC, Writer, audit_topic, fail, is_running, releases, stored, wait_for
 
-# The feature level that brought groups, transactions and quotas.
-LEVEL_0_2 = 2
-# The feature level that brought producers and groups for generated stubs.
-LEVEL_0_4 = 4
+RELEASE_0_3 = "da5b107"
 
 
 class Coordinated:
@@ -100,43 +100,28 @@ def feature_level(start_cluster, program):
     return level
 
 
-def pytest_generate_tests(metafunc):
-    metafunc.parametrize("release", releases.names(metafunc.config))
-
-
-def test_upgrade(start_cluster, ottla, release, pytestconfig):
-    new, old = str(ottla), releases.program(pytestconfig, release)
+def test_upgrade(start_cluster, ottla, pytestconfig):
+    new, old = str(ottla), releases.program(pytestconfig)
     level, newest = feature_level(start_cluster, old), feature_level(start_cluster, new)
     cluster = start_cluster("--nodes", "3", program=old)
     cluster.ottla = new
     cluster.run("topic", "create", TOPIC, "--partitions", "12", "--replication-factor", "3")
     writer = Writer(cluster)
-    coordinated = Coordinated(cluster) if level >= LEVEL_0_2 else None
+    coordinated = Coordinated(cluster)
 
     def check(state):
         writer.wait_for_more(1_000)
-        if coordinated:
-            coordinated.check()
+        coordinated.check()
         print(state, flush=True)
 
     check(f"the old version runs at feature level {level}")
     for program, name in [(new, "new"), (old, "old"), (new, "new")]:
         roll(cluster, program)
         check(f"every node runs the {name} version")
-    if level < LEVEL_0_2:
-        command = cluster.command("quota", "set", "--user", "bob", "--producer-byte-rate", "1MB")
-        early = subprocess.run(command, capture_output=True, text=True)
-        if early.returncode == 0 or "upgrade" not in early.stderr:
-            fail(f"a quota does not wait for the upgrade: {early.stderr}")
-    if level < LEVEL_0_4:
-        log = Log(cluster.with_role("broker")[0]["client"])
-        for call, fields in (log.CreateProducer, {}), (log.Subscribe, {"topic": TOPIC, "group": "early"}):
-            assert "feature level 4" in refusal(call, **fields)
     planned, done = upgrade(cluster, "--dry-run"), upgrade(cluster, "--yes")
     if planned["upgraded"] or done["upgraded"] != (level < newest) \
             or (done["level_before"], done["level"]) != (level, newest):
         fail(f"from feature level {level} to {newest}: planned {planned}, done {done}")
-    coordinated = coordinated or Coordinated(cluster)
     check(f"the feature level is {newest}")
     if level < newest:
         node = cluster.nodes[0]
@@ -149,3 +134,61 @@ def test_upgrade(start_cluster, ottla, release, pytestconfig):
     sent = writer.stop()
     audit_topic(cluster, sent)
     print(f"{sent} records audited")
+
+
+@pytest.fixture
+def at_level_3(start_cluster, directory, pytestconfig):
+    """Three nodes of the latest release, whose upgrade from 0.3 was never finished."""
+    archive = stored.folder_of_all(pytestconfig, start_cluster) / RELEASE_0_3 / "clean.tar.zst"
+    cluster = start_cluster("--nodes", "3", program=releases.program(pytestconfig),
+                            data_dir=stored.unpack(archive, directory))
+    assert releases.feature_level(cluster) == 3
+    return cluster
+
+
+def restart_as(cluster, node, program, *roles):
+    """Starts a stopped node with these roles. Its file names it as a controller only if it is one."""
+    config = Path(node["config"])
+    text = node.setdefault("first_config", config.read_text())
+    text = text.replace('roles = ["controller", "broker"]', f"roles = {json.dumps(roles)}")
+    if "controller" not in roles:
+        text = text.replace(f'[[controllers]]\nid = {node["id"]}\naddress = "{node["internal"]}"\n', "")
+    config.write_text(text)
+    return cluster.restart(node, program)
+
+
+def assert_refused_for_level_3(cluster, node, process):
+    assert process.wait(60) == 1
+    log = (cluster.data_dir / f"restarted-{node['id']}.log").read_text()
+    assert "runs at feature level 3" in log.splitlines()[-1], log
+
+
+@pytest.mark.parametrize("role", ["broker", "controller"])
+def test_a_cluster_that_runs_at_level_3_is_refused_at_the_first_node(at_level_3, ottla, role):
+    cluster, node = at_level_3, at_level_3.nodes[0]
+    before = stored.read(cluster, "settings")
+    cluster.stop_node(node["id"])
+    assert_refused_for_level_3(cluster, node, restart_as(cluster, node, ottla, role))
+    restart_as(cluster, node, None, "controller", "broker")
+    cluster.healthy()
+    assert upgrade(cluster, "--yes")["level_before"] == 3
+    roll(cluster, ottla)
+    assert stored.read(cluster, "settings") == before
+
+
+def test_new_controllers_do_not_raise_the_level_under_a_broker_that_still_runs(at_level_3, ottla):
+    cluster, (*controllers, broker) = at_level_3, at_level_3.nodes
+    cluster.stop_node(broker["id"])
+    restart_as(cluster, broker, None, "broker")
+    wait_for("the broker registers", lambda: "registered" in (cluster.data_dir / "restarted-3.log").read_text())
+    for node in controllers:
+        cluster.kill(node["id"])
+    processes = [restart_as(cluster, node, ottla, "controller") for node in controllers]
+    ended = wait_for("a controller ends", lambda: [pair for pair in zip(controllers, processes) if pair[1].poll()])
+    assert_refused_for_level_3(cluster, *ended[0])
+    for process in processes:
+        process.kill()
+        process.wait()
+    for node in controllers:
+        restart_as(cluster, node, None, "controller", "broker")
+    assert releases.feature_level(cluster) == 3

@@ -13,6 +13,8 @@ mod directories;
 mod disks;
 #[path = "bad_input/followers.rs"]
 mod followers;
+#[path = "bad_input/frames.rs"]
+mod frames;
 #[path = "bad_input/kafka.rs"]
 mod kafka;
 #[path = "bad_input/node.rs"]
@@ -39,7 +41,6 @@ use ottla_proto::v1::cluster_service_client::ClusterServiceClient;
 use ottla_proto::v1::controller_service_client::ControllerServiceClient;
 use ottla_proto::v1::log_service_client::LogServiceClient;
 use ottla_proto::v1::raft_service_client::RaftServiceClient;
-use ottla_proto::v1::replica_service_client::ReplicaServiceClient;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::transport::Channel;
@@ -510,7 +511,6 @@ async fn strangers_on_the_internal_port_are_refused() {
     let status = stream.expect("a stream").into_inner().message().await;
     assert_eq!(status.expect_err("a refusal").code(), Code::InvalidArgument);
 
-    let mut replica = ReplicaServiceClient::new(channel.clone());
     let hello = v1::ReplicateHello {
         cluster_id: "another".to_owned(),
         ..Default::default()
@@ -519,8 +519,8 @@ async fn strangers_on_the_internal_port_are_refused() {
         hello: Some(hello),
         ..Default::default()
     };
-    let result = replica.replicate(futures::stream::iter([hello])).await;
-    assert_refused(result, ErrorCode::InconsistentClusterId);
+    let refusal = frames::FollowerStream::refusal(&harness.node, &hello).await;
+    assert!(refusal.contains("not to another"), "{refusal}");
 
     let mut raft = RaftServiceClient::new(channel);
     let junk = || v1::VoteRequest {

@@ -12,8 +12,6 @@ use ottla_broker_core::groups::streams::{
 use ottla_broker_service::GroupCoordinator;
 use ottla_broker_service::admin::{change_permitted, permit_change};
 use ottla_broker_service::groups::{decided, may_describe_topic, shard};
-use ottla_broker_service::level::require_level;
-use ottla_metadata::LEVEL_0_3;
 use ottla_model::admin::{AdminRequest, CreateTopic};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, TopicName};
@@ -22,13 +20,6 @@ use tokio::time::Instant;
 /// How long a heartbeat waits for its internal topics. The next one tries again.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(3);
 const CREATED_AT_ONCE_MAX: usize = 100;
-
-fn check_level(coordinator: &GroupCoordinator) -> Result<(), ApiError> {
-    let message = "streams groups need feature level 3: run `ottla cluster upgrade`";
-    require_level(coordinator, LEVEL_0_3, || {
-        ApiError::new(ErrorCode::UnsupportedVersion, message)
-    })
-}
 
 /// Takes the heartbeat of a member, and creates the internal topics that its group lacks.
 pub async fn heartbeat(
@@ -44,11 +35,7 @@ pub async fn heartbeat(
         coordinator,
         caller,
         &heartbeat.group,
-        |groups, context, effects| {
-            // Only the coordinator is sure to know the level at which the member has joined.
-            check_level(coordinator).map_err(|it| (it.code, it.message))?;
-            groups.streams_heartbeat(context, heartbeat, effects)
-        },
+        |groups, context, effects| groups.streams_heartbeat(context, heartbeat, effects),
     );
     let taken = taken.await.map_err(|code| ApiError::new(code, ""))?;
     let mut response = taken.map_err(|(code, message)| ApiError::new(code, message))?;

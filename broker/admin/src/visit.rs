@@ -5,7 +5,6 @@ use std::sync::Arc;
 use ottla_access::{Host, Operation, Principal, Resource};
 use ottla_auth::Secret;
 use ottla_broker_base::{Caller, Listener, certified};
-use ottla_metadata::LEVEL_0_3;
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 use ottla_shell::Connection;
@@ -73,8 +72,6 @@ impl Broker {
                     _ => "on a listener that does not verify the certificates of nodes",
                 }
             }
-            // Version 0.2 would grant such a call the permissions of the node's certificate.
-            None if image.level() < LEVEL_0_3 => "before `ottla cluster upgrade`",
             _ => return Ok(true),
         };
         let principal = user.map_or_else(Principal::anonymous, Principal::user);

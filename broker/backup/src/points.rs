@@ -6,8 +6,6 @@ use ottla_broker_base::Caller;
 use ottla_broker_cluster::router::Place;
 use ottla_broker_core::backup::{RestorePointMaker, refusal};
 use ottla_broker_service::audit::audit;
-use ottla_broker_service::level::require_level;
-use ottla_metadata::{LEVEL_0_3, LEVEL_0_4};
 use ottla_model::backup::PointId;
 use ottla_model::error::ApiError;
 use tokio::time::Instant;
@@ -25,9 +23,6 @@ pub fn request<'a>(
             .permit_confirmed(caller, Operation::Alter, Resource::cluster())
             .await?;
         tiering(backups)?;
-        require_level(backups, LEVEL_0_3, || {
-            refusal("restore points need feature level 3: run `ottla cluster upgrade`")
-        })?;
         let image = backups.image.current();
         let first = image.first_active_broker().map(|first| first.broker);
         let point = match maker::place_of(backups, first.unwrap_or(backups.config.node_id))? {
@@ -63,9 +58,6 @@ pub fn claim_store<'a>(
             .permit_confirmed(caller, Operation::Alter, Resource::cluster())
             .await?;
         let tiering = tiering(backups)?;
-        require_level(backups, LEVEL_0_4, || {
-            refusal("a claim needs feature level 4: run `ottla cluster upgrade`")
-        })?;
         if tiering.is_read_only {
             return Err(refusal("tiered_storage.read_only is set"));
         }

@@ -8,9 +8,8 @@ use ottla_access::{Operation, Resource};
 use ottla_broker_base::Caller;
 use ottla_broker_core::backup::{choose_point, may_restore_topic_from, refusal, retention_note};
 use ottla_broker_service::audit::audit;
-use ottla_broker_service::level::require_level;
 use ottla_metadata::restore::RestorePlan;
-use ottla_metadata::{LEVEL_0_4, MetadataImage, TopicImage};
+use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_model::admin::AdminRequest;
 use ottla_model::backup::{BackupRequest, PointId, RestoredTopic};
 use ottla_model::config::TopicConfig;
@@ -39,9 +38,6 @@ pub fn restore_topic<'a>(
 ) -> BoxFuture<'a, Result<RestorePlan, ApiError>> {
     Box::pin(async move {
         permit(backups, caller, &request).await?;
-        require_level(backups, LEVEL_0_4, || {
-            refusal("the restore of a topic needs feature level 4: run `ottla cluster upgrade`")
-        })?;
         let name = TopicName::new(&*request.new_name)
             .map_err(|why| ApiError::new(ErrorCode::InvalidTopic, why.to_string()))?;
         let image = backups.image.current();

@@ -19,8 +19,8 @@ use super::image::ImageStore;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
     pub error: ApiError,
-    /// Whether the error comes from a controller that recognizes repeated requests, so that it is
-    /// not about the effect of an earlier attempt.
+    /// Whether the error comes from the controller, which recognizes repeated requests. Such an
+    /// error is not about the effect of an earlier attempt.
     pub recognizes_repeats: bool,
 }
 
@@ -58,18 +58,13 @@ pub fn decide<'a>(
                 request: Some(admin::encode_request(repeatable.attempt(is_repeat))),
                 principal: author.clone(),
             };
-            async move {
-                let response = client.decide(request).await?.into_inner();
-                Ok((response, is_repeat))
-            }
+            async move { Ok(client.decide(request).await?.into_inner()) }
         };
-        let (response, is_repeat) = controllers.call_or_repeat(deadline, call).await?;
-        let recognizes_repeats = response.recognizes_repeats;
-        let reply = admin::decode_reply(response.response);
-        if admin::is_unsupported(&repeatable.first, &reply) {
-            return Err(too_old().into());
-        }
-        let reply = reply.map_err(|error| refusal(error, is_repeat, recognizes_repeats))?;
+        let response = controllers.call_or_repeat(deadline, call).await?;
+        let reply = admin::decode_reply(response.response).map_err(|error| Refused {
+            error,
+            recognizes_repeats: true,
+        })?;
         let known = image.wait_for(MetadataOffset(response.metadata_offset));
         // On a timeout, the change is committed, and this broker applies it later.
         let _ = timeout_at(deadline, known).await;
@@ -98,12 +93,6 @@ pub async fn catch_up(
         true => Ok(()),
         false => Err(ApiError::new(ErrorCode::RequestTimedOut, message)),
     }
-}
-
-fn too_old() -> ApiError {
-    let message = "the active controller runs an earlier version, which does not know this \
-                   request; upgrade all controllers first";
-    ApiError::new(ErrorCode::UnsupportedVersion, message)
 }
 
 /// A request, in the form of its first attempt and of later ones.
@@ -144,32 +133,6 @@ impl Repeatable {
     }
 }
 
-/// The error for the client. A controller that does not recognize repeated requests may reject one
-/// because the first attempt succeeded. The outcome is unknown then.
-fn refusal(error: ApiError, is_repeat: bool, recognizes_repeats: bool) -> Refused {
-    let may_be_own = matches!(
-        error.code,
-        ErrorCode::TopicAlreadyExists
-            | ErrorCode::UnknownTopicOrPartition
-            | ErrorCode::InvalidPartitions
-    );
-    let error = match is_repeat && may_be_own && !recognizes_repeats {
-        true => {
-            let message = format!(
-                "the outcome is unknown: the response to the first attempt was lost, and the retry \
-                 was rejected: {}",
-                error.message
-            );
-            ApiError::new(ErrorCode::RequestTimedOut, message)
-        }
-        false => error,
-    };
-    Refused {
-        error,
-        recognizes_repeats,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use ottla_model::TopicName;
@@ -196,16 +159,5 @@ mod tests {
         };
         assert!(id(false).is_some_and(|id| id > 0));
         assert_eq!(id(false), id(true));
-    }
-
-    #[test]
-    fn an_older_controllers_refusal_of_a_repeat_leaves_the_outcome_unknown() {
-        let code = |is_repeat, recognizes_repeats| {
-            let exists = ApiError::new(ErrorCode::TopicAlreadyExists, "topic t exists");
-            refusal(exists, is_repeat, recognizes_repeats).error.code
-        };
-        assert_eq!(code(false, false), ErrorCode::TopicAlreadyExists);
-        assert_eq!(code(true, true), ErrorCode::TopicAlreadyExists);
-        assert_eq!(code(true, false), ErrorCode::RequestTimedOut);
     }
 }

@@ -2,25 +2,20 @@
 //! active one is asked first.
 
 use std::future::Future;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
 use ottla_metadata::{MetadataImage, decode_snapshot};
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
-use ottla_proto::status::{from_status, to_status};
 use ottla_proto::v1;
 use tokio::time::{Instant, timeout_at};
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use super::controllers::{ControllerClient, Controllers};
 
 /// How long another controller may take if the first one misses records.
 const OTHERS_PATIENCE: Duration = Duration::from_secs(1);
-
-/// What controllers of earlier versions cannot do.
-const LACKS: &str = "does not tell the history";
 
 /// The metadata as it was at a time.
 #[derive(Debug)]
@@ -53,7 +48,7 @@ impl Controllers {
             let request = request.clone();
             async move { client.read_history(request).await }
         };
-        let response = self.ask_newer(deadline, LACKS, read).await?.response;
+        let response = self.call(deadline, read).await?.into_inner().response;
         let mut best = response.ok_or_else(|| {
             let message = "the controller sent an empty response";
             ApiError::new(ErrorCode::UnknownServerError, message)
@@ -82,13 +77,13 @@ impl Controllers {
             let request = v1::ReadMetadataAtRequest { timestamp_ms };
             client.read_metadata_at(request).await
         };
-        let response = match self.ask_newer(deadline, LACKS, read).await {
+        let response = match self.call(deadline, read).await {
             // The history of another controller may reach back further.
             Err(error) if error.code == ErrorCode::InvalidRequest => {
                 let mut others = self.ask_each(deadline, read).await;
                 others.pop().ok_or(error)?
             }
-            response => response?,
+            response => response?.into_inner(),
         };
         let image = decode_snapshot(response.records).map_err(|error| {
             let message = format!("cannot read the controller's response: {error}");
@@ -115,48 +110,6 @@ impl Controllers {
         answers
             .filter_map(|answer| Some(answer.ok()?.ok()?.into_inner()))
             .collect()
-    }
-
-    /// Makes a call that controllers of earlier versions do not know. It is refused once as many
-    /// as there are did not know it.
-    /// `lacks` says what they cannot do.
-    pub(super) async fn ask_newer<T, F, Fut>(
-        &self,
-        deadline: Instant,
-        lacks: &str,
-        call: F,
-    ) -> Result<T, ApiError>
-    where
-        F: Fn(ControllerClient) -> Fut,
-        Fut: Future<Output = Result<Response<T>, Status>>,
-    {
-        let all = self.in_order().len();
-        let older = &AtomicUsize::new(0);
-        let ask = |client| {
-            let answer = call(client);
-            async move {
-                let status = match answer.await {
-                    Ok(response) => return Ok(response.into_inner()),
-                    Err(status) => status,
-                };
-                if status.code() != Code::Unimplemented || from_status(&status).is_some() {
-                    return Err(status);
-                }
-                let (code, message) = match older.fetch_add(1, Ordering::Relaxed) + 1 < all {
-                    true => (
-                        ErrorCode::NotController,
-                        "it runs an older version".to_owned(),
-                    ),
-                    false => {
-                        let older = "the controllers run an older version, which";
-                        let message = format!("{older} {lacks}; upgrade them");
-                        (ErrorCode::UnsupportedVersion, message)
-                    }
-                };
-                Err(to_status(&ApiError::new(code, message)))
-            }
-        };
-        self.call(deadline, ask).await
     }
 }
 

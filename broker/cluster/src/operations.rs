@@ -6,9 +6,6 @@ use tokio::time::Instant;
 
 use super::controllers::{ControllerClient, Controllers};
 
-/// What controllers of earlier versions cannot do.
-const LACKS: &str = "cannot plan changes of nodes";
-
 impl Controllers {
     /// Whether a node can stop now.
     pub async fn check_stop(
@@ -17,7 +14,7 @@ impl Controllers {
         request: v1::CheckStopRequest,
     ) -> Result<v1::CheckStopResponse, ApiError> {
         let check = |mut client: ControllerClient| async move { client.check_stop(request).await };
-        self.ask_newer(deadline, LACKS, check).await
+        Ok(self.call(deadline, check).await?.into_inner())
     }
 
     /// Moves that would even the cluster.
@@ -30,6 +27,6 @@ impl Controllers {
             let request = request.clone();
             async move { client.plan_reassignment(request).await }
         };
-        self.ask_newer(deadline, LACKS, plan).await
+        Ok(self.call(deadline, plan).await?.into_inner())
     }
 }

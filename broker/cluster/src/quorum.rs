@@ -3,11 +3,9 @@
 use ottla_access::Principal;
 use ottla_metadata::Endpoint;
 use ottla_model::error::ApiError;
-use ottla_model::{DirectoryId, ErrorCode, NodeId};
-use ottla_proto::status::{from_status, to_status};
+use ottla_model::{DirectoryId, NodeId};
 use ottla_proto::v1;
 use tokio::time::Instant;
-use tonic::{Code, Status};
 
 use super::controllers::{ControllerClient, Controllers};
 
@@ -83,18 +81,6 @@ impl From<VoterChange> for v1::AlterQuorumRequest {
     }
 }
 
-/// What a controller of an earlier version answers to a call that it does not know.
-fn known(status: Status) -> Status {
-    if status.code() != Code::Unimplemented || from_status(&status).is_some() {
-        return status;
-    }
-    to_status(&ApiError::new(
-        ErrorCode::UnsupportedVersion,
-        "the active controller runs an earlier version, which does not know changes of the \
-         quorum; upgrade every node first",
-    ))
-}
-
 impl Controllers {
     /// Has the active controller change the quorum.
     pub async fn change_quorum(
@@ -110,7 +96,7 @@ impl Controllers {
         };
         let change = |mut client: ControllerClient| {
             let request = request.clone();
-            async move { client.change_quorum(request).await.map_err(known) }
+            async move { client.change_quorum(request).await }
         };
         let response = self.call(deadline, change).await?.into_inner().response;
         Ok(response.unwrap_or_default())

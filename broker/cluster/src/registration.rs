@@ -430,7 +430,7 @@ impl Registration {
     ) -> Option<Ended> {
         match answer.message {
             Some(Hear::BeatReply(reply)) => {
-                // Versions before 0.4 send no offset. The registration is committed in any case.
+                // The reply's offset may be from before the registration was committed.
                 let registered = self.epoch().map_or(0, |it| it.0 + 1);
                 let committed = MetadataOffset(reply.committed_offset.max(registered));
                 image.set_committed(committed, asked_at.unwrap_or(ottla_model::Instant::ZERO));

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_metadata::{Activation, MetadataDelta, MetadataRecord, decode_snapshot};
-use ottla_model::{IncarnationId, MetadataOffset, NodeId};
+use ottla_model::error::ApiError;
+use ottla_model::{ErrorCode, IncarnationId, MetadataOffset, NodeId};
 use ottla_proto::v1;
 use ottla_proto::v1::watch_metadata_response::Message as Event;
 use ottla_shell::tasks::{self, Task};
@@ -235,6 +236,14 @@ impl Watcher {
         self.image
             .check_cluster(&change.image, &self.configured_cluster_id)
             .map_err(Status::failed_precondition)?;
+        // A controller of this version raises the level before it registers a broker.
+        if let Some(too_old) = change.image.level_too_old()
+            && change.image.is_registered(self.node_id, self.incarnation)
+        {
+            let error = ApiError::new(ErrorCode::InvalidRequest, too_old.to_string());
+            (self.refused)(&error);
+            return Err(Status::failed_precondition(error.message));
+        }
         let apply = Arc::clone(&self.apply);
         let image = Arc::clone(&self.image);
         let applied = tasks::blocking(move || {

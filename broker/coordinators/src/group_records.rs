@@ -18,44 +18,6 @@ use super::{share_records, streams_records};
 #[cfg(test)]
 mod tests;
 
-/// A record as version 0.2 reads it, for clusters that may go back there. `None` if it needs none.
-pub fn before_level_3(mut record: Record) -> Option<Record> {
-    match &mut record {
-        Record::Offset {
-            value: Some(value), ..
-        }
-        | Record::Unstable { value, .. } => value.topic_id = None,
-        Record::Member {
-            value: Some(value), ..
-        } => value.matched = None,
-        Record::Current {
-            value: Some(value), ..
-        } => value.assignment_epochs.clear(),
-        Record::Classic {
-            value: Some(value), ..
-        } => {
-            // Only a group without a protocol is read as one whose members have to join.
-            if std::mem::take(&mut value.phase) != ClassicPhase::Complete
-                && value.protocol.is_some()
-            {
-                // A static member whose new id is not recorded is fenced by the next coordinator.
-                if value.members.iter().all(|it| it.instance.is_none()) {
-                    return None;
-                }
-                value.protocol = None;
-            }
-            for member in &mut value.members {
-                member
-                    .protocols
-                    .retain(|(name, _)| Some(name) == value.protocol.as_ref());
-                member.protocols.truncate(1);
-            }
-        }
-        _ => {}
-    }
-    Some(record)
-}
-
 pub(super) fn text(name: &Name) -> Text {
     Text::from(&**name)
 }

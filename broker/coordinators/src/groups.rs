@@ -4,13 +4,12 @@ use bytes::Bytes;
 use ottla_broker_core::groups::{Effects, Groups, InTransaction, Record, Reply, TransactionPart};
 use ottla_broker_core::partition::Writer;
 use ottla_kafka::group_records::GroupRecord;
-use ottla_metadata::LEVEL_0_3;
 use ottla_model::batch::{BatchBuilder, BatchHeader, BuildError, NewRecord, decode_records};
 use ottla_model::compression::Compression;
 use ottla_model::limits::ORDINARY_BATCH_BYTES_MAX;
 use ottla_model::{Instant, LeaderEpoch, ProducerId, TimestampMs};
 
-use super::group_records::{before_level_3, from_wire, to_wire};
+use super::group_records::{from_wire, to_wire};
 use super::machine::{Checked, Decided, Machine, Moment, ReadFault, Write};
 use super::topics::ImageTopics;
 
@@ -78,17 +77,10 @@ impl Machine for Groups {
 
     fn decided(
         &mut self,
-        moment: &Moment<'_>,
+        _: &Moment<'_>,
         mut effects: Effects,
     ) -> Result<Decided<Reply>, BuildError> {
         self.keep_history(&mut effects);
-        if moment.image.level() < LEVEL_0_3 {
-            effects.records = effects
-                .records
-                .into_iter()
-                .filter_map(before_level_3)
-                .collect();
-        }
         let is_of_group = |record: &Record| {
             let is_other = matches!(
                 record,
@@ -103,12 +95,7 @@ impl Machine for Groups {
         };
         Ok(Decided {
             is_news: effects.records.iter().any(is_of_group),
-            writes: writes(
-                effects.records,
-                effects.wall,
-                moment.image.level(),
-                effects.in_transaction,
-            )?,
+            writes: writes(effects.records, effects.wall, effects.in_transaction)?,
             replies: effects.replies,
             written: 0,
         })
@@ -131,12 +118,11 @@ impl Machine for Groups {
 fn writes(
     records: Vec<Record>,
     now: TimestampMs,
-    level: u16,
     in_transaction: Option<InTransaction>,
 ) -> Result<Vec<Write>, BuildError> {
     let is_apart = |it: &Record| matches!(it, Record::Unstable { .. } | Record::Ended { .. });
     let (apart, plain): (Vec<_>, Vec<_>) = records.into_iter().partition(is_apart);
-    let mut writes = batches(&plain, now, level, None)?;
+    let mut writes = batches(&plain, now, None)?;
     match in_transaction {
         None => {}
         Some(InTransaction::End {
@@ -146,26 +132,16 @@ fn writes(
             batch: marker.batch(now)?,
             writer: Writer::Coordinator { transaction },
         }),
-        Some(InTransaction::Offsets(part)) => {
-            writes.extend(batches(&apart, now, level, Some(part))?)
-        }
+        Some(InTransaction::Offsets(part)) => writes.extend(batches(&apart, now, Some(part))?),
     }
     Ok(writes)
 }
 
-fn push(
-    builder: &mut BatchBuilder,
-    record: &Record,
-    now: TimestampMs,
-    level: u16,
-) -> Result<(), BuildError> {
+fn push(builder: &mut BatchBuilder, record: &Record, now: TimestampMs) -> Result<(), BuildError> {
     let Some(wire) = to_wire(record) else {
         return Ok(());
     };
-    let (key, value) = match level >= ottla_metadata::LEVEL_0_4 {
-        true => wire.encode_with_trailer(),
-        false => wire.encode(),
-    };
+    let (key, value) = wire.encode();
     builder.push(&NewRecord {
         timestamp: now,
         key: Some(&key),
@@ -178,7 +154,6 @@ fn push(
 fn batches(
     records: &[Record],
     now: TimestampMs,
-    level: u16,
     transaction: Option<TransactionPart>,
 ) -> Result<Vec<Write>, BuildError> {
     let mut batches = Vec::new();
@@ -197,7 +172,7 @@ fn batches(
             writer = Writer::Group { confirmed };
         }
         while let Some(record) = records.next_if(|_| builder.uncompressed_bytes() < BATCH_BYTES) {
-            push(&mut builder, record, now, level)?;
+            push(&mut builder, record, now)?;
         }
         let batch = builder.build()?;
         batches.push(Write { batch, writer });

@@ -14,7 +14,7 @@ use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 
 use crate::coordinator::CoordinatorCall;
-use crate::{invalid, require_feature};
+use crate::invalid;
 
 const TOKENS_MAX: usize = 10_000;
 const FIELD: &str = "ack_tokens";
@@ -26,7 +26,6 @@ pub async fn ack(
     timeout: Duration,
 ) -> Result<(), ApiError> {
     let tokens = checked_tokens(broker, caller, texts)?;
-    require_feature(broker, "Ack")?;
     CoordinatorCall::Commit {
         tokens,
         transaction: None,

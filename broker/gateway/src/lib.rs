@@ -8,18 +8,8 @@ pub mod publish;
 mod retry;
 pub mod subscribe;
 
-use ottla_broker_service::BrokerContext;
-use ottla_broker_service::level::require_level;
-use ottla_metadata::LEVEL_0_4;
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
-
-fn require_feature(broker: &BrokerContext, feature: &str) -> Result<(), ApiError> {
-    require_level(broker, LEVEL_0_4, || {
-        let message = format!("{feature} needs feature level 4: run `ottla cluster upgrade`");
-        ApiError::new(ErrorCode::UnsupportedVersion, message)
-    })
-}
 
 /// The error for a field of a request.
 pub fn invalid(field: &str, message: impl Into<String>) -> ApiError {

@@ -79,9 +79,7 @@ fn described(rules: &[&Rule]) -> DescribedAclResource {
 pub async fn create(call: Call, request: CreateAclsRequest) -> Answer {
     let entry = |wire: &CreatableAcl| {
         let change = AccessChange::AddRule(rule(wire)?);
-        if matches!(&change, AccessChange::AddRule(it) if it.check_names().is_ok())
-            && call.broker.image.current().level() >= ottla_metadata::LEVEL_0_4
-        {
+        if matches!(&change, AccessChange::AddRule(it) if it.check_names().is_ok()) {
             return Ok(vec![change]);
         }
         Ok(vec![checked(change, ErrorCode::InvalidRequest)?])

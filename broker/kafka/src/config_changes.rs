@@ -10,7 +10,7 @@ use ottla_kafka::messages::configs::{
     AlterConfigsRequest, AlterConfigsResponse, AlteredResourceResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, IncrementalConfig,
 };
-use ottla_metadata::{LEVEL_0_4, MetadataImage, overrides};
+use ottla_metadata::{MetadataImage, overrides};
 use ottla_model::admin::{AdminRequest, AlterBroker, AlterCluster, AlterGroup, AlterTopic};
 use ottla_model::config::{ConfigType, Overrides, Scope};
 use ottla_model::error::ApiError;
@@ -18,7 +18,7 @@ use ottla_model::{ErrorCode, NodeId, TopicName};
 use tokio::time::{Duration, Instant};
 
 use super::configs::{resource, unsupported};
-use super::{loggers, operation, throttles};
+use super::{loggers, operation};
 
 /// How long a change of settings may take. Its request has no timeout.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -48,15 +48,10 @@ fn current<'i>(
             Ok((Scope::Topic, own.unwrap_or_default()))
         }
         resource::GROUP => Ok((Scope::Group, image.group_overrides(name))),
-        resource::BROKER if !name.is_empty() && image.level() >= LEVEL_0_4 => {
+        resource::BROKER if !name.is_empty() => {
             Ok((Scope::Broker, image.broker_overrides(broker_id(name)?)))
         }
-        resource::BROKER => {
-            let mut own = overrides(&image.configs);
-            // Those of a single broker are its limits.
-            own.retain(|setting, _| name.is_empty() || throttles::is_limit(setting));
-            Ok((Scope::Cluster, own))
-        }
+        resource::BROKER => Ok((Scope::Cluster, overrides(&image.configs))),
         other => Err(unsupported(other)),
     }
 }
@@ -68,22 +63,11 @@ fn broker_id(name: &str) -> Result<NodeId, ApiError> {
 }
 
 fn request(
-    image: &MetadataImage,
     scope: Scope,
     name: &str,
-    Change { mut set, mut unset }: Change,
+    Change { set, mut unset }: Change,
     validate_only: bool,
 ) -> Result<AdminRequest, ApiError> {
-    if scope == Scope::Cluster && image.level() < LEVEL_0_4 {
-        // Limits hold for all brokers, also if a tool sets them one by one.
-        let mut names = set.iter().map(|(name, _)| name).chain(&unset);
-        if !name.is_empty() && !names.all(|it| throttles::is_limit(it)) {
-            return Err(invalid(
-                "settings of a single broker need feature level 4; run `ottla cluster upgrade`",
-            ));
-        }
-        throttles::of_cluster(&mut set, &mut unset);
-    }
     // As in Kafka, a setting that does not exist is at its default already.
     unset.retain(|it| scope.key(it).is_ok());
     Ok(match scope {
@@ -128,7 +112,7 @@ async fn apply(
         let wanted = make(scope, &own, &image.cluster_overrides())?;
         let mut values = wanted.set.iter();
         let invalid_value = values.find_map(|(name, value)| scope.check(name, value).err());
-        let request = request(&image, scope, named.1, wanted, validate_only)?;
+        let request = request(scope, named.1, wanted, validate_only)?;
         let changed = change(
             &call.broker,
             &call.caller,

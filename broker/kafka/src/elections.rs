@@ -78,8 +78,7 @@ fn results(
     named: Option<Vec<Named>>,
     elected: Elected,
 ) -> Vec<(Text, i32, Outcome)> {
-    // A controller of an earlier version reports no failures of single partitions.
-    let elections = elected.partitions.unwrap_or_default();
+    let elections = elected.partitions;
     let Some(named) = named else {
         let elections = elections.into_iter().filter_map(|Election { id, result }| {
             let topic = text(image.topic(id.topic)?.name.as_str());

@@ -25,7 +25,6 @@ mod reassignments;
 mod scram;
 mod share_admin;
 mod streams_groups;
-mod throttles;
 mod topics;
 mod transactions;
 mod voters;

@@ -13,7 +13,7 @@ use ottla_broker_core::partition::{
     Assignment, Input, LogState, Partition, PartitionSetup, Role, Writes,
 };
 use ottla_log::{CompactionSettings, LogError, LogSettings, PartitionLog};
-use ottla_metadata::{BrokerRegistration, LEVEL_0_4, MetadataImage, PartitionImage, TopicImage};
+use ottla_metadata::{BrokerRegistration, LEVEL_OLDEST, MetadataImage, PartitionImage, TopicImage};
 use ottla_model::config::TopicConfig;
 use ottla_model::mirror::MirrorState;
 use ottla_model::{DirectoryId, IncarnationId, NodeId, Offset, TopicId, TopicIdPartition};
@@ -128,8 +128,12 @@ impl ReplicaManager {
         applied.settled.get_or_insert_with(|| Arc::clone(image));
         self.throttles.follow(image, self.node_id);
         self.dirs.cordon(image.cordoned_dirs(self.node_id));
-        // Below that level, a broker can go back to a version that knows no extents.
-        if let Some(bytes) = self.extent_min_bytes.filter(|_| image.level() >= LEVEL_0_4) {
+        // A broker that is refused for an old level must be able to go back to a version that
+        // knows no extents.
+        if let Some(bytes) = self
+            .extent_min_bytes
+            .filter(|_| image.level() >= LEVEL_OLDEST)
+        {
             let dirs = self.dirs.opened().iter();
             dirs.for_each(|it| it.store.allow_extents(bytes));
         }

@@ -5,7 +5,6 @@ use futures::future::BoxFuture;
 use ottla_access::{Operation, Principal, Resource};
 use ottla_broker_base::Caller;
 use ottla_broker_cluster::decisions::{Refused, decide};
-use ottla_metadata::LEVEL_0_4;
 use ottla_model::ErrorCode;
 use ottla_model::admin::{AdminReply, AdminRequest};
 use ottla_model::config::{
@@ -98,7 +97,6 @@ fn name_dead_letter_author(broker: &BrokerContext, caller: &Caller, request: &mu
     alter.set.retain(|it| it.0 != DeadLetterAuthor::KEY);
     if alter.set.iter().any(|it| DeadLetterAuthor::follows(&it.0))
         && broker.config.access.enforces_acls()
-        && broker.image.current().level() >= LEVEL_0_4
     {
         let author = DeadLetterAuthor {
             principal,

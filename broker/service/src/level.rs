@@ -7,11 +7,7 @@ use crate::BrokerContext;
 
 /// Clients give up on the refusal, so a broker whose metadata may be from before the upgrade lets
 /// them retry instead: one that has just restarted, or has lost the controllers.
-pub fn require_level(
-    broker: &BrokerContext,
-    level: u16,
-    refusal: impl FnOnce() -> ApiError,
-) -> Result<(), ApiError> {
+pub fn require_level(broker: &BrokerContext, level: u16, feature: &str) -> Result<(), ApiError> {
     let (image, config) = (broker.image.current(), &broker.config);
     if image.level() >= level {
         return Ok(());
@@ -19,11 +15,11 @@ pub fn require_level(
     if image.is_registered(config.node_id, config.incarnation)
         && broker.image.active_controller().is_some()
     {
-        return Err(refusal());
+        return image.check_level(level, feature);
     }
     let message = format!(
-        "this needs feature level {level}, and this broker's metadata may be stale; retry when it \
-         has reached the active controller"
+        "{feature} needs feature level {level}, and this broker's metadata may be stale; retry \
+         when it has reached the active controller"
     );
     Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, message))
 }

@@ -18,7 +18,6 @@ use ottla_broker_service::groups;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, TopicIdPartition};
 
-use super::check_level;
 use crate::ShareGroups;
 
 /// One result for each part of a request.
@@ -108,11 +107,7 @@ pub(super) async fn decide_heartbeat(
         shares,
         caller,
         &heartbeat.group,
-        |groups, context, effects| {
-            // Only the coordinator is sure to know the level at which the member has joined.
-            check_level(shares).map_err(|it| (it.code, it.message))?;
-            groups.share_heartbeat(context, heartbeat, effects)
-        },
+        |groups, context, effects| groups.share_heartbeat(context, heartbeat, effects),
     )
     .await
 }
@@ -243,7 +238,6 @@ async fn change_permitted<T: Clone>(
         &mut Effects,
     ) -> Result<Results, (ErrorCode, String)>,
 ) -> Result<Results, ApiError> {
-    check_level(shares)?;
     let may_read = |it| {
         shares
             .permit(caller, Operation::Read, Resource::topic(topic(it)))

@@ -25,9 +25,7 @@ use ottla_broker_core::groups::Name;
 use ottla_broker_core::share::{Counts, LeaderInput, Sessions};
 use ottla_broker_replicas::replica::Replica;
 use ottla_broker_service::DataPlane;
-use ottla_broker_service::level::require_level;
 use ottla_broker_service::lookup::{PartitionError, PartitionRef, TopicRef, not_leader, shown};
-use ottla_metadata::LEVEL_0_3;
 use ottla_model::batch::Record;
 use ottla_model::config::GroupConfig;
 use ottla_model::error::ApiError;
@@ -131,18 +129,9 @@ impl ShareGroups {
     }
 }
 
-fn check_level(shares: &ShareGroups) -> Result<(), ApiError> {
-    let message =
-        "share groups need feature level 3; upgrade every node, then run `ottla cluster upgrade`";
-    require_level(shares, LEVEL_0_3, || {
-        ApiError::new(ErrorCode::UnsupportedVersion, message)
-    })
-}
-
 /// Refuses a caller that may not be a member of the group.
 fn permit_member(shares: &ShareGroups, caller: &Caller, group: &str) -> Result<(), ApiError> {
-    shares.permit(caller, Operation::Read, Resource::group(group))?;
-    check_level(shares)
+    shares.permit(caller, Operation::Read, Resource::group(group))
 }
 
 /// The bytes of a record's key, value and headers.
@@ -185,10 +174,8 @@ impl ShareGroups {
         self.permit_topic(caller, Operation::Read, at(id).topic)?;
         let image = self.image.current();
         let replica = self.replica(&image, at(id))?;
-        // A member has an assignment, so a lower level is stale metadata.
-        let can_serve = replica.is_writable() && image.level() >= LEVEL_0_3;
         match replica.fetch_bounds(None) {
-            Ok(bounds) if can_serve => Ok((replica, bounds.leader_epoch)),
+            Ok(bounds) if replica.is_writable() => Ok((replica, bounds.leader_epoch)),
             _ => Err(self.share_error(id, ErrorCode::NotLeaderOrFollower)),
         }
     }

@@ -1,7 +1,7 @@
 //! Checks that this broker's store is the cluster's, before anything in it is written or deleted.
 //!
-//! Each broker leaves a marker in `brokers/`, and must find those of most active brokers. From
-//! feature level 4, the markers in `owner/` also expose clones and copies.
+//! Each broker leaves a marker in `brokers/`, and must find those of most active brokers. The
+//! markers in `owner/` also expose clones and copies.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use ottla_broker_cluster::decisions::decide;
 use ottla_broker_core::tier::{
     Activity, NotOwner, OwnerMarker, OwnershipCheck, OwnershipPlan, OwnershipView, Sharing,
 };
-use ottla_metadata::{LEVEL_0_4, MetadataImage};
+use ottla_metadata::MetadataImage;
 use ottla_model::admin::AdminRequest;
 use ottla_model::backup::{BackupRequest, StoreOwnership};
 use ottla_model::error::ApiError;
@@ -46,11 +46,11 @@ impl Tiering {
 
     pub(super) async fn check_sharing(&self) {
         let (mut ownership, mut failing_since) = (OwnershipCheck::default(), None);
-        let (mut next_check, mut checked_for) = (Instant::now(), (0, Vec::new()));
+        let (mut next_check, mut checked_for) = (Instant::now(), Vec::new());
         loop {
             sleep(TICK).await;
             let (image, began) = (self.image.current(), Instant::now());
-            let cluster = (image.level(), active_runs(&image));
+            let cluster = active_runs(&image);
             let is_due = began >= next_check || cluster != checked_for;
             if !is_due
                 || !self.is_store_in_use()
@@ -108,13 +108,7 @@ impl Tiering {
     /// Returns whether nothing is left to do until the next heartbeat.
     async fn check_store(&self, ownership: &mut OwnershipCheck) -> Result<bool, ApiError> {
         let view = self.list_owner_markers().await?;
-        let plan = match self.image.current().level() >= LEVEL_0_4 {
-            true => ownership.step(self.clock.now(), &view),
-            false => view.check_tokens().map(|()| OwnershipPlan {
-                is_admitted: true,
-                ..OwnershipPlan::default()
-            }),
-        };
+        let plan = ownership.step(self.clock.now(), &view);
         let plan = plan.map_err(|reason| self.refuse_writes(reason))?;
         // Brokers that have admitted each other have the same store.
         let Sharing { missing, is_shared } = match plan.is_settled {

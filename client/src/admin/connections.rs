@@ -27,8 +27,7 @@ pub(super) async fn connections(
             async move {
                 let mut client = connections.admin(&endpoint)?;
                 let listed = client.list_connections(request).await;
-                let missing = "it does not tell who is connected";
-                let listed = listed.map_err(|status| Failure::of_new_call(&status, missing));
+                let listed = listed.map_err(|status| Failure::classify(&status));
                 Ok(listed?.into_inner())
             }
         });

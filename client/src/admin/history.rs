@@ -1,18 +1,12 @@
 //! The cluster's past: events, and the cluster as it was.
 
-use std::collections::BTreeSet;
-
-use ottla_model::error::ApiError;
-use ottla_model::{ErrorCode, NodeId, PartitionIndex, TimestampMs};
-use ottla_proto::status::from_status;
+use ottla_model::{NodeId, PartitionIndex, TimestampMs};
 use ottla_proto::v1;
-use parking_lot::Mutex;
-use tonic::{Code, Request, Response, Status};
+use ottla_proto::v1::admin_service_client::AdminServiceClient;
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::failure::Failure;
-use crate::retry::Call;
+use crate::retry::{Call, call_service};
 
 /// The most events that one call asks for.
 const PAGE_MAX: usize = 1_000;
@@ -119,13 +113,8 @@ pub(super) async fn history(client: &Client, query: HistoryQuery) -> Result<Hist
     loop {
         let left = query.limit.saturating_sub(history.events.len());
         request.limit = i32::try_from(left.clamp(1, PAGE_MAX)).unwrap_or(1);
-        let page = ask(
-            client,
-            "reading the history",
-            &request,
-            |mut c, r| async move { c.describe_history(r).await },
-        );
-        let page = page.await?;
+        let call = Call::new(client, "reading the history");
+        let page = call_service!(call, AdminServiceClient::describe_history, &request)?;
         history.begins = page.begins_ms.map(TimestampMs);
         for gap in page.gaps {
             if !history.gaps.contains(&gap) {
@@ -153,53 +142,8 @@ pub(super) async fn cluster_at(
         timestamp_ms: at.0,
         topics,
     };
-    let what = "describing the cluster as it was";
-    ask(client, what, &request, |mut c, r| async move {
-        c.describe_cluster_at(r).await
-    })
-    .await
-}
-
-type AdminClient = v1::admin_service_client::AdminServiceClient<crate::connection::Connection>;
-
-/// Makes a call that brokers of earlier versions do not know. Other brokers are asked first.
-async fn ask<R, T, F, Fut>(
-    client: &Client,
-    what: &'static str,
-    request: &R,
-    send: F,
-) -> Result<T, ClientError>
-where
-    R: Clone,
-    F: Fn(AdminClient, Request<R>) -> Fut,
-    Fut: Future<Output = Result<Response<T>, Status>>,
-{
-    let (send, older) = (&send, &Mutex::new(BTreeSet::new()));
-    Call::new(client, what)
-        .run(|connections, endpoint, limit| {
-            let mut request = Request::new(request.clone());
-            request.set_timeout(limit);
-            async move {
-                let client = connections.admin(&endpoint)?;
-                let response = send(client, request).await;
-                let status = match response {
-                    Ok(response) => return Ok(response.into_inner()),
-                    Err(status) => status,
-                };
-                let is_older =
-                    status.code() == Code::Unimplemented && from_status(&status).is_none();
-                match (is_older, is_older && older.lock().insert(endpoint)) {
-                    (false, _) => Err(Failure::classify(&status)),
-                    (true, true) => Err(Failure::NotConnected("it runs an older version".into())),
-                    (true, false) => Err(Failure::Refused(ApiError::new(
-                        ErrorCode::UnsupportedVersion,
-                        "the brokers run an older version, which does not tell the history; \
-                         upgrade them",
-                    ))),
-                }
-            }
-        })
-        .await
+    let call = Call::new(client, "describing the cluster as it was");
+    call_service!(call, AdminServiceClient::describe_cluster_at, &request)
 }
 
 #[cfg(test)]

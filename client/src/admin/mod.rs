@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
-use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId, Offset, PartitionIndex, TimestampMs, TopicId};
 use ottla_proto::v1;
 use ottla_proto::v1::admin_service_client::AdminServiceClient;
@@ -284,8 +283,7 @@ impl Admin {
     /// no retries. Ask every broker for all clients of a cluster.
     ///
     /// # Errors
-    /// `UNSUPPORTED_VERSION` if the broker runs a version that does not tell them; otherwise as
-    /// [`Admin::describe_broker`].
+    /// As [`Admin::describe_broker`].
     pub async fn connections(
         &self,
         broker: BrokerTarget,
@@ -295,7 +293,6 @@ impl Admin {
     }
 
     /// The same, with connections that were closed within the last hour after they had errors.
-    /// Older brokers leave these out.
     ///
     /// # Errors
     /// As [`Admin::connections`].
@@ -328,7 +325,7 @@ impl Admin {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` if no other broker can take them; `BROKER_ID_NOT_REGISTERED` if there is
-    /// no such broker; `UNSUPPORTED_VERSION` while a node runs a version that does not know it.
+    /// no such broker.
     pub async fn drain_broker(&self, broker: NodeId, undo: bool) -> Result<(), ClientError> {
         let broker_id = broker.0;
         let request = v1::DrainBrokerRequest { broker_id, undo };
@@ -369,7 +366,6 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// `UNSUPPORTED_VERSION` if the nodes run a version that does not tell the history;
     /// `INVALID_TOPIC` for a name that no topic can have.
     pub async fn history(&self, query: HistoryQuery) -> Result<History, ClientError> {
         history::history(&self.client, query).await
@@ -379,8 +375,7 @@ impl Admin {
     /// topics.
     ///
     /// # Errors
-    /// `INVALID_REQUEST` if the history does not reach back to that time, or has a gap before it;
-    /// `UNSUPPORTED_VERSION` if the nodes run a version that does not tell it.
+    /// `INVALID_REQUEST` if the history does not reach back to that time, or has a gap before it.
     pub async fn cluster_at(
         &self,
         at: TimestampMs,
@@ -408,20 +403,14 @@ impl Admin {
     /// have are lost.
     ///
     /// # Errors
-    /// `UNKNOWN_TOPIC_OR_PARTITION` if a topic or a partition does not exist; `UNSUPPORTED_VERSION`
-    /// if a node runs an earlier version.
+    /// `UNKNOWN_TOPIC_OR_PARTITION` if a topic or a partition does not exist.
     pub async fn elect(
         &self,
         partitions: Vec<(String, PartitionIndex)>,
         unclean: bool,
     ) -> Result<Vec<v1::ElectionResult>, ClientError> {
         let elected = self.elections(partitions, unclean).await?;
-        let results = elected.results.ok_or_else(|| {
-            let message = "a broker or the active controller runs an earlier version, which does \
-                           not tell the result of each election; upgrade it";
-            ClientError::Api(ApiError::new(ErrorCode::UnsupportedVersion, message))
-        });
-        Ok(results?.partitions)
+        Ok(elected.results.unwrap_or_default().partitions)
     }
 
     async fn elections(

@@ -28,8 +28,7 @@ pub enum OffsetSpec {
     LatestCommitted,
     /// That of the first record whose timestamp is not before this.
     Timestamp(TimestampMs),
-    /// That of the first record at this offset or behind it. Older brokers return the latest
-    /// offset, without a timestamp.
+    /// That of the first record at this offset or behind it.
     From(Offset),
 }
 

@@ -11,8 +11,8 @@ impl Admin {
     /// repeated.
     ///
     /// # Errors
-    /// `POLICY_VIOLATION` if the cluster could lose its majority; `UNSUPPORTED_VERSION` while a
-    /// node runs a version that does not know such changes.
+    /// `POLICY_VIOLATION` if the cluster could lose its majority; `UNSUPPORTED_VERSION` if a new
+    /// controller does not know the feature level.
     pub async fn alter_quorum(
         &self,
         request: v1::AlterQuorumRequest,

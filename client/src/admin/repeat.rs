@@ -1,6 +1,6 @@
 //! Retries of changes after a lost response. A repeated request carries an identity, so that the
-//! cluster recognizes the effect of the first attempt and reports success. An older cluster may
-//! reject the repeated request; the error then says that the outcome is unknown.
+//! cluster recognizes the effect of the first attempt and reports success. If a broker rejects the
+//! repeated request without asking the controller, the error says that the outcome is unknown.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -152,15 +152,14 @@ impl Groups {
     /// 100. There are no retries.
     ///
     /// # Errors
-    /// `UNSUPPORTED_VERSION` if the broker runs a version that does not tell them.
+    /// If the broker does not answer.
     pub async fn lags(&self, broker: BrokerTarget) -> Result<Vec<v1::GroupLag>, ClientError> {
         let endpoint = broker.endpoint(&self.client)?;
         let call = Call::new(&self.client, "asking for the lag of groups").once_at(endpoint);
         call.run(|connections, endpoint, _| async move {
             let request = v1::ListLagsRequest::default();
             let listed = connections.groups(&endpoint)?.list_lags(request).await;
-            let missing = "it does not tell which groups are behind";
-            let listed = listed.map_err(|status| Failure::of_new_call(&status, missing));
+            let listed = listed.map_err(|status| Failure::classify(&status));
             Ok(listed?.into_inner().lags)
         })
         .await

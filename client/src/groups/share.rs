@@ -10,7 +10,7 @@ use crate::error::ClientError;
 
 const SHARE: Service<v1::share_service_client::ShareServiceClient<Connection>> = Service {
     client: Connections::share,
-    failure: crate::share::failure,
+    failure: crate::failure::Failure::classify,
 };
 
 impl Groups {

@@ -9,7 +9,7 @@ use ottla_proto::v1;
 use ottla_proto::v1::share_service_client::ShareServiceClient;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tonic::{Request, Status};
+use tonic::Request;
 
 pub use self::acknowledgements::{AcknowledgeError, AcknowledgeType, FailedAcknowledgements};
 pub use self::record::ShareRecord;
@@ -25,11 +25,6 @@ use crate::retry::{Call, call_service};
 const RECORDS_MAX: u32 = 10_000;
 /// The longest wait of one call. Each call is a heartbeat.
 const WAIT_MAX: Duration = Duration::from_secs(5);
-
-/// Classifies the failure of a call of the share service.
-pub(crate) fn failure(status: &Status) -> Failure {
-    Failure::of_new_call(status, "it has no share groups")
-}
 
 /// Settings of a [`ShareConsumer`]. Begin with [`ShareConsumerConfig::new`]. Where a new group
 /// starts, the lock duration and the delivery limit are settings of the group: see
@@ -151,7 +146,9 @@ impl ShareConsumer {
             });
             request.set_timeout(timeout);
             let response = connections.share(&endpoint)?.receive(request).await;
-            Ok(response.map_err(|it| failure(&it))?.into_inner())
+            Ok(response
+                .map_err(|status| Failure::classify(&status))?
+                .into_inner())
         })
         .await
     }
@@ -211,7 +208,10 @@ impl ShareConsumer {
             });
             request.set_timeout(timeout);
             let response = connections.share(&endpoint)?.acknowledge(request).await;
-            let failures = response.map_err(|it| failure(&it))?.into_inner().failures;
+            let failures = response
+                .map_err(|status| Failure::classify(&status))?
+                .into_inner()
+                .failures;
             let settled = self.acknowledgements.lock().settle(&sent, &failures);
             settled.map_err(Failure::Refused)
         })
@@ -229,12 +229,7 @@ impl ShareConsumer {
             member: self.member.clone(),
         };
         let call = self.call("leaving the share group");
-        let left = call_service!(
-            call,
-            ShareServiceClient::leave_share_group,
-            request,
-            failure
-        );
+        let left = call_service!(call, ShareServiceClient::leave_share_group, request);
         match committed
             .err()
             .and_then(|it| it.failures.into_iter().next())

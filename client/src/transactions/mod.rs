@@ -17,9 +17,6 @@ use crate::error::ClientError;
 use crate::failure::Failure;
 use crate::retry::Call;
 
-/// What brokers of earlier versions do not do.
-const MISSING: &str = "it does not support transactions";
-
 /// The administration of transactions. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Transactions {
@@ -50,7 +47,7 @@ impl Transactions {
             request.set_timeout(limit);
             async move {
                 let response = send(connections.transactions(&endpoint)?, request).await;
-                let response = response.map_err(|it| Failure::of_new_call(&it, MISSING))?;
+                let response = response.map_err(|it| Failure::classify(&it))?;
                 Ok(response.into_inner())
             }
         })
@@ -72,7 +69,7 @@ impl Transactions {
                 let request = v1::ListTransactionsRequest {};
                 let listed = connections.transactions(&endpoint)?;
                 let listed = { listed }.list_transactions(request).await;
-                let listed = listed.map_err(|it| Failure::of_new_call(&it, MISSING))?;
+                let listed = listed.map_err(|it| Failure::classify(&it))?;
                 Ok(listed.into_inner())
             })
         });

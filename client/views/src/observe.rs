@@ -17,8 +17,8 @@ pub use brokers::{BROKER_PATIENCE, Throughput};
 
 /// How long the controllers may take to name their leader. A broker gives each of them two seconds.
 pub const QUORUM_PATIENCE: Duration = Duration::from_secs(5);
-/// A controller that the leader has not heard for longer counts as missing, if the leader is older
-/// than 0.4 and names no timeout.
+/// A controller that the leader has not heard for longer counts as missing, unless the leader
+/// names a timeout.
 const CONTROLLER_SILENCE_MS: i64 = 1_000;
 
 /// The expected number of nodes. Zero means unknown.

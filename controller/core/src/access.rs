@@ -1,16 +1,13 @@
 //! Changes of permissions, credentials and quotas.
 
-use ottla_access::{Access, AccessChange, ResourceKind};
-use ottla_metadata::{AccessChanged, ChangeAuthored, LEVEL_0_2, LEVEL_0_3};
+use ottla_access::{Access, AccessChange};
+use ottla_metadata::{AccessChanged, ChangeAuthored};
 use ottla_model::ErrorCode;
 use ottla_model::admin::AdminReply;
 use ottla_model::error::ApiError;
 
 use crate::draft::Draft;
-use crate::release::check_nodes;
 
-/// What a node must know before these records are used.
-const WHAT: &str = "permissions, credentials and quotas";
 /// The most changes that one request makes.
 const CHANGES_MAX: usize = 10_000;
 /// The most rules of a cluster.
@@ -22,28 +19,12 @@ pub(crate) fn alter(
     random: u128,
     changes: Vec<AccessChange>,
 ) -> Result<AdminReply, ApiError> {
-    check_nodes(draft.image(), LEVEL_0_2, WHAT)?;
     check_count(&changes)?;
     for (index, change) in changes.into_iter().enumerate() {
         let refused = |message: String| {
             let error = ApiError::new(ErrorCode::InvalidRequest, message);
             error.in_field(format!("changes[{index}]"))
         };
-        if let AccessChange::AddRule(it) = &change
-            && it.pattern.resource == ResourceKind::Subject
-        {
-            check_nodes(draft.image(), LEVEL_0_3, "ACLs on subjects")?;
-        }
-        if let AccessChange::AddRule(acl) = &change
-            && acl.check_names().is_ok()
-            && acl.check().is_err()
-        {
-            check_nodes(
-                draft.image(),
-                ottla_metadata::LEVEL_0_4,
-                "ACLs that never match",
-            )?;
-        }
         let access = &draft.image().access;
         check(access, &change).map_err(refused)?;
         if access.has(&change) {
@@ -80,9 +61,9 @@ pub(crate) fn check(access: &Access, change: &AccessChange) -> Result<(), String
     }
 }
 
-/// Notes who made the changes of this decision, if there are any and every node knows the record.
+/// Notes who made the changes of this decision, if there are any.
 pub(crate) fn note_author(draft: &mut Draft, principal: String) -> Result<(), ApiError> {
-    if draft.record_count() == 0 || check_nodes(draft.image(), LEVEL_0_2, WHAT).is_err() {
+    if draft.record_count() == 0 {
         return Ok(());
     }
     draft.push(ChangeAuthored { principal })

@@ -1,8 +1,6 @@
 //! Orders restore points, and creates the topics of a restore. Every request may be repeated.
 
-use ottla_metadata::{
-    BackupChanged, LEVEL_0_3, LEVEL_0_4, MetadataImage, PartitionRestored, TierChanged,
-};
+use ottla_metadata::{BackupChanged, MetadataImage, PartitionRestored, TierChanged};
 use ottla_model::admin::{AdminReply, AdminRequest};
 use ottla_model::backup::{BackupRequest, PointId, RESTORING, Restore, RestoredTopic};
 use ottla_model::config::{Scope, TopicConfig};
@@ -12,7 +10,6 @@ use ottla_model::{ErrorCode, LeaderEpoch, MetadataOffset, TimestampMs};
 
 use crate::draft::Draft;
 use crate::placement::place;
-use crate::release::check_nodes;
 use crate::settings::Changes;
 use crate::{tier, topic};
 
@@ -29,7 +26,6 @@ pub(crate) fn decide(
     request: BackupRequest,
 ) -> Result<AdminReply, ApiError> {
     let image = draft.image();
-    check_nodes(image, LEVEL_0_3, "restore points")?;
     let mut backup = image.backup;
     match request {
         BackupRequest::BeginPoint(_) if backup.is_restoring() => refuse(RESTORING)?,
@@ -83,7 +79,6 @@ pub(crate) fn decide(
             }
         }
         BackupRequest::IssueToken(new) => {
-            check_nodes(image, LEVEL_0_4, "the ownership of object stores")?;
             if backup
                 .ownership
                 .is_some_and(|old| old != new && old.issued.sequence >= new.issued.sequence)
@@ -118,7 +113,6 @@ fn check_single_topic(
     point: PointId,
     restored: &RestoredTopic,
 ) -> Result<Vec<(String, String)>, ApiError> {
-    check_nodes(image, LEVEL_0_4, "the restore of a topic")?;
     if image.backup.is_restoring() {
         return refuse(RESTORING);
     }

@@ -1,19 +1,17 @@
 //! Changes the settings of a single broker.
 
-use ottla_metadata::{ConfigChanged, ConfigResource, LEVEL_0_4};
+use ottla_metadata::{ConfigChanged, ConfigResource};
 use ottla_model::ErrorCode;
 use ottla_model::admin::{AdminReply, AlterBroker};
 use ottla_model::config::{CORDONED_LOG_DIRS, FULLY_CORDONED, Scope};
 use ottla_model::error::ApiError;
 
 use crate::draft::Draft;
-use crate::release::check_level;
 use crate::settings::Changes;
 
 /// The settings stay over restarts, until the broker is unregistered.
 pub(crate) fn alter(draft: &mut Draft, mut request: AlterBroker) -> Result<AdminReply, ApiError> {
     let (image, broker) = (draft.image(), request.broker);
-    check_level(image, LEVEL_0_4, "settings of a single broker")?;
     if image.broker(broker).is_none() {
         let message = format!("broker {broker} is not registered");
         return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, message));
@@ -75,10 +73,6 @@ mod tests {
                 .refused(alter(1, &[("num.partitions", "2")], &[]))
                 .code,
             ErrorCode::InvalidConfig
-        );
-        assert_eq!(
-            Fixture::at_first_level(1).refused(alter(1, &[], &[])).code,
-            ErrorCode::UnsupportedVersion
         );
     }
 

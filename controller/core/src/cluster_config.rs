@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_metadata::{ConfigChanged, ConfigResource, LEVEL_0_3, MetadataImage, overrides};
+use ottla_metadata::{ConfigChanged, ConfigResource, MetadataImage, overrides};
 use ottla_model::admin::{AdminReply, AlterCluster};
 use ottla_model::config::{ClusterConfig, GroupConfig, Overrides, Scope, TopicConfig};
 use ottla_model::error::ApiError;
@@ -10,7 +10,6 @@ use ottla_model::{ErrorCode, NodeId};
 
 use crate::draft::Draft;
 use crate::internal_topic;
-use crate::release::check_level;
 use crate::settings::Changes;
 use crate::topic_config::Reconfiguration;
 
@@ -78,13 +77,6 @@ pub(crate) fn register_static(
         .is_some_and(|it| *it.static_configs == *own)
     {
         return Ok(());
-    }
-    if !own.is_empty() {
-        check_level(
-            image,
-            LEVEL_0_3,
-            "settings of the cluster in a broker's configuration",
-        )?;
     }
     let others = image.brokers.values().filter(|it| it.broker != broker);
     let brokers: Vec<_> = others.map(|it| &*it.static_configs).chain([own]).collect();

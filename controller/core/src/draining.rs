@@ -1,12 +1,11 @@
 //! Brokers that are to be empty: they get no new replicas, and those that they have move away.
 
-use ottla_metadata::{BrokerChanged, Cause, LEVEL_0_2};
+use ottla_metadata::{BrokerChanged, Cause};
 use ottla_model::ErrorCode;
 use ottla_model::admin::{AdminReply, DrainBroker};
 use ottla_model::error::ApiError;
 
 use crate::draft::Draft;
-use crate::release::check_nodes;
 
 /// Answers `AdminRequest::DrainBroker`. May be repeated.
 pub(crate) fn drain(draft: &mut Draft, request: &DrainBroker) -> Result<AdminReply, ApiError> {
@@ -18,7 +17,6 @@ pub(crate) fn drain(draft: &mut Draft, request: &DrainBroker) -> Result<AdminRep
     if registration.draining == drains {
         return Ok(AdminReply::Done);
     }
-    check_nodes(draft.image(), LEVEL_0_2, "drained brokers")?;
     let others = draft.image().brokers.values();
     let mut others = others.filter(|it| it.broker != broker && !it.draining);
     if drains && others.next().is_none() {

@@ -4,14 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ottla_metadata::{DrillChanged, DrillEvent, LEVEL_0_3, MetadataImage, TopicDeleted};
+use ottla_metadata::{DrillChanged, DrillEvent, MetadataImage, TopicDeleted};
 use ottla_model::admin::AdminReply;
 use ottla_model::drill::{DrillRequest, DrillStep, LEASE, named, topic_name};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, Instant, NodeId};
 
 use crate::draft::Draft;
-use crate::release::check_nodes;
 use crate::stopping::Voter;
 
 #[cfg(test)]
@@ -73,7 +72,6 @@ fn nodes_to_check<'a>(
         DrillStep::Inject(fault) if own.is_none_or(|it| it.fault() != Some(fault)) => &fault.nodes,
         _ => return Ok(None),
     };
-    check_nodes(image, LEVEL_0_3, "drills")?;
     if let Some(other) = image.drill.as_ref().filter(|_| own.is_none()) {
         refuse(format!(
             "another drill is running ({:x}); if its command has died, its lease expires {} s \
@@ -88,7 +86,7 @@ fn nodes_to_check<'a>(
 /// Refuses a step while a controller is missing, and a fault that leaves no majority.
 ///
 /// # Errors
-/// `POLICY_VIOLATION` with the reason, or `UNSUPPORTED_VERSION`.
+/// `POLICY_VIOLATION` with the reason.
 pub fn check_quorum(
     image: &MetadataImage,
     voters: &[Voter],

@@ -153,7 +153,7 @@ pub(crate) fn elect_requested(
     }
     Ok(AdminReply::Elected(Elected {
         count: i32::try_from(count).unwrap_or(i32::MAX),
-        partitions: Some(elections),
+        partitions: elections,
     }))
 }
 

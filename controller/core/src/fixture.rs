@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_metadata::{Endpoint, LEVEL_FEATURE, MetadataImage, MetadataRecord, PartitionImage};
+use ottla_metadata::{Endpoint, MetadataImage, MetadataRecord, PartitionImage};
 use ottla_model::admin::{AdminRequest, CreateTopic};
 use ottla_model::error::ApiError;
 use ottla_model::name::TopicName;
@@ -45,15 +45,6 @@ impl Fixture {
         for broker in 1..=count {
             fixture.start(broker, broker as u8);
         }
-        fixture
-    }
-
-    /// A cluster of an earlier release whose nodes run this version.
-    pub fn at_first_level(brokers: i32) -> Fixture {
-        let mut fixture = Fixture::with_brokers(brokers);
-        let mut image = fixture.image().clone();
-        image.features.remove(LEVEL_FEATURE);
-        fixture.core.activate(fixture.now, image.into());
         fixture
     }
 

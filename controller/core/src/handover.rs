@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::{Cause, LEVEL_0_4, MetadataImage, PartitionChanged, PartitionImage};
+use ottla_metadata::{Cause, MetadataImage, PartitionChanged, PartitionImage};
 use ottla_model::admin::{AdminReply, AdminRequest};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId, TopicIdPartition};
@@ -27,11 +27,11 @@ pub(crate) fn push_planned(draft: &mut Draft, change: PartitionChanged) -> Resul
     };
     match image.partition(id).filter(replaces_leader) {
         Some(partition) if partition.handover.is_some() => Ok(()),
-        Some(_) if image.level() >= LEVEL_0_4 => draft.push(PartitionChanged {
+        Some(_) => draft.push(PartitionChanged {
             handover: Some(true),
             ..PartitionChanged::new(id, change.cause)
         }),
-        _ => draft.push(change),
+        None => draft.push(change),
     }
 }
 
@@ -64,7 +64,7 @@ pub fn is_awaited(image: &MetadataImage, request: &AdminRequest, reply: &AdminRe
     match (request, reply) {
         (AdminRequest::Reassign(moves), _) => moves.iter().any(|it| is_pending(it.id)),
         (_, AdminReply::Elected(elected)) => {
-            let mut elections = elected.partitions.iter().flatten();
+            let mut elections = elected.partitions.iter();
             elections.any(|it| it.result.is_ok() && is_pending(it.id))
         }
         _ => false,
@@ -77,7 +77,7 @@ pub fn correct_reply(image: &MetadataImage, request: &AdminRequest, reply: &mut 
     else {
         return;
     };
-    let elections = elected.partitions.iter_mut().flatten();
+    let elections = elected.partitions.iter_mut();
     for election in elections.filter(|it| it.result.is_ok() && !request.unclean) {
         let partition = image.partition(election.id);
         let Some(partition) = partition.filter(|it| it.leader != Some(it.preferred_leader()))

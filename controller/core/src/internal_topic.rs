@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::{LEVEL_0_2, LEVEL_0_3, MetadataImage, TopicImage};
+use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_model::admin::{AdminReply, AlterTopic, TopicCreated};
 use ottla_model::config::{ClusterConfig, Overrides, TRANSACTION_MIN_ISR, TopicConfig};
 use ottla_model::error::ApiError;
@@ -12,7 +12,6 @@ use ottla_model::{ErrorCode, NodeId, TopicId};
 
 use crate::draft::Draft;
 use crate::placement::place;
-use crate::release::check_level;
 use crate::topic::{check_replication_factor, seed, write_topic};
 use crate::topic_config::alter_topic;
 
@@ -22,10 +21,6 @@ const MIN_ISR: &str = "min.insync.replicas";
 /// An internal topic.
 struct InternalTopic {
     name: &'static str,
-    /// What it is for.
-    keeps: &'static str,
-    /// The feature level that it came with.
-    level: u16,
     partitions: fn(&ClusterConfig) -> usize,
     configs: &'static [(&'static str, &'static str)],
 }
@@ -39,22 +34,16 @@ const OF_COORDINATORS: &[(&str, &str)] = &[
 const INTERNAL_TOPICS: &[InternalTopic] = &[
     InternalTopic {
         name: "__consumer_offsets",
-        keeps: "consumer groups",
-        level: LEVEL_0_2,
         partitions: |cluster| cluster.offsets_partitions,
         configs: OF_COORDINATORS,
     },
     InternalTopic {
         name: TRANSACTIONS,
-        keeps: "transactions",
-        level: LEVEL_0_2,
         partitions: |cluster| cluster.transactions_partitions,
         configs: OF_COORDINATORS,
     },
     InternalTopic {
         name: SCHEMAS_TOPIC,
-        keeps: "the schema registry",
-        level: LEVEL_0_3,
         partitions: |_| 1,
         // A leader that lacks records would give their ids out again.
         configs: &[
@@ -81,7 +70,6 @@ pub(crate) fn create(
         let message = format!("topic {name} exists already");
         return Err(ApiError::new(ErrorCode::TopicAlreadyExists, message).in_field("name"));
     }
-    check_level(image, wanted.level, wanted.keeps)?;
     let factor = replication_factor(image, name).unwrap_or(1);
     check_replication_factor(image, factor)?;
     let partitions = (wanted.partitions)(image.cluster_config());

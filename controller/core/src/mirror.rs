@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_access::AccessChange;
 use ottla_metadata::{
-    LEVEL_0_3, MetadataImage, MirrorAccessCopied, MirrorChanged, MirrorDefinition, MirrorImage,
+    MetadataImage, MirrorAccessCopied, MirrorChanged, MirrorDefinition, MirrorImage,
     MirrorTopicChanged, TopicImage,
 };
 use ottla_model::admin::{AdminReply, AdminRequest, AlterTopic, CreatePartitions};
@@ -17,7 +17,6 @@ use ottla_model::mirror::{
 use ottla_model::{ErrorCode, NodeId, TopicId, TopicName};
 
 use crate::draft::Draft;
-use crate::release::check_nodes;
 use crate::settings::Changes;
 use crate::{access, topic, topic_config};
 
@@ -38,7 +37,6 @@ pub(crate) fn decide(
     random: u128,
     MirrorRequest { name, change }: MirrorRequest,
 ) -> Result<AdminReply, ApiError> {
-    check_nodes(draft.image(), LEVEL_0_3, "mirrors")?;
     let mirror = draft.image().mirror(&name).cloned();
     match (change, mirror) {
         (
@@ -247,8 +245,7 @@ fn transition(
             let reason = reason.map(|it| format!(": {it}")).unwrap_or_default();
             return refuse(format!("topic {topic} is {state}{reason}"));
         };
-        mirrored.has_accepted_loss |=
-            mirrored.accepts_loss && draft.image().level() >= ottla_metadata::LEVEL_0_4;
+        mirrored.has_accepted_loss |= mirrored.accepts_loss;
         if mirrored != *before {
             let (topic, is_writable) = (id, mirrored.state.is_writable());
             draft.push(MirrorTopicChanged { topic, mirrored })?;

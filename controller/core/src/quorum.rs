@@ -3,17 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::{Endpoint, LEVEL_0_2, MetadataImage, QuorumChanged};
+use ottla_metadata::{Endpoint, MetadataImage, QuorumChanged};
 use ottla_model::error::ApiError;
 use ottla_model::{DirectoryId, ErrorCode, NodeId};
 
 use crate::draft::Draft;
-use crate::release::{check_nodes, knows_level};
+use crate::release::knows_level;
 use crate::request::Reply;
 
 /// Every change of the metadata needs a majority of the controllers, so more would only slow it.
 pub const CONTROLLERS_MAX: usize = 9;
-const WHAT: &str = "added and removed controllers";
 
 /// What is wanted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -117,7 +116,6 @@ pub fn plan(facts: Facts<'_>, wanted: &Wanted) -> Result<Plan, ApiError> {
 pub(crate) fn change(draft: &mut Draft, change: QuorumChanged) -> Result<Reply, ApiError> {
     let known = draft.image().quorum_changes.get(&change.controller);
     if known != Some(&change.endpoint) {
-        check_nodes(draft.image(), LEVEL_0_2, WHAT)?;
         draft.push(change)?;
     }
     Ok(Reply::Done)
@@ -163,7 +161,6 @@ impl Facts<'_> {
         };
         if !is_there {
             self.check_found(id, endpoint)?;
-            check_nodes(self.image, LEVEL_0_2, WHAT)?;
         }
         voters.insert(id);
         if voters.len() > CONTROLLERS_MAX {
@@ -224,8 +221,8 @@ impl Facts<'_> {
         }
         if !knows_level(self.image, &found.version) {
             let message = format!(
-                "controller {id} runs an earlier version, which does not know {WHAT}; upgrade it \
-                 first"
+                "controller {id} runs an earlier version, which does not know the cluster's \
+                 feature level; upgrade it first"
             );
             return refuse(ErrorCode::UnsupportedVersion, message);
         }
@@ -291,7 +288,6 @@ impl Facts<'_> {
         voters.remove(&id);
         if !is_recorded {
             self.check_rest(id, force)?;
-            check_nodes(self.image, LEVEL_0_2, WHAT)?;
         }
         let mut steps = Vec::new();
         if let Some(known) = known {

@@ -6,9 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::{
-    Cause, LEVEL_0_2, LEVEL_0_4, LeaderChange, MetadataImage, PartitionChanged, PartitionImage,
-};
+use ottla_metadata::{Cause, LeaderChange, MetadataImage, PartitionChanged, PartitionImage};
 use ottla_model::admin::{AdminReply, Chosen, Reassign};
 use ottla_model::error::ApiError;
 use ottla_model::limits::REASSIGNMENTS_PER_REQUEST_MAX;
@@ -18,7 +16,6 @@ use crate::draft::Draft;
 use crate::election::decide_state;
 use crate::handover::push_planned;
 use crate::partition_change::Wish;
-use crate::release::check_level;
 use crate::topic::{assignment_fault, cordon_fault};
 
 /// Answers `AdminRequest::Reassign`: each partition succeeds or fails on its own.
@@ -27,7 +24,6 @@ pub(crate) fn reassign(
     gone: &BTreeSet<NodeId>,
     requests: &[Reassign],
 ) -> Result<AdminReply, ApiError> {
-    check_level(draft.image(), LEVEL_0_2, "partitions that move")?;
     let most = REASSIGNMENTS_PER_REQUEST_MAX;
     if requests.len() > most {
         let message = format!(
@@ -65,7 +61,7 @@ fn pin_after(
     wanted: &[NodeId],
 ) -> Result<Option<bool>, ApiError> {
     if request.chosen != Chosen::ByBalancer {
-        return Ok((image.level() >= LEVEL_0_4).then_some(request.chosen == Chosen::ByHand));
+        return Ok(Some(request.chosen == Chosen::ByHand));
     }
     let partition = partition_of(image, request.id)?;
     let is_drained = |node: &NodeId| image.broker(*node).is_some_and(|it| it.draining);

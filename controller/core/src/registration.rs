@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_metadata::{
     BrokerRegistered, BrokerRegistration, Cause, ClusterCreated, ControllerActivated,
-    ControllerRegistered, ControllerRegistration, Endpoint, LEVEL_0_3, MetadataImage, Predecessor,
+    ControllerRegistered, ControllerRegistration, Endpoint, MetadataImage, Predecessor,
 };
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, ClusterId, ErrorCode, Instant, NodeId};
@@ -14,7 +14,7 @@ use crate::cluster_config::{outvoted, register_static};
 use crate::damage::forget_all_replicas;
 use crate::draft::Draft;
 use crate::fencing::fence;
-use crate::release::{at_level, check_broker, check_level};
+use crate::release::{at_level, check_broker, raise_to_oldest};
 use crate::request::{RegisterBroker, RegisterController, Reply};
 use crate::session::{Liveness, Sessions};
 
@@ -27,13 +27,9 @@ pub(crate) fn found(
 ) -> Result<Reply, ApiError> {
     match draft.image().cluster_id {
         None => {
-            let given_id = config
-                .given_cluster_id
-                .clone()
-                .filter(|_| config.initial_level >= ottla_metadata::LEVEL_0_4);
             draft.push(ClusterCreated {
                 cluster_id,
-                given_id,
+                given_id: config.given_cluster_id.clone(),
             })?;
             draft.push(at_level(config.initial_level))?;
             if !config.initial_users.is_empty() {
@@ -49,7 +45,7 @@ pub(crate) fn found(
     Ok(Reply::Done)
 }
 
-/// Notes since when a controller decides.
+/// Notes since when a controller decides. No other decision comes before this one.
 pub(crate) fn activate(
     draft: &mut Draft,
     controller: NodeId,
@@ -64,6 +60,7 @@ pub(crate) fn activate(
             predecessor,
         })?;
     }
+    raise_to_oldest(draft)?;
     Ok(Reply::Done)
 }
 
@@ -118,9 +115,6 @@ pub(crate) fn register_broker(
     check_cluster(draft.image(), &request)?;
     check_broker(draft.image(), &request.version)?;
     check_directory(draft.image(), &request)?;
-    if !request.listeners.is_empty() {
-        check_level(draft.image(), LEVEL_0_3, "[[listeners]]")?;
-    }
     register_static(draft, gone, request.broker, &request.static_configs)?;
     let same_address_as = check_client_address(draft.image(), sessions, now, &request)?;
     let outvoted = outvoted(draft.image(), &request.static_configs);

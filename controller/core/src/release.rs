@@ -3,48 +3,14 @@
 use std::fmt::Write as _;
 
 use ottla_metadata::{
-    FeatureLevelChanged, LEVEL_FEATURE, LEVEL_NEWEST, LEVELS, Level, MetadataImage, release,
+    FeatureLevelChanged, LEVEL_FEATURE, LEVEL_NEWEST, LEVEL_OLDEST, LEVELS, Level, MetadataImage,
+    release,
 };
 use ottla_model::ErrorCode;
 use ottla_model::admin::{AdminReply, Upgraded};
 use ottla_model::error::ApiError;
 
 use crate::draft::Draft;
-
-/// Refuses `what`, which came with feature level `needed`, while the cluster is at an earlier one
-/// or a registered node does not know it.
-pub(crate) fn check_nodes(image: &MetadataImage, needed: u16, what: &str) -> Result<(), ApiError> {
-    let since = LEVELS[usize::from(needed) - 1].since;
-    let message = match older_node(image, since) {
-        // The controllers of a new cluster report their versions a moment after it is founded.
-        Some(Older { version, .. }) if version.is_empty() && image.level() >= needed => {
-            return Ok(());
-        }
-        Some(Older { node, version }) if version.is_empty() => {
-            format!("the version of {node} is not known yet; try again when it runs")
-        }
-        Some(Older { node, version }) => format!(
-            "{node} runs version {version}, which does not know {what}; upgrade every node, then \
-             run `ottla cluster upgrade`"
-        ),
-        None => return check_level(image, needed, what),
-    };
-    Err(ApiError::new(ErrorCode::UnsupportedVersion, message))
-}
-
-/// Refuses `what`, which came with feature level `needed`, while the cluster is at an earlier
-/// one.
-pub(crate) fn check_level(image: &MetadataImage, needed: u16, what: &str) -> Result<(), ApiError> {
-    let level = image.level();
-    if level >= needed {
-        return Ok(());
-    }
-    let message = format!(
-        "the cluster is at feature level {level}, which does not have {what}; upgrade every node, \
-         then run `ottla cluster upgrade`"
-    );
-    Err(ApiError::new(ErrorCode::UnsupportedVersion, message))
-}
 
 fn newest() -> &'static Level {
     &LEVELS[LEVELS.len() - 1]
@@ -103,6 +69,15 @@ pub(crate) fn upgrade(draft: &mut Draft, validate_only: bool) -> Result<AdminRep
         draft.push(at_level(LEVEL_NEWEST))?;
     }
     Ok(reply)
+}
+
+/// Raises the level of stored data to the oldest one at which this version runs. The caller has
+/// found no running node of an earlier version.
+pub(crate) fn raise_to_oldest(draft: &mut Draft) -> Result<(), ApiError> {
+    if draft.image().level_too_old().is_some() {
+        draft.push(at_level(LEVEL_OLDEST))?;
+    }
+    Ok(())
 }
 
 /// Puts the cluster at a level.

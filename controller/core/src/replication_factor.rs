@@ -2,14 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::LEVEL_0_4;
 use ottla_model::admin::{AdminReply, AlterReplicationFactor};
 use ottla_model::error::ApiError;
 use ottla_model::limits::REASSIGNMENTS_PER_REQUEST_MAX;
 use ottla_model::{ErrorCode, NodeId};
 
 use crate::draft::Draft;
-use crate::release::check_level;
 use crate::topic::{check_replication_factor, find_topic, seed};
 use crate::{placement, reassignment};
 
@@ -21,7 +19,6 @@ pub(crate) fn alter(
     request: &AlterReplicationFactor,
 ) -> Result<AdminReply, ApiError> {
     let image = draft.image();
-    check_level(image, LEVEL_0_4, "changes of the replication factor")?;
     let topic = find_topic(image, &request.name)?;
     let factor = usize::try_from(request.replication_factor).unwrap_or(0);
     check_replication_factor(image, factor)?;

@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use ottla_metadata::{ConfigChanged, ConfigResource, LEVEL_0_3, MetadataImage};
+use ottla_metadata::{ConfigChanged, ConfigResource, MetadataImage};
 use ottla_model::ErrorCode;
 use ottla_model::config::{Overrides, Scope};
 use ottla_model::error::ApiError;
 use ottla_model::limits::CONFIG_VALUE_BYTES_MAX;
-
-use crate::release::check_level;
 
 /// Checked changes: the new value of each setting, or `None` for its default.
 pub(crate) struct Changes(Vec<(String, Option<String>)>);
@@ -40,7 +38,7 @@ impl Changes {
         let mut changes = Vec::new();
         for (name, value) in set {
             let refuse = |message: String| invalid(name, message);
-            let key = scope.key(name).map_err(|error| refuse(error.to_string()))?;
+            scope.key(name).map_err(|error| refuse(error.to_string()))?;
             if is_set.insert(name, true).is_some() {
                 return Err(refuse(format!("the setting {name} is given twice")));
             }
@@ -53,20 +51,6 @@ impl Changes {
             let value = scope
                 .check(name, value)
                 .map_err(|error| refuse(error.to_string()))?;
-            if key.needs_level_4 || name == ottla_model::config::REMOTE_BACKUP {
-                check_level(
-                    image,
-                    ottla_metadata::LEVEL_0_4,
-                    &format!("the setting {name}"),
-                )?;
-            }
-            if scope == Scope::Group || key.needs_level_3(value) {
-                check_level(
-                    image,
-                    LEVEL_0_3,
-                    &format!("the {scope} setting {name}={value}"),
-                )?;
-            }
             if name == "max.connections.per.ip"
                 && value.parse() == Ok(0)
                 && !has_overrides(image, set)

@@ -5,8 +5,8 @@
 //! then.
 
 use ottla_metadata::{
-    ConfigChanged, ConfigResource, LEVEL_0_3, LEVEL_0_4, MetadataImage, PartitionCreated,
-    TopicCreated, TopicDeleted, TopicImage,
+    ConfigChanged, ConfigResource, MetadataImage, PartitionCreated, TopicCreated, TopicDeleted,
+    TopicImage,
 };
 use ottla_model::admin::{self, AdminReply, CreatePartitions, CreateTopic, DeleteTopic};
 use ottla_model::config::{Scope, TopicConfig};
@@ -19,7 +19,6 @@ use ottla_model::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicIdPartition};
 
 use crate::draft::Draft;
 use crate::placement::{place, usable_brokers};
-use crate::release::check_level;
 use crate::settings::Changes;
 use crate::tier;
 
@@ -184,10 +183,6 @@ pub(crate) fn check_name(image: &MetadataImage, name: &TopicName) -> Result<(), 
     if let Err(reserved) = name.check_not_reserved() {
         let message = format!("topic {name} cannot be created: {reserved}");
         return Err(ApiError::new(ErrorCode::InvalidTopic, message).in_field("name"));
-    }
-    if name.as_str().starts_with("__") {
-        // Brokers of version 0.2 take such a topic for an internal one.
-        check_level(image, LEVEL_0_3, "topics whose names begin with `__`")?;
     }
     let Some(taken) = image.topics.colliding_with(name) else {
         return Ok(());
@@ -383,9 +378,8 @@ fn push_partitions(
     topic: TopicId,
     first: usize,
     assignments: Vec<Vec<NodeId>>,
-    is_by_hand: bool,
+    is_pinned: bool,
 ) -> Result<(), ApiError> {
-    let is_pinned = is_by_hand && draft.image().level() >= LEVEL_0_4;
     for (at, replicas) in assignments.into_iter().enumerate() {
         let index = PartitionIndex(i32::try_from(first + at).unwrap_or(i32::MAX));
         let created = new_partition(draft.image(), TopicIdPartition::new(topic, index), replicas)?;

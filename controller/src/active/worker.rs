@@ -22,6 +22,7 @@ use super::chunk::{Chunk, Chunks, Parked};
 use super::{Ask, Decided, Decisions, Shared, events, no_quorum, not_active};
 use crate::feed::{Current, Feed};
 use crate::metrics::Measures;
+use crate::old_level::OldLevelGuard;
 use crate::quorum::{Applied, ProposeError, Quorum, QuorumStatus};
 
 /// The most bytes of one entry.
@@ -88,8 +89,9 @@ impl Worker {
     }
 
     /// Runs until Raft stops, or all handles are dropped.
-    pub async fn run(mut self) {
+    pub async fn run(mut self, old_level: OldLevelGuard) {
         while let Some(term) = self.stand_by().await {
+            old_level.check().await;
             let image = self.feed.current().image;
             tracing::info!(term, offset = %image.offset, "this controller became active");
             let now = self.shared.clock.now();

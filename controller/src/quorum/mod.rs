@@ -33,6 +33,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::ReadPolicy;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{
     ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError,
 };
@@ -131,6 +132,16 @@ impl Quorum {
     /// Asks another controller for its identity.
     pub async fn greet(&self, to: NodeId, ttl: Duration) -> Result<v1::GreetResponse, Status> {
         self.member.peers.greet(to, ttl).await
+    }
+
+    /// Whether this node has applied everything that the current leader is known to have committed.
+    pub fn has_applied_all_commits(&self) -> bool {
+        let metrics = self.member.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.cluster_committed.is_some_and(|committed| {
+            committed.leader_id.term == metrics.current_term
+                && metrics.last_applied >= Some(committed)
+        })
     }
 
     /// Asks whichever controller answers at an endpoint for its identity.

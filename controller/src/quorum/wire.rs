@@ -21,7 +21,7 @@ const TERM_MAX: u64 = 1 << 48;
 pub struct VoteBody {
     pub vote: Vote,
     pub last_log_id: Option<LogId>,
-    /// The leader asked for this election. Versions up to 0.3 then vote within their lease.
+    /// The leader asked for this election. No receiver uses it, but 0.4.0 expects the field.
     pub is_leadership_transfer: bool,
 }
 

@@ -223,9 +223,7 @@ spec:
                 - message: the host needs {id}, because each broker has an address of its own
                   rule: self.type != 'proxy' || self.host.contains('{id}')
               listeners:
-                description: |-
-                  Further listeners for clients. They need feature level 3, which comes with version 0.3. A
-                  change restarts the brokers one by one.
+                description: Further listeners for clients. A change restarts the brokers one by one.
                 items:
                   description: A further port of all brokers, with advertised addresses and security of its own.
                   properties:

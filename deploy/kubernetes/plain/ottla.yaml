@@ -139,7 +139,7 @@ spec:
               app.kubernetes.io/name: ottla
       containers:
         - name: ottla
-          image: ottla:0.4.0
+          image: ottla:0.5.0
           args: [server]
           env:
             - name: POD_NAME

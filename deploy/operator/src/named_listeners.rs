@@ -1,4 +1,4 @@
-//! Which of `spec.listeners` a broker has, and whether the cluster can have any. Pure.
+//! Which of `spec.listeners` a broker has. Pure.
 //!
 //! The operator and the readiness probe use only the client port, so a rolling restart never
 //! depends on a listener that some brokers lack.
@@ -17,9 +17,6 @@ use crate::resources::{
     ClientAuth, Listener, ListenerStatus, ListenerType, NamedListener, OttlaClusterSpec, Protocol,
     SaslMechanism,
 };
-
-/// The feature level below which a broker with `[[listeners]]` cannot register.
-const LEVEL: u32 = 3;
 
 /// An entry of `[[listeners]]` in a broker's file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,28 +83,6 @@ pub fn lacks(wanted: &[NamedListener], own: &[Entry], deployed: &[Entry]) -> boo
         .any(|it| has(deployed, &it.name) && !has(own, &it.name))
 }
 
-/// Why brokers cannot have the listeners yet. `deployed` are the entries that any broker has, and
-/// `level` asks the cluster for its feature level.
-pub async fn check_level(
-    spec: &OttlaClusterSpec,
-    deployed: &[Entry],
-    level: impl Future<Output = Result<u32, String>>,
-) -> Result<(), String> {
-    // The level never falls, so brokers keep their listeners while the cluster does not answer.
-    if spec.listeners.is_empty() || !deployed.is_empty() {
-        return Ok(());
-    }
-    let found = match level.await {
-        Ok(level) if level >= LEVEL => return Ok(()),
-        Ok(level) => format!(
-            "the cluster is at level {level}; run version 0.3 or later, and set finishUpgrades to \
-             true"
-        ),
-        Err(reason) => format!("the cluster's level is not known: {reason}"),
-    };
-    Err(format!("listeners need feature level {LEVEL}, and {found}"))
-}
-
 /// Refuses what the validation of the CRD does not cover.
 pub fn check(spec: &OttlaClusterSpec) -> anyhow::Result<()> {
     let security = spec.config.get("security");
@@ -169,7 +144,6 @@ pub fn statuses(spec: &OttlaClusterSpec, names: &Names, written: &[Entry]) -> Ve
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt as _;
     use serde_json::{Value, json};
 
     use super::*;
@@ -213,21 +187,6 @@ mod tests {
         assert!(!lacks(&wanted, &all, &all));
         assert!(!lacks(&wanted, &pending, &pending));
         assert!(!lacks(&wanted[1..], &pending, &all), "a removed listener");
-    }
-
-    #[test]
-    fn listeners_wait_for_feature_level_3_and_outlast_an_outage() {
-        let check = |spec: &OttlaClusterSpec, deployed: &[Entry], level: Result<u32, &str>| {
-            let level = std::future::ready(level.map_err(str::to_owned));
-            check_level(spec, deployed, level).now_or_never().unwrap()
-        };
-        let refused = check(&two(), &[], Ok(2)).unwrap_err();
-        assert!(refused.contains("at level 2") && refused.contains("finishUpgrades"));
-        let unknown = check(&two(), &[], Err("broker 2 runs version 0.2")).unwrap_err();
-        assert!(unknown.ends_with("broker 2 runs version 0.2"), "{unknown}");
-        assert_eq!(check(&two(), &[], Ok(3)), Ok(()));
-        assert_eq!(check(&two(), &of_broker(None, &[]), Err("down")), Ok(()));
-        assert_eq!(check(&spec(json!({})), &[], Ok(2)), Ok(()));
     }
 
     #[test]

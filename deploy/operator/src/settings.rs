@@ -81,7 +81,7 @@ pub fn file(
     if let Some(rack) = &member.rack {
         file["node"]["rack"] = json!(rack);
     }
-    // Version 0.2 refuses the key, even with an empty list.
+    // An empty list would change the file of every broker, and so restart it.
     if !listeners.is_empty() {
         file["listeners"] = json!(listeners);
     }

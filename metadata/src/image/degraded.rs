@@ -5,13 +5,13 @@ use ottla_model::error::ApiError;
 use ottla_model::latency::{Degradation, ResourceKind};
 use ottla_model::{ErrorCode, NodeId, TopicIdPartition};
 
-use super::{LEVEL_0_4, MetadataImage};
+use super::MetadataImage;
 use crate::record::DegradationChanged;
 
 impl MetadataImage {
     /// Whether nodes measure their latencies, and the active controller compares them.
     pub fn detects_degraded_nodes(&self) -> bool {
-        self.level() >= LEVEL_0_4 && self.cluster_config().detects_degraded_nodes
+        self.cluster_config().detects_degraded_nodes
     }
 
     /// Refuses the fault of a drill if no node would step aside for it.
@@ -22,7 +22,6 @@ impl MetadataImage {
         };
         let need = match () {
             () if !kind.degrades() => return Ok(()),
-            () if self.level() < LEVEL_0_4 => "feature level 4; run `ottla cluster upgrade`".into(),
             () if !self.detects_degraded_nodes() => "degraded.node.detection.enable=true".into(),
             () if kind != FaultKind::HungDisk && resource.limit(self.cluster_config()) > DELAY => {
                 format!("a {setting} of at most {}", DELAY.as_millis())

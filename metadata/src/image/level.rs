@@ -3,20 +3,19 @@
 //! A node of a new version uses nothing new until the level is raised, so that each node can go
 //! back to its earlier version until then.
 
+use ottla_model::ErrorCode;
+use ottla_model::error::ApiError;
+
 use super::MetadataImage;
 
 /// The name under which the level stands among the features.
 pub const LEVEL_FEATURE: &str = "cluster.level";
-/// The level of a cluster that has none on record: that of version 0.1.
-const LEVEL_FIRST: u16 = 1;
-/// The level of version 0.2.
-pub const LEVEL_0_2: u16 = 2;
-/// The level of version 0.3.
-pub const LEVEL_0_3: u16 = 3;
-/// The level of version 0.4.
-pub const LEVEL_0_4: u16 = 4;
+/// The level of data that has none on record.
+const LEVEL_UNRECORDED: u16 = 1;
+/// The oldest level at which this version runs. Stored data of a lower level is raised to it.
+pub const LEVEL_OLDEST: u16 = LEVELS[0].number;
 /// The newest level that this version knows. A feature names the level that brought it instead.
-pub const LEVEL_NEWEST: u16 = LEVEL_0_4;
+pub const LEVEL_NEWEST: u16 = LEVELS[LEVELS.len() - 1].number;
 
 /// What comes with a level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,93 +23,102 @@ pub struct Level {
     pub number: u16,
     /// The first version whose nodes know it.
     pub since: (u32, u32),
-    /// What it makes possible.
+    /// What it makes possible, for a cluster that runs at the level before.
     pub gains: &'static [&'static str],
 }
 
-/// All levels, in order.
-pub const LEVELS: &[Level] = &[
-    Level {
-        number: LEVEL_FIRST,
-        since: (0, 1),
-        gains: &[],
-    },
-    Level {
-        number: LEVEL_0_2,
-        since: (0, 2),
-        gains: &[
-            "consumer groups and transactions",
-            "permissions, passwords and quotas",
-            "partitions that move, drained brokers, and controllers that are added and removed",
-        ],
-    },
-    Level {
-        number: LEVEL_0_3,
-        since: (0, 3),
-        gains: &[
-            "committed offsets are stored with the id of their topic",
-            "a new group coordinator continues rebalances and knows assignment epochs",
-            "batches above 8 MiB, `compression.type`, and topics whose names begin with `__`",
-            "settings of groups and coordinators, and the cluster's defaults for topics",
-            "several listeners, and settings of the cluster in the configurations of brokers",
-            "drills on the running cluster",
-            "mirrors of other clusters",
-            "tiered storage",
-            "share groups and streams groups",
-            "the schema registry",
-        ],
-    },
-    Level {
-        number: LEVEL_0_4,
-        since: (0, 4),
-        gains: &[
-            "planned leader moves keep the records of `acks=1`",
-            "a node with a slow disk or link steps aside, and drills for that",
-            "dead letters need the ACLs of whoever configured them",
-            "Burrow can read the members of classic groups",
-            "Kafka's clients can store ACLs that never match",
-            "backups of topics that are not tiered, and `ottla topic restore`",
-            "a clone of the cluster and a copy of its bucket are recognised",
-            "settings of a single broker, and the follower's replication throttle",
-            "the balancer leaves partitions alone that are assigned by hand",
-            "replication without HTTP/2, which takes less CPU time",
-            "batches of 4 KiB or more are written to the disk once instead of twice",
-        ],
-    },
-];
+/// The levels at which this version runs, in order.
+pub const LEVELS: &[Level] = &[Level {
+    number: 4,
+    since: (0, 4),
+    gains: &[],
+}];
+
+/// Why this version cannot join the running nodes of a cluster below [`LEVEL_OLDEST`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the cluster runs at feature level {level}, and this version needs level {LEVEL_OLDEST}; start \
+     this node with version 0.4.0 and finish that upgrade with `ottla cluster upgrade`, or stop all \
+     nodes and start them with this version"
+)]
+pub struct LevelTooOld {
+    pub level: u16,
+}
 
 impl MetadataImage {
     /// The level of the cluster.
     pub fn level(&self) -> u16 {
         let level = self.features.get(LEVEL_FEATURE);
-        level.copied().unwrap_or(LEVEL_FIRST)
+        level.copied().unwrap_or(LEVEL_UNRECORDED)
     }
 
-    /// The first version whose nodes know everything that this cluster may use. `None` if only
-    /// later versions than this one know that.
+    /// The first version whose nodes know everything that this cluster may use. `None` at a level
+    /// at which this version does not run.
     pub fn oldest_version(&self) -> Option<(u32, u32)> {
         let level = LEVELS.iter().find(|level| level.number == self.level());
         level.map(|level| level.since)
+    }
+
+    /// `Some` if the cluster exists, and its level has yet to be raised to [`LEVEL_OLDEST`].
+    pub fn level_too_old(&self) -> Option<LevelTooOld> {
+        let level = self.level();
+        (self.cluster_id.is_some() && level < LEVEL_OLDEST).then_some(LevelTooOld { level })
+    }
+
+    /// Refuses `feature`, which came with the level `needed`, while the cluster is below it.
+    ///
+    /// # Errors
+    /// `UNSUPPORTED_VERSION`.
+    pub fn check_level(&self, needed: u16, feature: &str) -> Result<(), ApiError> {
+        let level = self.level();
+        if level >= needed {
+            return Ok(());
+        }
+        let message = format!(
+            "the cluster is at feature level {level}, which does not have {feature}; upgrade every \
+             node, then run `ottla cluster upgrade`"
+        );
+        Err(ApiError::new(ErrorCode::UnsupportedVersion, message))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_model::ClusterId;
+
     use super::*;
 
-    #[test]
-    fn a_cluster_without_a_level_is_at_the_first() {
-        let mut image = MetadataImage::default();
-        assert_eq!((image.level(), image.oldest_version()), (1, Some((0, 1))));
-        image.features.insert(LEVEL_FEATURE.to_owned(), LEVEL_0_2);
-        assert_eq!(image.oldest_version(), Some((0, 2)));
-        image.features.insert(LEVEL_FEATURE.to_owned(), 99);
-        assert_eq!(image.oldest_version(), None);
+    fn cluster_at(level: Option<u16>) -> MetadataImage {
+        let mut image = MetadataImage {
+            cluster_id: Some(ClusterId::from_random(1)),
+            ..MetadataImage::default()
+        };
+        let feature = level.map(|level| (LEVEL_FEATURE.to_owned(), level));
+        image.features.extend(feature);
+        image
     }
 
     #[test]
-    fn levels_are_numbered_in_order() {
-        let numbers: Vec<u16> = LEVELS.iter().map(|level| level.number).collect();
-        assert_eq!(numbers, (LEVEL_FIRST..=LEVEL_NEWEST).collect::<Vec<_>>());
+    fn only_an_existing_cluster_is_too_old() {
+        let too_old = |level| cluster_at(level).level_too_old().map(|error| error.level);
+        assert_eq!(MetadataImage::default().level_too_old(), None);
+        assert_eq!(
+            [None, Some(3), Some(LEVEL_OLDEST)].map(too_old),
+            [Some(1), Some(3), None]
+        );
+    }
+
+    #[test]
+    fn no_version_is_known_for_a_later_level() {
+        assert_eq!(cluster_at(Some(4)).oldest_version(), Some((0, 4)));
+        assert_eq!(cluster_at(Some(LEVEL_NEWEST + 1)).oldest_version(), None);
+    }
+
+    #[test]
+    fn a_feature_waits_for_its_level() {
+        let image = cluster_at(Some(LEVEL_OLDEST));
+        assert_eq!(image.check_level(LEVEL_OLDEST, "topics"), Ok(()));
+        let refused = image.check_level(LEVEL_OLDEST + 1, "news").unwrap_err();
+        assert_eq!(refused.code, ErrorCode::UnsupportedVersion);
     }
 }

@@ -29,7 +29,7 @@ use ottla_model::{TopicId, TopicIdPartition};
 pub use activations::{Activation, Activations};
 pub use broker::{BrokerRegistration, ControllerRegistration, release};
 pub(crate) use index::PartitionIndexes;
-pub use level::{LEVEL_0_2, LEVEL_0_3, LEVEL_0_4, LEVEL_FEATURE, LEVEL_NEWEST, LEVELS, Level};
+pub use level::{LEVEL_FEATURE, LEVEL_NEWEST, LEVEL_OLDEST, LEVELS, Level, LevelTooOld};
 pub use mirror::MirrorImage;
 pub use partition::PartitionImage;
 pub use topic::TopicImage;
@@ -306,7 +306,7 @@ impl MetadataImage {
             .unwrap_or_default()
     }
 
-    /// `None` unless a client has set the group's dead-letter topic under ACLs, at feature level 4.
+    /// `None` unless a client has set the group's dead-letter topic under ACLs.
     pub fn dead_letter_author(&self, group: &str) -> Option<DeadLetterAuthor> {
         DeadLetterAuthor::parse(self.group_configs.get(group)?.get(DeadLetterAuthor::KEY)?)
     }

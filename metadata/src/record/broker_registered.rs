@@ -23,9 +23,9 @@ pub struct BrokerRegistered {
     pub rack: Option<String>,
     /// The version of the software.
     pub version: String,
-    /// The advertised addresses of its named listeners. Since feature level 3.
+    /// The advertised addresses of its named listeners.
     pub listeners: BTreeMap<String, Endpoint>,
-    /// The settings of the cluster that its configuration has. Since feature level 3.
+    /// The settings of the cluster that its configuration has.
     pub static_configs: BTreeMap<String, String>,
 }
 

@@ -9,7 +9,7 @@ use super::wire::{WireRecord, uuid};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterCreated {
     pub cluster_id: ClusterId,
-    /// The id that the user chose. Since feature level 4.
+    /// The id that the user chose.
     pub given_id: Option<String>,
 }
 

@@ -18,11 +18,11 @@ pub struct ConfigChanged {
 pub enum ConfigResource {
     Topic(TopicId),
     Cluster,
-    /// A consumer group, whether or not it exists. Since feature level 3.
+    /// A consumer group, whether or not it exists.
     Group(String),
-    /// The cluster, by the configurations of its brokers. Since feature level 3.
+    /// The cluster, by the configurations of its brokers.
     Static,
-    /// A single broker. Since feature level 4.
+    /// A single broker.
     Broker(NodeId),
 }
 

@@ -8,7 +8,7 @@ use ottla_model::{NodeId, PartitionIndex, TopicId, TopicIdPartition};
 use super::RecordError;
 use super::wire::{WireRecord, bad, uuid};
 
-/// Replaces all degradations of a node. Needs feature level 4.
+/// Replaces all degradations of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DegradationChanged {
     pub node: NodeId,

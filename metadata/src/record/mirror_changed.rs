@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::RecordError;
 use super::wire::WireRecord;
 
-/// A mirror was created or changed, or with `None` deleted. Since feature level 3.
+/// A mirror was created or changed, or with `None` deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MirrorChanged {
     pub name: String,

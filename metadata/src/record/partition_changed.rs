@@ -17,9 +17,9 @@ pub struct PartitionChanged {
     pub adding: Option<Vec<NodeId>>,
     pub removing: Option<Vec<NodeId>>,
     pub elr: Option<Vec<NodeId>>,
-    /// Begins or cancels a handover, from feature level 4. A new leader epoch also ends it.
+    /// Begins or cancels a handover. A new leader epoch also ends it.
     pub handover: Option<bool>,
-    /// See [`crate::PartitionImage::is_pinned`]. Since feature level 4.
+    /// See [`crate::PartitionImage::is_pinned`].
     pub is_pinned: Option<bool>,
     pub cause: Cause,
 }

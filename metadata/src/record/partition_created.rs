@@ -15,7 +15,7 @@ pub struct PartitionCreated {
     pub replicas: Vec<NodeId>,
     pub isr: Vec<NodeId>,
     pub leader: NodeId,
-    /// See [`crate::PartitionImage::is_pinned`]. Since feature level 4.
+    /// See [`crate::PartitionImage::is_pinned`].
     pub is_pinned: bool,
 }
 

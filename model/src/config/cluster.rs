@@ -39,27 +39,23 @@ registry! {
     ClusterConfig in Scope::Cluster {
         auto_create_topics: bool = flag,
         key("auto.create.topics.enable", "false", Kind::Boolean,
-            "Whether a Kafka client creates a topic by producing to it or reading from it.")
-            .at_any_level();
+            "Whether a Kafka client creates a topic by producing to it or reading from it.");
 
         // CoreDNS caches for 30 s, and librdkafka waits up to 10 s before it reconnects.
         leader_rebalance_delay: Duration = millis,
         key("auto.leader.rebalance.delay.ms", "45000", long_from(0),
             "How long a restarted broker runs before leadership returns to it. Longer than DNS \
-             caches keep its old address, plus the reconnect backoff of clients.")
-            .at_any_level();
+             caches keep its old address, plus the reconnect backoff of clients.");
 
         balance_delay: Duration = millis,
         key("balancer.delay.ms", "60000", long_from(0),
-            "For how long brokers must be uneven before partitions move between them.")
-            .at_any_level();
+            "For how long brokers must be uneven before partitions move between them.");
 
         balances: bool = flag,
         key("balancer.enable", "true", Kind::Boolean,
             "Whether partitions move by themselves to keep replicas, bytes and leaders even over \
              the brokers. Partitions that were assigned by hand stay. Drained brokers are \
-            emptied in any case.")
-            .at_any_level();
+            emptied in any case.");
 
         idle_timeout: Duration =
             |value| optional(value).map_or(Duration::MAX, Duration::from_millis),
@@ -76,8 +72,7 @@ registry! {
         key("default.replication.factor", "", REPLICAS,
             "The replication factor of a topic that is created without one; by default 3, or the \
              number of brokers if that is less.")
-            .by_default("min(3, brokers)")
-            .at_any_level();
+            .by_default("min(3, brokers)");
 
         degraded_disk_latency: Duration = millis,
         key("degraded.disk.latency.ms", "100", int_from(10),
@@ -93,7 +88,7 @@ registry! {
         detects_degraded_nodes: bool = flag,
         key("degraded.node.detection.enable", "true", Kind::Boolean,
             "Whether nodes measure their disks and links, so that a degraded node gives up its \
-             leaderships and leaves the ISRs. Has an effect from feature level 4. Kafka has no \
+             leaderships and leaves the ISRs. Kafka has no \
              such setting.");
 
         degraded_probation: Duration = millis,
@@ -160,29 +155,29 @@ registry! {
             "How many bytes a second each broker sends at most to replicas that are being filled: \
              by reassignments, and after a failure. Less than what producers write keeps such a \
              replica from ever being in sync.")
-            .at_any_level().per_broker();
+            .per_broker();
 
         follower_rate: Option<u64> = rate,
         key(FOLLOWER_RATE, "9223372036854775807", long_from(1),
             "How many bytes a second each broker receives at most for replicas that are being \
             filled. Their leaders share it equally.")
-            .per_broker().since_level_4();
+            .per_broker().dynamic_only();
 
         log_dirs_rate: Option<u64> = rate,
         key(LOG_DIRS_RATE, "9223372036854775807", long_from(1),
             "How many bytes a second each broker copies at most between its log directories. \
             Without it, `leader.replication.throttled.rate` limits them.")
-            .per_broker().since_level_4();
+            .per_broker().dynamic_only();
 
         connection_rate: u32 = number,
         key("max.connection.creation.rate", "2147483647", int_from(1),
             "How many new client connections a second each broker serves. Further ones wait.")
-            .per_broker().since_level_4();
+            .per_broker().dynamic_only();
 
         connections: usize = number,
         key("max.connections", "2147483647", int_from(1),
             "The most client connections of each broker. `limits.connections` applies, too.")
-            .per_broker().since_level_4();
+            .per_broker().dynamic_only();
 
         connections_per_ip: usize = number,
         key("max.connections.per.ip", "2147483647", int_from(0),
@@ -204,8 +199,7 @@ registry! {
 
         partitions: i32 = number,
         key("num.partitions", "1", between(1, PARTITIONS_PER_TOPIC_MAX as i64),
-            "The number of partitions of a topic that is created without one.")
-            .at_any_level();
+            "The number of partitions of a topic that is created without one.");
 
         offset_metadata_bytes_max: usize = number,
         key("offset.metadata.max.bytes", "4096", between(0, i16::MAX as i64),
@@ -227,8 +221,7 @@ registry! {
         offsets_replication_factor: usize = number,
         key("offsets.topic.replication.factor", "3", REPLICAS,
             "The replication factor of `__consumer_offsets` and `__schema_registry`. With fewer brokers it has a replica \
-             on each, and grows as brokers join.")
-            .at_any_level();
+             on each, and grows as brokers join.");
 
         remote_fetch_wait: Duration = millis,
         key("remote.fetch.max.wait.ms", "500", int_from(1),
@@ -307,8 +300,7 @@ registry! {
         transactions_min_isr: usize = number,
         key(TRANSACTION_MIN_ISR, "2", REPLICAS,
             "Sets `min.insync.replicas` of `__transaction_state`. If it is not set, that topic has \
-             the cluster's, or a majority of its replicas: 2 of 3.")
-            .at_any_level();
+             the cluster's, or a majority of its replicas: 2 of 3.");
 
         transactions_partitions: usize = number,
         key("transaction.state.log.num.partitions", "50", INTERNAL_PARTITIONS,
@@ -317,8 +309,7 @@ registry! {
         transactions_replication_factor: usize = number,
         key("transaction.state.log.replication.factor", "3", REPLICAS,
             "The replication factor of `__transaction_state`. With fewer brokers it has a replica \
-             on each, and grows as brokers join.")
-            .at_any_level();
+             on each, and grows as brokers join.");
 
         transactional_id_expiration_ms: i64 = number,
         key("transactional.id.expiration.ms", "604800000", int_from(1),

@@ -23,12 +23,10 @@ pub struct ConfigKey {
     pub default_of: Option<&'static str>,
     doc: &'static str,
     pub(super) kind: Kind,
-    /// Whether a cluster with nodes of version 0.2 may have this value.
-    is_compatible: fn(&str) -> bool,
     /// Whether a single broker may have its own value of this cluster setting.
     pub(super) is_per_broker: bool,
-    /// Whether nodes of version 0.3 do not know it, so that it is only set at run time.
-    pub needs_level_4: bool,
+    /// Whether Kafka's configuration files cannot set it, as in Kafka.
+    pub is_dynamic_only: bool,
 }
 
 /// A name in the cluster's settings, and the factor from its unit to that of the setting.
@@ -81,7 +79,7 @@ pub(super) const fn long_from(min: i64) -> Kind {
     between(min, i64::MAX)
 }
 
-/// Declares a setting. Unless it says otherwise, it needs feature level 3.
+/// Declares a setting.
 pub(super) const fn key(
     name: &'static str,
     default: &'static str,
@@ -97,9 +95,8 @@ pub(super) const fn key(
         default_of: None,
         doc,
         kind,
-        is_compatible: |_| false,
         is_per_broker: false,
-        needs_level_4: false,
+        is_dynamic_only: false,
     }
 }
 
@@ -126,29 +123,19 @@ impl ConfigKey {
         self
     }
 
-    /// It may be set at any feature level.
-    pub(super) const fn at_any_level(self) -> ConfigKey {
-        self.at_any_level_if(|_| true)
-    }
-
-    pub(super) const fn at_any_level_if(mut self, is_compatible: fn(&str) -> bool) -> ConfigKey {
-        self.is_compatible = is_compatible;
-        self
-    }
-
     pub(super) const fn per_broker(mut self) -> ConfigKey {
         self.is_per_broker = true;
         self
     }
 
-    pub(super) const fn since_level_4(mut self) -> ConfigKey {
-        self.needs_level_4 = true;
+    pub(super) const fn dynamic_only(mut self) -> ConfigKey {
+        self.is_dynamic_only = true;
         self
     }
 
     pub(super) const fn without_effect(mut self) -> ConfigKey {
         self.has_effect = false;
-        self.at_any_level()
+        self
     }
 
     /// The cluster settings that give this one a default. As in Kafka, the last of them has the
@@ -169,7 +156,6 @@ impl ConfigKey {
                 cluster_names: &[],
                 default_of: Some(self.name),
                 kind,
-                is_compatible: |_| false,
                 ..*self
             }
         })
@@ -178,11 +164,6 @@ impl ConfigKey {
     /// The names of the cluster settings that give this one a default, by precedence.
     pub fn inherited_from(&self) -> impl Iterator<Item = &'static str> + use<> {
         self.cluster_names.iter().map(|(name, _)| *name)
-    }
-
-    /// Whether nodes of version 0.2 would ignore this checked value, or act on it wrongly.
-    pub fn needs_level_3(&self, value: &str) -> bool {
-        !(self.is_compatible)(value)
     }
 
     /// For a setting without effect, the reason.

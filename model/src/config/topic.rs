@@ -5,7 +5,7 @@ use super::registry::{flag, number, optional, registry};
 use super::validation::{STEPS, STRATEGIES, SchemaValidation, SubjectStrategy, TOPIC_NAME};
 use super::{Overrides, REMOTE_BACKUP, REMOTE_STORAGE, Scope, Setting};
 use crate::compression::Compression;
-use crate::limits::{BATCH_BYTES_MAX, ORDINARY_BATCH_BYTES_MAX};
+use crate::limits::BATCH_BYTES_MAX;
 
 const MINUTES: i64 = 60_000;
 const HOURS: i64 = 60 * MINUTES;
@@ -23,63 +23,54 @@ registry! {
         key("cleanup.policy", "delete", Kind::ListOf(&["compact", "delete"]),
             "What happens to old segments: delete them, compact them to the last record of each \
              key, or both. An empty value keeps everything.")
-            .inherits(&[("log.cleanup.policy", 1)])
-            .at_any_level_if(|value| !value.is_empty());
+            .inherits(&[("log.cleanup.policy", 1)]);
 
         /// `None`: as the producer compressed the batch.
         compression: Option<Compression> = codec,
         key("compression.type", "producer", Kind::OneOf(CODECS),
             "The codec of stored batches. The leader recompresses those that arrive with another.")
-            .inherits(&[("compression.type", 1)])
-            .at_any_level_if(|value| value == "producer");
+            .inherits(&[("compression.type", 1)]);
 
         gzip_level: i32 = number,
         key("compression.gzip.level", "-1", between(-1, 9),
             "The level with which the leader compresses to gzip; -1 means 6.")
-            .inherits(&[("compression.gzip.level", 1)])
-            .at_any_level();
+            .inherits(&[("compression.gzip.level", 1)]);
 
         zstd_level: i32 = number,
         key("compression.zstd.level", "3", between(-131_072, 22),
             "The level with which the leader compresses to zstd.")
-            .inherits(&[("compression.zstd.level", 1)])
-            .at_any_level();
+            .inherits(&[("compression.zstd.level", 1)]);
 
         validates_compressed: bool = flag,
         key("compression.validation.enable", "true", Kind::Boolean,
             "Whether the leader decompresses batches to validate their records. Without that, one \
              faulty producer can stop all consumers of a partition. Kafka has no such setting.")
-            .inherits(&[("compression.validation.enable", 1)])
-            .at_any_level_if(|value| value == "false");
+            .inherits(&[("compression.validation.enable", 1)]);
 
         delete_retention_ms: i64 = number,
         key("delete.retention.ms", "86400000", long_from(0),
             "How long compaction keeps a tombstone after it has first seen it, in milliseconds. \
              Longer than any consumer stays away.")
-            .inherits(&[("log.cleaner.delete.retention.ms", 1)])
-            .at_any_level();
+            .inherits(&[("log.cleaner.delete.retention.ms", 1)]);
 
         /// As set; [`TopicConfig::local_retention`] gives the one in effect.
         local_retention_bytes: i64 = number,
         key("local.retention.bytes", "-2", long_from(-2),
             "With tiered storage, uploaded segments leave the disks while a replica is larger than \
              this; -2 takes `retention.bytes`, and -1 keeps all.")
-            .inherits(&[("log.local.retention.bytes", 1)])
-            .at_any_level();
+            .inherits(&[("log.local.retention.bytes", 1)]);
 
         local_retention_ms: i64 = number,
         key("local.retention.ms", "-2", long_from(-2),
             "With tiered storage, uploaded segments leave the disks when their newest record is \
              older than this; -2 takes `retention.ms`, and -1 keeps all.")
-            .inherits(&[("log.local.retention.ms", 1)])
-            .at_any_level();
+            .inherits(&[("log.local.retention.ms", 1)]);
 
         max_compaction_lag_ms: i64 = number,
         key("max.compaction.lag.ms", UNLIMITED, long_from(1),
             "A record is compacted at the latest after this time, in milliseconds, however little \
              there is to compact.")
-            .inherits(&[("log.cleaner.max.compaction.lag.ms", 1)])
-            .at_any_level();
+            .inherits(&[("log.cleaner.max.compaction.lag.ms", 1)]);
 
         max_decompressed_record_bytes: usize = number,
         key("max.decompressed.message.bytes", "2147483639", between(1, 2_147_483_639),
@@ -90,40 +81,34 @@ registry! {
         max_message_bytes: usize = |value| number::<usize>(value).min(BATCH_BYTES_MAX),
         key("max.message.bytes", "1048588", int_from(0),
             "The largest record batch accepted, in bytes. A value above 100 MiB counts as that.")
-            .inherits(&[("message.max.bytes", 1)])
-            .at_any_level_if(|value| number::<usize>(value) <= ORDINARY_BATCH_BYTES_MAX);
+            .inherits(&[("message.max.bytes", 1)]);
 
         timestamp_after_max_ms: i64 = number,
         key("message.timestamp.after.max.ms", "3600000", long_from(0),
             "How far ahead of the broker's clock a record's timestamp may be, in milliseconds; \
              not looked at with LogAppendTime.")
-            .inherits(&[("log.message.timestamp.after.max.ms", 1)])
-            .at_any_level();
+            .inherits(&[("log.message.timestamp.after.max.ms", 1)]);
 
         timestamp_before_max_ms: i64 = number,
         key("message.timestamp.before.max.ms", UNLIMITED, long_from(0),
             "How far behind the broker's clock a record's timestamp may be, in milliseconds; not \
              looked at with LogAppendTime.")
-            .inherits(&[("log.message.timestamp.before.max.ms", 1)])
-            .at_any_level();
+            .inherits(&[("log.message.timestamp.before.max.ms", 1)]);
 
         timestamp_type: TimestampType = TimestampType::parse,
         key("message.timestamp.type", "CreateTime", Kind::OneOf(&["CreateTime", "LogAppendTime"]),
             "Whether a record carries its producer's time or the time of its append.")
-            .inherits(&[("log.message.timestamp.type", 1)])
-            .at_any_level();
+            .inherits(&[("log.message.timestamp.type", 1)]);
 
         min_cleanable_dirty_permille: u32 = |value| (number::<f64>(value) * 1e3).round() as u32,
         key("min.cleanable.dirty.ratio", "0.5", Kind::Ratio,
             "A partition is compacted when this part of it has not been compacted yet.")
-            .inherits(&[("log.cleaner.min.cleanable.ratio", 1)])
-            .at_any_level();
+            .inherits(&[("log.cleaner.min.cleanable.ratio", 1)]);
 
         min_compaction_lag_ms: i64 = number,
         key("min.compaction.lag.ms", "0", long_from(0),
             "A record stays uncompacted for at least this time, in milliseconds.")
-            .inherits(&[("log.cleaner.min.compaction.lag.ms", 1)])
-            .at_any_level();
+            .inherits(&[("log.cleaner.min.compaction.lag.ms", 1)]);
 
         /// As set; [`TopicConfig::min_insync_replicas_for`] gives the one in effect.
         min_insync_replicas: Option<usize> = optional,
@@ -132,53 +117,46 @@ registry! {
              the replicas, so that with two of them one stopped broker already stops writes. \
              Counts as the number of replicas where it is more.")
             .by_default("a majority")
-            .inherits(&[(MIN_ISR, 1)])
-            .at_any_level_if(|value| number::<usize>(value) <= 32);
+            .inherits(&[(MIN_ISR, 1)]);
 
         /// As set; [`TopicConfig::upload_delay`] gives the one in effect.
         copy_lag_bytes: i64 = number,
         key("remote.copy.lag.bytes", "-1", long_from(-1),
             "A segment is uploaded when so many bytes follow it, or after `remote.copy.lag.ms`; -1 \
              takes the local retention.")
-            .inherits(&[("log.remote.copy.lag.bytes", 1)])
-            .at_any_level();
+            .inherits(&[("log.remote.copy.lag.bytes", 1)]);
 
         copy_lag_ms: i64 = number,
         key("remote.copy.lag.ms", "0", long_from(-1),
             "A segment is uploaded when its newest record is older than this, or after \
              `remote.copy.lag.bytes`; 0 is no delay, and -1 takes the local retention.")
-            .inherits(&[("log.remote.copy.lag.ms", 1)])
-            .at_any_level();
+            .inherits(&[("log.remote.copy.lag.ms", 1)]);
 
         is_copy_disabled: bool = flag,
         key("remote.log.copy.disable", "false", Kind::Boolean,
-            "Stops uploads. What is uploaded stays readable until retention deletes it.")
-            .at_any_level();
+            "Stops uploads. What is uploaded stays readable until retention deletes it.");
 
         deletes_on_disable: bool = flag,
         key("remote.log.delete.on.disable", "false", Kind::Boolean,
-            "Allows `remote.storage.enable=false`, which deletes all that is not on the disks.")
-            .at_any_level();
+            "Allows `remote.storage.enable=false`, which deletes all that is not on the disks.");
 
         wants_backup: bool = flag,
         key(REMOTE_BACKUP, "false", Kind::Boolean,
             "Whether the records are in restore points although the topic is not tiered. They stay \
-             on the disks. Needs feature level 4. Kafka has no such setting.")
+             on the disks. Kafka has no such setting.")
             .inherits(&[(REMOTE_BACKUP, 1)]);
 
         is_tiered: bool = flag,
         key(REMOTE_STORAGE, "false", Kind::Boolean,
             "Whether records are uploaded to the object store, and read from there once they have \
-             left the disks.")
-            .at_any_level_if(|value| value == "false");
+             left the disks.");
 
         /// `None`: no limit.
         retention_bytes: Option<u64> = optional,
         key("retention.bytes", "-1", long_from(i64::MIN),
             "Old segments are deleted while a partition is larger than this, in bytes; a negative \
              value keeps all.")
-            .inherits(&[("log.retention.bytes", 1)])
-            .at_any_level();
+            .inherits(&[("log.retention.bytes", 1)]);
 
         /// `None`: no limit.
         retention_ms: Option<i64> = optional,
@@ -189,32 +167,27 @@ registry! {
                 ("log.retention.ms", 1),
                 ("log.retention.minutes", MINUTES),
                 ("log.retention.hours", HOURS),
-            ])
-            .at_any_level();
+            ]);
 
         segment_bytes: u64 = number,
         key("segment.bytes", "1073741824", int_from(1024),
             "A new segment file is started when this size would be passed, in bytes.")
-            .inherits(&[("log.segment.bytes", 1)])
-            .at_any_level();
+            .inherits(&[("log.segment.bytes", 1)]);
 
         segment_ms: i64 = number,
         key("segment.ms", "604800000", long_from(1),
             "A new segment file is started when the current one is older than this, in \
              milliseconds.")
-            .inherits(&[("log.roll.ms", 1), ("log.roll.hours", HOURS)])
-            .at_any_level();
+            .inherits(&[("log.roll.ms", 1), ("log.roll.hours", HOURS)]);
 
         unclean_leader_election: bool = flag,
         key("unclean.leader.election.enable", "false", Kind::Boolean,
             "Whether a replica that is not in sync may lead when no other is left, losing records.")
-            .inherits(&[("unclean.leader.election.enable", 1)])
-            .at_any_level();
+            .inherits(&[("unclean.leader.election.enable", 1)]);
 
         takes_dead_letters: bool = flag,
         key("errors.deadletterqueue.group.enable", "false", Kind::Boolean,
-            "Whether share groups may use this topic for their dead letters.")
-            .at_any_level();
+            "Whether share groups may use this topic for their dead letters.");
 
         /// As set; [`TopicConfig::schema_validation`] gives the one in effect.
         key_validation: SchemaValidation = SchemaValidation::parse,

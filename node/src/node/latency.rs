@@ -9,7 +9,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_metadata::LEVEL_0_4;
 use ottla_model::TopicIdPartition;
 use ottla_model::latency::{CommitTotals, Latency, Measurement, Resource, ResourceKind};
 use ottla_shell::Clock;
@@ -78,7 +77,7 @@ impl Monitor {
     }
 
     fn tick(&mut self) {
-        let Some(image) = self.node.image().filter(|it| it.level() >= LEVEL_0_4) else {
+        let Some(image) = self.node.image() else {
             return;
         };
         if !image.detects_degraded_nodes() {

@@ -232,17 +232,6 @@ impl ClassicGroupValue {
 }
 
 impl GroupRecord {
-    /// Like [`GroupRecord::encode`], but a classic group always has version 3. Versions of Ottla
-    /// before 0.4 would not read its trailer.
-    pub fn encode_with_trailer(&self) -> (Bytes, Option<Bytes>) {
-        match self {
-            GroupRecord::Classic(key, Some(it)) if it.has_extensions() => {
-                (written(2, KEY, key), Some(it.with_trailer()))
-            }
-            _ => self.encode(),
-        }
-    }
-
     /// The key and the value.
     pub fn encode(&self) -> (Bytes, Option<Bytes>) {
         match self {
@@ -250,9 +239,11 @@ impl GroupRecord {
                 let has_tags = it.as_ref().is_some_and(|it| it.topic_id != Id::default());
                 (written(1, KEY, key), value(classic(has_tags), it.as_ref()))
             }
+            GroupRecord::Classic(key, Some(it)) if it.has_extensions() => {
+                (written(2, KEY, key), Some(it.with_trailer()))
+            }
             GroupRecord::Classic(key, it) => {
-                let has_tags = it.as_ref().is_some_and(ClassicGroupValue::has_extensions);
-                (written(2, KEY, key), value(classic(has_tags), it.as_ref()))
+                (written(2, KEY, key), value(classic(false), it.as_ref()))
             }
             GroupRecord::Epoch(key, it) => (written(3, KEY, key), value(CONSUMER, it.as_ref())),
             GroupRecord::Consumer(key, it) => (written(5, KEY, key), value(CONSUMER, it.as_ref())),
@@ -390,15 +381,16 @@ mod tests {
             )
         };
         let extended = group(2, vec![ClassicProtocol::default()]);
-        let ((key, value), plain) = (
-            extended.encode_with_trailer(),
-            group(0, Vec::new()).encode().1.unwrap(),
-        );
+        let ((key, value), plain) = (extended.encode(), group(0, Vec::new()).encode().1.unwrap());
         assert_eq!(
             value.clone().unwrap(),
             [&plain, &b"\0\0\x02\x02\x02\x01\x01\0\0\0"[..]].concat()
         );
-        for value in [value, extended.encode().1] {
+        // Version 0.3 stored the extensions as tagged fields.
+        let GroupRecord::Classic(_, stored) = &extended else {
+            unreachable!()
+        };
+        for value in [value, super::value(classic(true), stored.as_ref())] {
             assert_eq!(
                 GroupRecord::decode(&key, value.as_ref()).unwrap().as_ref(),
                 Some(&extended)

@@ -55,10 +55,10 @@ fn calls() -> Vec<(AdminRequest, AdminReply, u8)> {
     });
     let elected = AdminReply::Elected(Elected {
         count: 0,
-        partitions: Some(vec![Election {
+        partitions: vec![Election {
             id,
             result: refused(),
-        }]),
+        }],
     });
     let upgraded = AdminReply::Upgraded(Upgraded {
         before: 1,
@@ -252,20 +252,4 @@ fn every_request_and_its_reply_survive_the_wire() {
 fn an_election_in_no_partition_is_not_sent() {
     assert!(reply_if_empty(&elect(Some(Vec::new()), false)).is_some());
     assert_eq!(reply_if_empty(&elect(None, false)), None);
-}
-
-#[test]
-fn a_controller_that_does_not_know_a_request_is_recognized() {
-    let upgrade = AdminRequest::Upgrade {
-        validate_only: false,
-    };
-    let empty = Err(decode_request(None, &by_id).unwrap_err());
-    assert!(is_unsupported(&upgrade, &empty));
-    assert!(!is_unsupported(&elect(None, true), &empty));
-    let refused = Err(ApiError::new(ErrorCode::InvalidRequest, "no"));
-    assert!(!is_unsupported(&upgrade, &refused));
-
-    let without_results = decode_reply(Some(Answer::ElectLeaders(Default::default())));
-    assert!(is_unsupported(&elect(None, true), &without_results));
-    assert!(!is_unsupported(&elect(None, false), &without_results));
 }

@@ -27,7 +27,7 @@ const RARE_PATHS: [&str; 110] = [
     "partition without a leader",
     "voter added",
     "voter removed",
-    "feature level raised",
+    "upgrade finished",
     "node crashed by a drill",
     "drill: Pause",
     "drill: Isolate",

@@ -94,10 +94,7 @@ pub async fn check(run: &Rc<Run>) {
     }
     run.records.borrow().check_gaps();
     for it in partitions.iter().filter(|it| it.kind == TopicKind::Plain) {
-        until("I11", async || {
-            tiering::has_at_most(&run.plan, *it, 1, ".manifest")
-        })
-        .await;
+        until("I11", async || tiering::has_at_most(*it, 1, ".manifest")).await;
     }
     if run.plan.has(Workload::Restore) && dice::percent(50) {
         topic_restore::check(&mut client).await;
@@ -108,7 +105,7 @@ pub async fn check(run: &Rc<Run>) {
     }
     drop(client);
     for it in &partitions {
-        until("I11", async || tiering::has_at_most(&run.plan, *it, 0, "")).await;
+        until("I11", async || tiering::has_at_most(*it, 0, "")).await;
     }
     until("I11", async || has_released(run)).await;
 }
@@ -245,17 +242,17 @@ pub async fn takes_records(client: &mut Client, partition: Partition) -> Check {
 /// Each turn gives one broker most leaders, which the balancer would rightly undo.
 async fn stop_balancer(client: &mut Client) {
     let plan = &client.run.plan;
-    if plan.settings.balances && !plan.has(Workload::Upgrade) {
+    if plan.settings.balances {
         let off = [("balancer.enable", false)];
         let stop = async || admin::alter(client, "balancer stopped", Text::default(), &off).await;
         until("I9", holds(stop, "the balancer cannot be turned off")).await;
     }
 }
 
-/// Writes with `acks=1` during planned leader moves. From feature level 4 they lose no record (I1).
+/// Writes with `acks=1` during planned leader moves. They lose no record (I1).
 async fn with_acks_1(run: &Rc<Run>, moving: impl Future<Output = ()>) {
     let partition = run.topics.borrow().pick(|kind| kind == TopicKind::Plain);
-    let Some(partition) = partition.filter(|_| !run.plan.has(Workload::Upgrade)) else {
+    let Some(partition) = partition else {
         return moving.await;
     };
     let (mut client, has_moved) = (Client::new(run), std::cell::Cell::new(false));

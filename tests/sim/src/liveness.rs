@@ -6,10 +6,9 @@ use std::rc::Rc;
 use futures::future::join_all;
 
 use crate::check::Partition;
-use crate::clients::commits::{Committer, is_consumed};
+use crate::clients::commits::Committer;
 use crate::clients::{Client, metadata};
 use crate::heal::{self, Check};
-use crate::plan::Workload;
 use crate::run::Run;
 use crate::world::dice::{self, pick};
 use crate::world::net::{Host, Impairment};
@@ -87,8 +86,6 @@ impl LastingFault {
         let fits = hardware.round_trip_ms <= 20 && run.plan.settings.session_timeout_ms >= 3_000;
         let mut all = LastingFault::ALL.to_vec();
         all.retain(|it| *it != LastingFault::SlowLink || fits);
-        // The cluster may still be below feature level 4.
-        all.retain(|it| !it.degrades() || !run.plan.has(Workload::Upgrade));
         pick(&all)
     }
 }
@@ -281,9 +278,6 @@ async fn makes_progress(run: &Rc<Run>, hosts: &[Host], hardware: Hardware) {
 
 async fn writes_and_commits(client: &mut Client, partition: Partition) -> Check {
     heal::takes_records(client, partition).await?;
-    if !is_consumed(&client.run, partition.kind) {
-        return Ok(());
-    }
     let committed = Committer::new("liveness").commit(client, partition).await;
     committed.map_err(|failure| format!("no offset of {partition:?} is committed: {failure:?}"))
 }

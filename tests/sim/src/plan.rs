@@ -4,7 +4,6 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use ottla_metadata::LEVEL_0_2;
 use ottla_node::config::{NodeConfig, Overrides};
 
 use crate::check::TopicKind;
@@ -44,7 +43,7 @@ pub enum Workload {
     /// Moves replicas between the log directories of the unreliable machine.
     LogDirMoves,
     QuorumChanges,
-    /// The cluster begins at feature level 2, and is raised to the newest.
+    /// The cluster begins at the oldest feature level, and is raised to the newest.
     Upgrade,
     /// Nodes crash or go silent by themselves, on top of all other faults.
     Drills,
@@ -184,8 +183,6 @@ impl Plan {
         faults.retain(|_| percent(share));
         faults
             .retain(|it| !(it.loses_data() && changes_quorum && controllers.contains(&unreliable)));
-        // Before the upgrade the cluster has the defaults, by which offsets expire in a week.
-        faults.retain(|it| *it != Fault::AwayForDays || !workloads.contains(&Workload::Upgrade));
         let first_free = last + 1 + Host::from(changes_quorum);
         let mirror_nodes = 3 * Host::from(workloads.contains(&Workload::Mirror));
         let settings = Settings::draw(&workloads);
@@ -244,13 +241,9 @@ impl Plan {
                 .any(|it| it.loses_data() || fails_dir(it))
     }
 
-    /// The most partitions that the internal topics have. Before the upgrade they have the default.
+    /// The partitions of both internal topics.
     pub fn internal_partitions(&self) -> usize {
-        2 * if self.has(Workload::Upgrade) {
-            50
-        } else {
-            self.settings.internal_partitions as usize
-        }
+        2 * self.settings.internal_partitions as usize
     }
 
     /// Of both clusters.
@@ -319,9 +312,7 @@ impl Plan {
             config.log.dirs = dirs.map(Into::into).collect();
         }
         if self.has(Workload::Upgrade) && !is_of_mirror {
-            config.controller.initial_level = LEVEL_0_2;
-            // That level refuses a broker that has settings of the cluster.
-            config.cluster.clear();
+            config.controller.initial_level = ottla_metadata::LEVEL_OLDEST;
         }
         config
     }
@@ -335,13 +326,10 @@ fn draw_workloads() -> Vec<Workload> {
     let can_restore =
         workloads.contains(&Workload::Tiering) && !others.iter().any(|it| workloads.contains(it));
     workloads.retain(|it| *it != Workload::Restore || can_restore);
-    // Feature level 2 has only one listener.
-    let upgrades = workloads.contains(&Workload::Upgrade);
-    workloads.retain(|it| *it != Workload::Access || !upgrades);
     let [tiers, restores] =
         [Workload::Tiering, Workload::Restore].map(|it| workloads.contains(&it));
     workloads.retain(|it| *it != Workload::Backup || restores);
-    workloads.retain(|it| *it != Workload::BucketFaults || (tiers && !upgrades));
+    workloads.retain(|it| *it != Workload::BucketFaults || tiers);
     // These workloads retry for longer than the short expiration, and expect no duplicates.
     let retrying = [
         Workload::Mirror,

@@ -29,9 +29,6 @@ pub struct Run {
     /// The furthest that any clock has been ahead.
     pub latest_clock: Cell<i64>,
     pub clocks_jumped: Cell<bool>,
-    /// Whether the cluster may have the newest feature level, and whether a member has used it.
-    pub may_be_upgraded: Cell<bool>,
-    pub has_streams_member: Cell<bool>,
     /// Internal topics that were created before all brokers had joined have got all their replicas.
     pub is_replicated: Cell<bool>,
     pub topics: RefCell<Topics>,
@@ -70,7 +67,6 @@ pub fn simulate(seed: u64, log: Option<Targets>) -> Outcome {
         trace::begin(log);
         let plan = Plan::draw();
         trace::note(format_args!("{plan:?}"));
-        let may_be_upgraded = !plan.has(Workload::Upgrade);
         let net = Net::new(plan.latency, plan.window);
         let machine = |host| RefCell::new(Machine::new(host, plan.config(host), plan.timing, &net));
         let machines = plan.machines().into_iter().map(machine).collect();
@@ -85,8 +81,6 @@ pub fn simulate(seed: u64, log: Option<Targets>) -> Outcome {
             clock: Clock::default(),
             latest_clock: Cell::default(),
             clocks_jumped: Cell::default(),
-            may_be_upgraded: Cell::new(may_be_upgraded),
-            has_streams_member: Cell::default(),
             is_replicated: Cell::default(),
             topics: RefCell::default(),
             records: RefCell::default(),

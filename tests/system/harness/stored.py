@@ -1,4 +1,4 @@
-"""Has a released version write the data that tests/compat/opens expects."""
+"""The data that released versions stored, as tests/compat/opens expects it."""
 
 import json
 import os
@@ -104,16 +104,33 @@ def pack(cluster, archive):
     run("tar", "--zstd", "--sparse", "-cf", archive, "-C", cluster.data_dir, ".")
 
 
-def store(start_cluster, program):
+def unpack(archive, directory):
+    """Makes `directory` the data directory of `ottla dev`."""
+    run("tar", "--zstd", "-xf", archive, "-C", directory)
+    for file in [directory / "cluster.json", *directory.glob("node-*/ottla.toml")]:
+        file.write_text(file.read_text().replace("@DIR@", str(directory)))
+    return directory
+
+
+def folder_of_all(config, start_cluster):
+    """The folder with the data of every release. Without an archive, the releases are built and write it."""
+    if archive := releases.archive(config):
+        return archive
+    for commit in releases.COMMITS:
+        store(start_cluster, commit)
+    return releases.BUILT
+
+
+def store(start_cluster, commit):
     """Writes the release's files beside its program, once."""
+    program, level = releases.build(commit), releases.COMMITS.index(commit) + 1
     folder = program.parent
-    if (folder / "ottla.zst").exists():
+    if (folder / "complete").exists():
         return
     shape = ("--nodes", "3", "--base-port", str(BASE_PORT))
     for ending in ("clean", "killed"):
         cluster = start_cluster(*shape, program=program)
         write_records(cluster)
-        level = releases.feature_level(cluster)
         if level >= 3:
             write_tiered(cluster)
             write_schemas(cluster)
@@ -132,6 +149,6 @@ def store(start_cluster, program):
                 cluster.kill(node["id"])
         cluster.stop()
         pack(cluster, folder / f"{ending}.tar.zst")
-    # The last file marks the folder as complete.
-    run("zstd", "-qf", program, "-o", folder / "ottla.new")
-    (folder / "ottla.new").rename(folder / "ottla.zst")
+    if commit == releases.LATEST:
+        run("zstd", "-qf", program, "-o", folder / "ottla.zst")
+    (folder / "complete").touch()

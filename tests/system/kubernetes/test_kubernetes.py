@@ -47,16 +47,16 @@ class Failed(AssertionError):
 
 
 class Story(contextlib.ExitStack):
-    def start(self, directory, ottla, operator, releases):
-        self.directory, self.releases = directory, releases
+    def start(self, directory, ottla, operator, release):
+        self.directory, self.release = directory, release
         self.plane = ControlPlane(directory, self.own)
         images = {}
-        for version in ("one", "two", "0.4.0"):
+        for version in ("one", "two", "0.5.0"):
             copy = directory / version / "ottla"
             copy.parent.mkdir()
             shutil.copy(ottla, copy)
             images[f"ottla:{version}"] = copy
-        images["ottla-operator:0.4.0"] = operator
+        images["ottla-operator:0.5.0"] = operator
         nodes = {"k1": "a", "k2": "b", "k3": "c"}
         self.kubelet = Kubelet(self.plane, directory, nodes, images)
         self.kubelet.start()
@@ -564,13 +564,12 @@ def backup(story):
 
 
 def released(story):
-    for release in story.releases:
-        finish_upgrade(story, restore_release(story, release))
+    finish_upgrade(story, restore_release(story))
 
 
-def restore_release(story, release):
+def restore_release(story):
     """Gives the next cluster volumes that a released version wrote. Returns its feature level."""
-    old = Cluster(story.releases[release], story.directory / f"released-{release}")
+    old = Cluster(story.release, story.directory / "released")
     story.callback(old.stop)
     old.start("--nodes", "3")
     story.kubelet.restored = {f"data-demo-{node['id']}": node["data_dir"] for node in old.nodes}
@@ -597,16 +596,10 @@ def finish_upgrade(story, level):
     message = story.condition("ottlacluster", "demo", "UpgradeFinished")["message"]
     if planned["level_before"] != level or not all(it in message for it in planned["gains"]):
         raise Failed(f"volumes of level {level} gave {planned}, and the status says: {message}")
-    # The quorum can change from level 2 on.
-    voters = 5 if level == 1 else 3
-    if level == 1:
-        story.change_pool(0, replicas=voters)
-        story.wait("a refusal", lambda: "feature level" in story.condition(
-            "ottlacluster", "demo", "Progressing")["message"])
     story.change({"spec": {"finishUpgrades": True}})
     wait_for("Finished")
     story.settled(within=240)
-    quorum(story, *range(1, voters + 1))
+    quorum(story, 1, 2, 3)
     if plan()["level_before"] != story.level:
         raise Failed(f"the upgrade is not finished: {plan()}")
     if story.run("consume", "hello", "--from-beginning", "--until-end") != "world\n":
@@ -646,10 +639,8 @@ def test_operator(directory, ottla, pytestconfig):
     options, writer = pytestconfig.option, None
     if unknown := set(options.only or []) - {step.__name__ for step in STEPS}:
         raise Failed(f"there are no steps {unknown}")
-    names = releases.names(pytestconfig) if "released" in (options.only or ["released"]) else []
-    programs = {name: releases.program(pytestconfig, name) for name in names}
     with Story() as story:
-        story.start(directory, ottla, options.operator, programs)
+        story.start(directory, ottla, options.operator, releases.program(pytestconfig))
         say("the control plane runs")
         for step in STEPS:
             if options.only and step not in STEPS[:3] and step.__name__ not in options.only:

@@ -12,7 +12,6 @@ from manual.pages import follows
 pytestmark = pytest.mark.long("manual")
 
 RECORDS = [f"order-{it}" for it in range(10)]
-RELEASE_0_3 = "da5b107"
 # A busy machine would miss the objective that the manual shows.
 RELAXED_OBJECTIVE = {"--slo-ms 1000": "--slo-ms 60000"}
 DRILL_EXIT_CODE = 75
@@ -154,9 +153,8 @@ def test_a_controller_is_replaced(manual, hosts):
 
 
 @follows("upgrades.md")
-def test_an_upgrade_from_0_3(manual, hosts, ottla, pytestconfig):
-    [release] = (it for it in releases.names(pytestconfig) if it.startswith(RELEASE_0_3))
-    hosts.ottla = str(releases.program(pytestconfig, release))
+def test_an_upgrade_from_the_latest_release(manual, hosts, ottla, pytestconfig):
+    hosts.ottla = str(releases.program(pytestconfig))
     hosts.deploy(1, 2, 3)
     create_orders(hosts)
     hosts.ottla = str(ottla)

@@ -8,14 +8,11 @@ use ottla_proto::v1;
 use ottla_proto::v1::admin_service_client::AdminServiceClient;
 use ottla_proto::v1::cluster_service_client::ClusterServiceClient;
 use ottla_proto::v1::log_service_client::LogServiceClient;
-use ottla_proto::v1::replica_service_client::ReplicaServiceClient;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
 use tonic::transport::Channel;
 
+use super::frames::FollowerStream;
 use super::node::{Node, PATIENCE};
-use super::{TOPIC, assert_refused, batches, new_topic, partition, produce_request};
+use super::{TOPIC, batches, new_topic, partition, produce_request};
 
 /// Less than a follower may lag before its leader goes on without it.
 const PROMPTLY: Duration = Duration::from_secs(8);
@@ -93,7 +90,6 @@ async fn a_false_follower_does_not_push_the_real_one_aside() {
         }),
         ..Default::default()
     };
-    let mut replica = ReplicaServiceClient::new(there.internal());
     for broker_epoch in [
         -1,
         0,
@@ -101,8 +97,8 @@ async fn a_false_follower_does_not_push_the_real_one_aside() {
         follower.broker_epoch + 1,
         i64::MAX,
     ] {
-        let stale = futures::stream::iter([hello(broker_epoch)]);
-        assert_refused(replica.replicate(stale).await, ErrorCode::StaleBrokerEpoch);
+        let refusal = FollowerStream::refusal(there, &hello(broker_epoch)).await;
+        assert!(refusal.contains("with broker epoch"), "{refusal}");
         assert_replicated(&channel, b"stale broker epoch").await;
     }
 
@@ -123,44 +119,29 @@ async fn a_false_follower_does_not_push_the_real_one_aside() {
         (epoch + 1, ErrorCode::UnknownLeaderEpoch),
         (i32::MAX, ErrorCode::UnknownLeaderEpoch),
     ] {
-        let (sender, requests) = with_first(hello(follower.broker_epoch)).await;
-        let stream = replica.replicate(requests).await;
-        let mut answers = stream.expect("a stream").into_inner();
-        sender.send(state(false_epoch)).await.expect("room");
-        let answer = answers.message().await.expect("an answer").expect("one");
-        let refused = &answer.partitions[0];
+        let mut stream = FollowerStream::open(there, &hello(follower.broker_epoch)).await;
+        stream.send(&state(false_epoch)).await;
+        let refused = stream.next_partition().await;
         assert_eq!(refused.error_code, i32::from(code.number()), "{refused:?}");
         assert_eq!(refused.batches, Bytes::new());
         // While the false stream is open, and once it is gone.
         assert_replicated(&channel, b"beside a false follower").await;
-        drop((sender, answers));
+        drop(stream);
         assert_replicated(&channel, b"after a false follower").await;
     }
     let hello = hello(follower.broker_epoch);
-    assert_first_message_counts(&mut replica, &hello, &state(epoch - 1)).await;
-    assert_second_hello_is_refused(&mut replica, &hello).await;
-    assert_newest_stream_counts(&mut replica, &hello, &state(epoch)).await;
+    assert_first_message_counts(there, &hello, &state(epoch - 1)).await;
+    assert_second_hello_is_refused(there, &hello).await;
+    assert_newest_stream_counts(there, &hello, &state(epoch)).await;
     assert_replicated(&channel, b"after all of them").await;
     for node in &mut nodes {
         node.assert_unharmed();
     }
 }
 
-/// The requests of a stream that begins with this one, and where more may follow.
-async fn with_first(
-    first: v1::ReplicateRequest,
-) -> (
-    mpsc::Sender<v1::ReplicateRequest>,
-    ReceiverStream<v1::ReplicateRequest>,
-) {
-    let (sender, requests) = mpsc::channel(4);
-    sender.send(first).await.expect("room");
-    (sender, ReceiverStream::new(requests))
-}
-
 /// What comes with the hello is heard like what comes after it.
 async fn assert_first_message_counts(
-    replica: &mut ReplicaServiceClient<Channel>,
+    leader: &Node,
     hello: &v1::ReplicateRequest,
     fenced: &v1::ReplicateRequest,
 ) {
@@ -168,56 +149,38 @@ async fn assert_first_message_counts(
         hello: hello.hello.clone(),
         ..fenced.clone()
     };
-    let (_sender, requests) = with_first(first).await;
-    let stream = replica.replicate(requests).await;
-    let mut answers = stream.expect("a stream").into_inner();
-    let answer = tokio::time::timeout(PROMPTLY, answers.message()).await;
-    let answer = answer.expect("heard").expect("an answer").expect("one");
-    let refused = &answer.partitions[0];
-    let code = ErrorCode::FencedLeaderEpoch.number();
-    assert_eq!(refused.error_code, i32::from(code), "{refused:?}");
+    let mut stream = FollowerStream::open(leader, &first).await;
+    assert_pushed(&mut stream, ErrorCode::FencedLeaderEpoch.number()).await;
 }
 
 /// Who follows is said once.
-async fn assert_second_hello_is_refused(
-    replica: &mut ReplicaServiceClient<Channel>,
-    hello: &v1::ReplicateRequest,
-) {
-    let (sender, requests) = with_first(hello.clone()).await;
-    let stream = replica.replicate(requests).await;
-    let mut answers = stream.expect("a stream").into_inner();
-    sender.send(hello.clone()).await.expect("room");
-    let answer = tokio::time::timeout(PROMPTLY, answers.message()).await;
-    assert_refused(answer.expect("an end"), ErrorCode::InvalidRequest);
+async fn assert_second_hello_is_refused(leader: &Node, hello: &v1::ReplicateRequest) {
+    let mut stream = FollowerStream::open(leader, hello).await;
+    stream.send(hello).await;
+    assert_eq!(stream.next().await, None);
 }
 
 /// What lingers of a stream that its follower gave up does not take the place of the next one; and
 /// whoever was pushed aside hears so, asks again, and follows once the newer stream is gone.
 async fn assert_newest_stream_counts(
-    replica: &mut ReplicaServiceClient<Channel>,
+    leader: &Node,
     hello: &v1::ReplicateRequest,
     state: &v1::ReplicateRequest,
 ) {
-    let (older, requests) = with_first(hello.clone()).await;
-    let stream = replica.replicate(requests).await;
-    let mut of_older = stream.expect("a stream").into_inner();
-    let (newer, requests) = with_first(hello.clone()).await;
-    let stream = replica.replicate(requests).await;
-    let mut of_newer = stream.expect("a stream").into_inner();
+    let mut older = FollowerStream::open(leader, hello).await;
+    let mut newer = FollowerStream::open(leader, hello).await;
 
-    newer.send(state.clone()).await.expect("room");
-    assert_pushed(&mut of_newer, 0).await;
-    older.send(state.clone()).await.expect("room");
-    let stale = ErrorCode::StaleBrokerEpoch.number();
-    assert_pushed(&mut of_older, stale).await;
-    newer.send(state.clone()).await.expect("room");
-    assert_pushed(&mut of_newer, 0).await;
-    drop((newer, of_newer));
+    newer.send(state).await;
+    assert_pushed(&mut newer, 0).await;
+    older.send(state).await;
+    assert_pushed(&mut older, ErrorCode::StaleBrokerEpoch.number()).await;
+    newer.send(state).await;
+    assert_pushed(&mut newer, 0).await;
+    drop(newer);
     let heard = async {
         loop {
-            older.send(state.clone()).await.expect("room");
-            let answer = of_older.message().await.expect("an answer").expect("one");
-            if answer.partitions.iter().all(|data| data.error_code == 0) {
+            older.send(state).await;
+            if older.next_partition().await.error_code == 0 {
                 return;
             }
         }
@@ -227,8 +190,6 @@ async fn assert_newest_stream_counts(
 }
 
 /// The next message of a leader bears this error, or none.
-async fn assert_pushed(answers: &mut Streaming<v1::ReplicateResponse>, code: i16) {
-    let answer = tokio::time::timeout(PROMPTLY, answers.message()).await;
-    let answer = answer.expect("in time").expect("an answer").expect("one");
-    assert_eq!(answer.partitions[0].error_code, i32::from(code));
+async fn assert_pushed(stream: &mut FollowerStream, code: i16) {
+    assert_eq!(stream.next_partition().await.error_code, i32::from(code));
 }

@@ -25,8 +25,8 @@ use ottla_broker_service::markers;
 use ottla_broker_service::produce::{Produce, ProducePart, submit};
 use ottla_broker_service::transactions;
 use ottla_metadata::{
-    AccessChanged, Cause, FeatureLevelChanged, LEVEL_0_3, LEVEL_FEATURE, LeaderChange,
-    MetadataRecord, PartitionChanged, PartitionCreated, TopicCreated, TopicDeleted,
+    AccessChanged, Cause, LeaderChange, MetadataRecord, PartitionChanged, PartitionCreated,
+    TopicCreated, TopicDeleted,
 };
 use ottla_model::TopicIdPartition;
 use ottla_model::batch::{BatchBuilder, Ending, Marker, NewRecord};
@@ -99,11 +99,6 @@ async fn serving(broker: &Broker) {
 
 async fn start() -> LoneBroker<Arc<Broker>> {
     let lone = LoneBroker::start(Broker::start);
-    let level = FeatureLevelChanged {
-        name: LEVEL_FEATURE.to_owned(),
-        level: LEVEL_0_3,
-    };
-    lone.apply([level.into()]);
     lone.apply(created(10, Groups::TOPIC));
     lone.apply(created(11, Coordinator::TOPIC));
     serving(&lone.broker).await;

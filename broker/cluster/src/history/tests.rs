@@ -6,6 +6,7 @@ use ottla_broker_base::identity::BrokerIdentity;
 use ottla_log::RealDisk;
 use ottla_metadata::{Endpoint, MetadataImage, encode_snapshot};
 use ottla_model::NodeId;
+use ottla_proto::status::to_status;
 use ottla_proto::v1::controller_service_server::{ControllerService, ControllerServiceServer};
 use ottla_shell::Dialer;
 use tonic::service::Routes;
@@ -117,8 +118,7 @@ async fn listen(routes: Routes) -> Endpoint {
     Endpoint::new("127.0.0.1", port)
 }
 
-/// Controllers whose histories miss so many records. `None` runs an older version: its server does
-/// not know the calls.
+/// Controllers whose histories miss so many records. The server of `None` fails every call.
 async fn controllers(missing: &[Option<i64>]) -> (tempfile::TempDir, Controllers) {
     let mut endpoints = Vec::new();
     for (id, missing) in (1..).zip(missing) {
@@ -157,17 +157,7 @@ async fn believed(missing: &[Option<i64>]) -> Result<i32, ApiError> {
 }
 
 #[tokio::test]
-async fn older_controllers_are_named_as_the_reason_at_once() {
-    let begun = Instant::now();
-    let refused = believed(&[None, None]).await.expect_err("a refusal");
-    assert_eq!(refused.code, ErrorCode::UnsupportedVersion);
-    assert!(refused.message.contains("older version"), "{refused}");
-    assert!(begun.elapsed() < Duration::from_secs(10));
-}
-
-#[tokio::test]
 async fn the_controller_that_misses_the_fewest_records_is_believed() {
-    assert_eq!(believed(&[None, Some(0)]).await, Ok(2));
     assert_eq!(believed(&[Some(0), Some(0)]).await, Ok(1));
     assert_eq!(believed(&[Some(9), Some(4), Some(7)]).await, Ok(2));
     assert_eq!(believed(&[Some(9), None, Some(9)]).await, Ok(1));

@@ -23,7 +23,7 @@ fn classic(phase: ClassicPhase, protocol: Option<&str>) -> Record {
     }
 }
 
-/// Records with everything that feature level 3 adds.
+/// Records with every field that Ottla adds to Kafka's layout.
 fn records() -> [Record; 6] {
     let (id, name) = (TopicId::from_random(1), || Name::from("n"));
     let offset = CommittedOffset {
@@ -70,38 +70,9 @@ fn records() -> [Record; 6] {
 
 #[test]
 fn a_record_reads_as_it_was_written() {
-    let older = records().into_iter().filter_map(before_level_3);
-    for record in older.chain(records()) {
+    for record in records() {
         let (key, value) = to_wire(&record).unwrap().encode();
         let read = GroupRecord::decode(&key, value.as_ref()).unwrap().unwrap();
         assert_eq!(from_wire(read), record);
-    }
-}
-
-#[test]
-fn before_level_3_records_keep_their_versions() {
-    let versions = records().map(|it| Some(to_wire(&before_level_3(it)?)?.encode().1?[1]));
-    assert_eq!(
-        versions,
-        [Some(3), Some(0), Some(0), Some(3), Some(3), None]
-    );
-}
-
-#[test]
-fn before_level_3_a_rebalance_records_the_ids_of_static_members() {
-    let value_of = |record| match record {
-        Some(Record::Classic { value, .. }) => value.unwrap(),
-        other => panic!("{other:?}"),
-    };
-    for phase in [ClassicPhase::Joining, ClassicPhase::Syncing] {
-        let mut value = value_of(Some(classic(phase, Some("range"))));
-        value.members[0].instance = Some("i".into());
-        let (group, value) = ("g".into(), Some(value));
-        let written = value_of(before_level_3(Record::Classic { group, value }));
-        assert_eq!(
-            (written.phase, written.protocol),
-            (ClassicPhase::Complete, None)
-        );
-        assert_eq!(&*written.members[0].id, "m");
     }
 }

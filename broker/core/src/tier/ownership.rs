@@ -107,7 +107,7 @@ impl OwnershipView {
     }
 
     /// Whether the store is the cluster's, or a current replica.
-    pub fn check_tokens(&self) -> Result<(), NotOwner> {
+    fn check_tokens(&self) -> Result<(), NotOwner> {
         match self.newest_token() {
             newest if newest > self.current.map(|it| it.issued) => Err(NotOwner::OtherCluster),
             _ if self.is_new_store()

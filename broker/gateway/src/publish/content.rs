@@ -20,8 +20,8 @@ use super::split::{RecordGroup, check_count, new_layout, split};
 use super::{PublishRecord, RecordPositions, TopicWrite};
 use crate::ack::checked_tokens;
 use crate::coordinator::permit_publisher;
+use crate::invalid;
 use crate::retry::wait_for_topics;
-use crate::{invalid, require_feature};
 
 const WRITES_MAX: usize = 100;
 /// Their positions fit into the largest message that gRPC clients accept by default.
@@ -60,7 +60,6 @@ impl NumberedCall {
         };
         let id = self.publisher()?;
         permit_publisher(broker, caller, &id)?;
-        require_feature(broker, "a call with a producer")?;
         let (digest, bytes) = self.digest_and_memory();
         let budget = CallBudget::of_call(&broker.publishing, caller.connection.as_ref());
         let memory = budget.reserve_request(bytes).await?;

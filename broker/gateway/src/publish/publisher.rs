@@ -24,8 +24,8 @@ use tokio::sync::mpsc;
 
 use super::{AdmittedCall, NumberedCall, RecordPositions};
 use crate::coordinator::{CoordinatorCall, permit_publisher};
+use crate::invalid;
 use crate::retry::{Retry, are_leaders_confirmed, while_led_by};
-use crate::{invalid, require_feature};
 
 /// With so many bytes of calls, a stream takes no further call.
 const PIPELINE_BYTES: usize = 12 << 20;
@@ -42,7 +42,6 @@ pub async fn create_publisher(
 ) -> Result<PublisherId, ApiError> {
     let id = PublisherId::new(env::random(), transactional_id);
     permit_publisher(broker, caller, &id)?;
-    require_feature(broker, "CreateProducer")?;
     if transaction_timeout_ms.is_some_and(|it| it < TRANSACTION_TIMEOUT_MS_MIN) {
         return Err(invalid(
             "transaction_timeout_ms",

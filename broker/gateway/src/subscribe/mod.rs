@@ -28,8 +28,8 @@ use parking_lot::Mutex;
 pub use read::{ReadResult, read};
 use tokio::sync::{Notify, mpsc};
 
+use crate::invalid;
 use crate::retry::wait_for_topics;
-use crate::{invalid, require_feature};
 
 /// How many responses wait for the subscriber.
 const RESPONSES_AHEAD: usize = 2;
@@ -109,7 +109,6 @@ pub async fn subscribe(
         broker.permit(caller, Operation::Read, Resource::group(group))?;
     }
     if request.group.is_some() || !request.positions.is_empty() {
-        require_feature(broker, "a subscription with a group or positions")?;
         wait_for_topics(broker, &[&request.topic]).await?;
     }
     let image = broker.image.current();

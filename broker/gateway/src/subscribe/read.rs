@@ -16,7 +16,6 @@ use tokio::time::{Instant, timeout_at};
 use super::decode::memory_of;
 use super::reader::{MAX_WAIT, READ_BYTES};
 use super::{POLL_RECORDS, Subscribe, subscribe};
-use crate::require_feature;
 
 const RECORDS_MAX: usize = 10_000;
 const WAIT_MAX: Duration = Duration::from_secs(20);
@@ -37,7 +36,6 @@ pub async fn read(
     timeout: Duration,
 ) -> Result<(ReadResult, Unread), ApiError> {
     broker.permit(caller, Operation::Read, Resource::topic(&request.topic))?;
-    require_feature(broker, "Read")?;
     let began = Instant::now();
     let mut result = ReadResult {
         positions: request.positions.clone(),

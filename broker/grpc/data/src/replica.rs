@@ -1,4 +1,4 @@
-//! `ReplicaService`: the streams of followers, and the probe that distinguishes a process that
+//! `ReplicaService`: calls of other brokers, and the probe that distinguishes a process that
 //! ended from a network fault.
 
 use bytes::Bytes;
@@ -15,11 +15,10 @@ use ottla_proto::convert::topic_id_partition;
 use ottla_proto::handlers::ReplicaService;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 use super::call::{answer, caller};
-use super::held_body::Encoded;
-use super::{named, peer_calls, replicate};
+use super::{named, peer_calls};
 
 /// The answer to a probe. It is known before the broker has recovered.
 #[derive(Debug, Clone)]
@@ -65,18 +64,6 @@ pub struct ReplicaRpc {
 }
 
 impl ReplicaService for ReplicaRpc {
-    type ReplicateStream = tokio_stream::Empty<Result<v1::ReplicateResponse, Status>>;
-
-    async fn replicate(
-        &self,
-        request: Request<Streaming<v1::ReplicateRequest>>,
-    ) -> Result<Response<Self::ReplicateStream>, Status> {
-        let pieces = replicate::over_grpc(&self.cell, request).await?;
-        let mut response = Response::new(tokio_stream::empty());
-        Encoded::instead_of(&mut response, pieces);
-        Ok(response)
-    }
-
     async fn join_transaction(
         &self,
         request: Request<v1::JoinTransactionRequest>,

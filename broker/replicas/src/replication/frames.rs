@@ -1,4 +1,4 @@
-//! Replication in plain frames: the messages of the gRPC call `Replicate`, without HTTP/2.
+//! Replication in plain frames: `ReplicateRequest` and `ReplicateResponse`, without HTTP/2.
 //!
 //! The follower begins with [`ottla_shell::REPLICATION_PREFACE`] and its hello. A frame has one
 //! byte for its kind, a length of four bytes, and a message or the text of a refusal. An empty

@@ -7,18 +7,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{StreamExt as _, stream};
-use ottla_broker_base::net::{connect, data_channel};
+use futures::StreamExt as _;
+use ottla_broker_base::net::connect;
 use ottla_broker_cluster::image::ImageStore;
 use ottla_broker_cluster::registration::Registration;
 use ottla_broker_core::partition::{FollowerPosition, Input, LeaderData};
-use ottla_metadata::LEVEL_0_4;
 use ottla_model::Backoff;
 use ottla_model::batch::{BatchError, BatchHeader, next_batch, validate_stored_batch};
 use ottla_model::limits::{REPLICA_MESSAGE_BYTES_MAX, REPLICATION_WINDOW_BYTES};
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use ottla_proto::convert::topic_id_partition;
-use ottla_proto::messages::{MessageLimits, Messages, REPLICATE_PATH, encoded, open_stream};
+use ottla_proto::messages::encoded;
 use ottla_proto::v1;
 use ottla_shell::transport::Transport;
 use ottla_shell::{Dialer, REPLICATION_PREFACE, write_pieces};
@@ -77,26 +76,6 @@ struct Outbox {
     /// The number of the stream that may take messages from here. The previous stream may still be
     /// closing.
     stream: u64,
-}
-
-/// Where the leader's messages come from.
-enum Incoming {
-    Frames(FrameReader<ReadHalf<Transport>>),
-    /// Before feature level 4.
-    Grpc(Messages<v1::ReplicateResponse>),
-}
-
-impl Incoming {
-    /// The next message, and the size of the frame that its batches share. Cancel safe.
-    async fn next(&mut self) -> Result<(v1::ReplicateResponse, usize), Status> {
-        match self {
-            Incoming::Frames(frames) => frames.next(REPLICA_MESSAGE_BYTES_MAX).await,
-            Incoming::Grpc(messages) => match messages.next().await? {
-                Some(message) => Ok((message, 0)),
-                None => Err(Status::unavailable("the leader ended the stream")),
-            },
-        }
-    }
 }
 
 /// The parts of the broker that a link needs.
@@ -275,22 +254,15 @@ impl LeaderLink {
         };
         self.received.store(0, Ordering::Release);
         let (requests, endpoint) = (self.outgoing(number), broker.internal_endpoint.clone());
-        let has_frames = image.level() >= LEVEL_0_4;
         drop(image);
-        if !has_frames {
-            let channel = data_channel(self.leader, &endpoint, &context.dialer);
-            let limits = MessageLimits::of_bytes(REPLICA_MESSAGE_BYTES_MAX);
-            let requests = stream::iter([hello]).chain(requests);
-            let incoming = opened(open_stream(channel, REPLICATE_PATH, requests, limits)).await?;
-            return self.receive(context, epoch, Incoming::Grpc(incoming)).await;
-        }
         let (incoming, write) = opened(async {
             let (read, mut write) =
                 tokio::io::split(connect(self.leader, &endpoint, &context.dialer).await?);
             let opening = [Bytes::from_static(REPLICATION_PREFACE), encoded(&hello)];
             write_pieces(&mut write, &opening, |_| {}).await?;
-            let mut incoming = Incoming::Frames(FrameReader::new(read, SILENCE_TIMEOUT));
-            incoming.next().await?;
+            let mut incoming = FrameReader::new(read, SILENCE_TIMEOUT);
+            let accepted = incoming.next::<v1::ReplicateResponse>(REPLICA_MESSAGE_BYTES_MAX);
+            accepted.await?;
             Ok((incoming, write))
         })
         .await?;
@@ -303,7 +275,7 @@ impl LeaderLink {
         &self,
         context: &LinkContext,
         epoch: BrokerEpoch,
-        mut incoming: Incoming,
+        mut incoming: FrameReader<ReadHalf<Transport>>,
     ) -> Result<(), Status> {
         self.connected.store(true, Ordering::Release);
         self.for_each_replica(context, |replica| replica.leader_found(self.leader));
@@ -313,15 +285,9 @@ impl LeaderLink {
             if context.broker_epoch() != Some(epoch) {
                 return Err(Status::unavailable("this broker has a new broker epoch"));
             }
-            if matches!(incoming, Incoming::Grpc(_)) && context.image.current().level() >= LEVEL_0_4
-            {
-                return Err(Status::unavailable(
-                    "the feature level allows plain frames now",
-                ));
-            }
-            let (message, frame_bytes) = tokio::select! {
+            let (message, frame_bytes): (v1::ReplicateResponse, _) = tokio::select! {
                 biased;
-                message = incoming.next() => message?,
+                message = incoming.next(REPLICA_MESSAGE_BYTES_MAX) => message?,
                 () = self.poke.notified() => continue,
                 Ok(()) = standing.changed() => continue,
             };

@@ -1,6 +1,6 @@
 //! Encodes a message to a follower as a list of pieces. Large batches are pieces of their own, so
 //! their bytes are not copied on the way to the connection. Together, the pieces are exactly a
-//! `ReplicateResponse` with its gRPC prefix.
+//! `ReplicateResponse` with the prefix of its frame.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use ottla_proto::v1;
@@ -11,8 +11,6 @@ use super::frames::{MESSAGE, PREFIX_BYTES};
 
 /// Smaller batches are copied, because sending each as a piece would cost more.
 const LARGE_BYTES: usize = 512;
-/// The same over gRPC, where each piece becomes a frame of HTTP/2.
-const GRPC_LARGE_BYTES: usize = 16 * 1024;
 /// The numbers of the fields that are encoded here. `batches` is the last field of a partition.
 const PARTITIONS: u32 = 1;
 const BATCHES: u32 = 15;
@@ -73,15 +71,6 @@ fn begin_field(number: u32, bytes: usize, out: &mut BytesMut) {
     encode_varint(bytes as u64, out);
 }
 
-/// The same bytes in fewer pieces, for a stream over gRPC.
-pub fn join_small_pieces(pieces: &[Bytes]) -> impl Iterator<Item = Bytes> {
-    let runs = pieces.chunk_by(|a, b| a.len().max(b.len()) < GRPC_LARGE_BYTES);
-    runs.map(|run| match run {
-        [piece] => piece.clone(),
-        _ => run.concat().into(),
-    })
-}
-
 #[cfg(test)]
 mod tests {
 
@@ -128,8 +117,7 @@ mod tests {
 
     #[test]
     fn the_batches_of_a_partition_are_one_field_and_are_not_copied() {
-        let batches =
-            Vec::from_iter([10, LARGE_BYTES, GRPC_LARGE_BYTES, 3].map(|it| data(1, it).batches));
+        let batches = Vec::from_iter([10, LARGE_BYTES, 16 * 1024, 3].map(|it| data(1, it).batches));
         let partitions = vec![data(1, batches.concat().len())];
         let pieces = pieces(vec![Part {
             data: data(1, 0),
@@ -140,7 +128,5 @@ mod tests {
             encoded(&v1::ReplicateResponse { partitions })
         );
         assert!((1..3).all(|it| pieces[it].as_ptr() == batches[it].as_ptr()));
-        let joined = Vec::from_iter(join_small_pieces(&pieces));
-        assert_eq!((joined.len(), joined.concat()), (3, pieces.concat()));
     }
 }

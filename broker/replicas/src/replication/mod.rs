@@ -14,6 +14,5 @@ mod refill;
 pub use follower_link::{FollowerLink, StreamNumber};
 pub use leader_link::Durable;
 pub use leader_links::{LeaderLinkContext, LeaderLinks};
-pub use message::join_small_pieces;
 pub use producer_latency::ProducerLatency;
 pub use refill::RefillLimit;

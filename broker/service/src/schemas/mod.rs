@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use ottla_access::Resource;
-use ottla_metadata::{LEVEL_0_3, LEVEL_0_4};
 use ottla_model::backup::RESTORING;
 use ottla_model::error::ApiError;
 use ottla_model::name::SCHEMAS_TOPIC;
@@ -35,7 +34,6 @@ use self::workers::{CallerWorkers, SchemaWorkers};
 use super::BrokerContext;
 use super::audit::audit;
 use super::coordinator::state_of;
-use crate::level::require_level;
 
 /// How long a request waits for a coordinator, as during an election.
 pub const TIMEOUT: Duration = Duration::from_secs(8);
@@ -103,12 +101,6 @@ pub fn call<'a>(
 ) -> BoxFuture<'a, Result<Reply>> {
     Box::pin(async move {
         permit(registry, caller, request)?;
-        let message = "the schema registry needs feature level 3: run `ottla cluster upgrade`";
-        let refusal = || ApiError::new(ErrorCode::UnsupportedVersion, message);
-        require_level(registry, LEVEL_0_3, refusal).map_err(|it| match it.code.is_retriable() {
-            true => Code::NO_LEADER.with(it.message),
-            false => Code::NOT_PERMITTED.with(it.message),
-        })?;
         let image = registry.image.current();
         // New ids would collide with those that the restore brings.
         if image.backup.is_restoring() && caller.principal.is_some() {
@@ -161,21 +153,21 @@ pub fn call<'a>(
     })
 }
 
-/// The coordinator was lost while it had this schema, and a broker of an earlier version parses
-/// schemas in its own process. The next coordinator gets the schema only if a worker here survives.
+/// The coordinator was lost while it had this schema. The next coordinator gets the schema only if
+/// a worker here survives.
 async fn vet(registry: &SchemaRegistry, caller: &Caller, submit: &Submit) -> Result<()> {
-    let has_workers = registry.image.current().level() >= LEVEL_0_4;
     let source = (&Bundle::from(submit.definition.clone())).into();
     let job = Job::Parse {
         source,
         normalize: false,
     };
-    match registry.workers_for(caller).run(job, JobRecords::default()).await {
+    match registry
+        .workers_for(caller)
+        .run(job, JobRecords::default())
+        .await
+    {
         // This broker lacks the references, so the refusal may be wrong.
-        Err(error) if error.error_code == Code::INVALID_SCHEMA => match has_workers {
-            true => Ok(()),
-            false => Err(Code::TIMEOUT.with("the registry's coordinator failed during the request, which is not repeated; a change may have been made")),
-        },
+        Err(error) if error.error_code == Code::INVALID_SCHEMA => Ok(()),
         other => other.map(drop),
     }
 }

@@ -103,7 +103,7 @@ impl Limit {
 /// Removes the throttles that Kafka's tools set on single brokers.
 pub async fn remove_of_brokers(client: &Client) -> CommandResult {
     for id in client.cluster().brokers.keys() {
-        // Brokers of earlier versions have none, and do not know the call.
+        // A broker that is down cannot be asked.
         let configs = client
             .admin()
             .broker_configs(*id)

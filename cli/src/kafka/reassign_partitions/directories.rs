@@ -37,13 +37,13 @@ impl Directories {
             let admin = client.admin();
             let described = admin.describe_broker(BrokerTarget::Node(NodeId(id)));
             let described = described.await.ok()?;
-            // Older brokers have one directory, and do not name it.
-            let only = Path::new(&described.data_dir).join("log");
             let replicas = described.replicas.into_iter().filter_map(|it| {
                 let named = |path: String| Some(path).filter(|it| !it.is_empty());
-                let path = named(it.log_dir).unwrap_or_else(|| only.display().to_string());
                 let at = it.partition?;
-                Some(((at.topic, at.partition), (path, named(it.future_log_dir))))
+                Some((
+                    (at.topic, at.partition),
+                    (it.log_dir, named(it.future_log_dir)),
+                ))
             });
             Some((id, replicas.collect()))
         });

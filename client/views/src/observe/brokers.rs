@@ -24,11 +24,10 @@ pub struct Asked {
     pub state: BrokerState,
     /// The id of the broker that answered, if it has one.
     answered_by: Option<i32>,
-    /// The broker's clock less this machine's, in milliseconds; absent from older brokers.
+    /// The broker's clock less this machine's, in milliseconds.
     clock: Option<i64>,
     /// The partitions that it leads, with the leader epoch, by topic id and index.
     leads: HashMap<(Bytes, i32), i32>,
-    /// Absent from older brokers.
     throughput: Option<v1::Throughput>,
     has_offline_log_dir: bool,
     pub tiered_storage_problems: Vec<String>,

@@ -4,8 +4,7 @@ use ottla_metadata::MetadataRecord;
 use ottla_model::admin::AdminRequest;
 
 use super::*;
-use crate::Request;
-use crate::fixture::{Fixture, register};
+use crate::fixture::Fixture;
 
 fn rule(topic: &str) -> AccessChange {
     AccessChange::AddRule(Rule {
@@ -47,20 +46,4 @@ fn one_bad_change_refuses_all_and_is_named() {
     let error = fixture.refused(AdminRequest::AlterAccess(changes));
     assert_eq!(error.field.as_deref(), Some("changes[1]"));
     assert!(fixture.image().access.is_empty());
-}
-
-#[test]
-fn a_node_that_cannot_read_the_records_keeps_them_out_of_the_log() {
-    let mut fixture = Fixture::at_first_level(1);
-    let Request::RegisterBroker(mut old) = register(2, 7) else {
-        panic!("it registers a broker");
-    };
-    old.version = "0.1.9".to_owned();
-    fixture.must(Request::RegisterBroker(old));
-    let error = fixture.refused(AdminRequest::AlterAccess(vec![rule("t")]));
-    assert_eq!(error.code, ErrorCode::UnsupportedVersion);
-    assert!(
-        error.message.contains("broker 2 runs version 0.1.9"),
-        "{error}"
-    );
 }

@@ -706,7 +706,7 @@ fn elect(
     };
     match fixture.decide(AdminRequest::ElectLeaders(request)) {
         Ok((Reply::Admin(AdminReply::Elected(elected)), _)) => {
-            let elections = elected.partitions.unwrap();
+            let elections = elected.partitions;
             let count = elections.iter().filter(|it| it.result.is_ok()).count();
             assert_eq!(usize::try_from(elected.count), Ok(count));
             let results = elections.into_iter().map(|it| it.result);

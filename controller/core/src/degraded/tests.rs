@@ -248,12 +248,11 @@ fn disks_that_all_hang_are_shown_although_nobody_steps_aside() {
 }
 
 #[test]
-fn the_setting_and_an_earlier_feature_level_turn_it_off() {
+fn the_setting_turns_it_off() {
     let (mut fixture, _) = cluster();
     syncs(&mut fixture, 1, [500, 2, 2]);
     fixture.set_config("degraded.node.detection.enable", "false");
     assert!(syncs(&mut fixture, 1, [500, 2, 2]).is_empty());
-    assert!(syncs(&mut Fixture::at_first_level(3), 5, [500, 2, 2]).is_empty());
 }
 
 #[test]

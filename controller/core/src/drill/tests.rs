@@ -130,10 +130,3 @@ fn a_lease_outlasts_the_fault_and_then_expires_with_the_topic() {
     let exists = |drill| fixture.image().topic_by_name(&topic_name(drill)).is_some();
     assert_eq!((exists(1), exists(2)), (false, true));
 }
-
-#[test]
-fn drills_wait_for_their_feature_level() {
-    let mut fixture = Fixture::at_first_level(3);
-    let refused = fixture.refused(step(1, DrillStep::Begin));
-    assert_eq!(refused.code, ErrorCode::UnsupportedVersion);
-}

@@ -36,7 +36,7 @@ fn result(fixture: &Fixture, reply: &AdminReply) -> Result<(), ErrorCode> {
     let AdminReply::Elected(elected) = reply else {
         panic!("{reply:?}");
     };
-    let result = elected.partitions.unwrap().remove(0).result;
+    let result = elected.partitions[0].result.clone();
     assert_eq!(elected.count, i32::from(result.is_ok()));
     result.map_err(|error| error.code)
 }
@@ -117,13 +117,4 @@ fn a_broker_stops_only_when_the_others_know_the_result_of_its_handovers() {
     assert!(!fixture.beat_with(1, true).may_shut_down);
     fixture.beat(2);
     assert!(fixture.beat_with(1, true).may_shut_down);
-}
-
-#[test]
-fn below_feature_level_4_a_leader_moves_at_once() {
-    let mut fixture = Fixture::at_first_level(2);
-    let topic = fixture.topic("t", &[1, 2], &[]);
-    let shutdown = fixture.beat_with(1, true).needs_decision.unwrap();
-    fixture.must(shutdown);
-    assert_eq!(leader(&fixture, topic), (2, None));
 }

@@ -56,12 +56,6 @@ fn state(fixture: &Fixture, topic: TopicId) -> MirrorState {
 }
 
 #[test]
-fn mirrors_wait_for_their_feature_level() {
-    let refused = Fixture::at_first_level(1).refused(creation(&[]));
-    assert_eq!(refused.code, ErrorCode::UnsupportedVersion);
-}
-
-#[test]
 fn a_creation_may_be_repeated_but_not_with_other_settings() {
     let (mut fixture, _) = mirroring();
     assert_eq!(fixture.must(creation(&[])), []);

@@ -1,150 +1,85 @@
-use ottla_metadata::{LEVEL_0_2, MetadataRecord};
-use ottla_model::NodeId;
-use ottla_model::admin::{AdminRequest, DrainBroker};
+use ottla_metadata::{Endpoint, MetadataRecord};
+use ottla_model::admin::AdminRequest;
+use ottla_model::{DirectoryId, NodeId};
 
 use super::*;
-use crate::Request;
-use crate::fixture::{Fixture, register, registration};
+use crate::fixture::{Fixture, registration};
+use crate::{RegisterController, Request};
 
-fn drain() -> AdminRequest {
-    AdminRequest::DrainBroker(DrainBroker {
-        broker: NodeId(1),
-        drains: true,
-    })
+const UPGRADE: AdminRequest = AdminRequest::Upgrade {
+    validate_only: false,
+};
+
+/// A cluster whose stored data has this level, or none.
+fn stored_at(level: Option<u16>) -> Fixture {
+    let mut fixture = Fixture::with_brokers(2);
+    let mut image = fixture.image().clone();
+    image.features.remove(LEVEL_FEATURE);
+    let feature = level.map(|level| (LEVEL_FEATURE.to_owned(), level));
+    image.features.extend(feature);
+    fixture.core.activate(fixture.now, image.into());
+    fixture
+}
+
+/// The changes of the level when a controller becomes active.
+fn levels_at_activation(fixture: &mut Fixture) -> Vec<MetadataRecord> {
+    let mut records = fixture.must(Request::Activate {
+        controller: NodeId(9),
+        activation_id: 1,
+        predecessor: None,
+    });
+    records.retain(|record| matches!(record, MetadataRecord::FeatureLevelChanged(_)));
+    records
 }
 
 #[test]
 fn a_new_cluster_is_at_the_newest_level() {
-    let fixture = Fixture::founded();
+    let mut fixture = Fixture::founded();
     assert_eq!(fixture.image().level(), LEVEL_NEWEST);
+    assert_eq!(fixture.must(UPGRADE), []);
 }
 
 #[test]
-fn nothing_new_is_used_before_the_upgrade() {
-    let mut fixture = Fixture::at_first_level(2);
-    let moves = fixture.refused(AdminRequest::Reassign(Vec::new()));
-    assert_eq!(moves.code, ErrorCode::UnsupportedVersion);
-    let refused = fixture.refused(drain());
-    assert_eq!(refused.code, ErrorCode::UnsupportedVersion);
-    assert!(
-        refused.message.contains("ottla cluster upgrade"),
-        "{refused:?}"
-    );
+fn old_data_is_raised_to_the_oldest_level_without_a_command() {
+    for level in [None, Some(2), Some(3)] {
+        let raised = levels_at_activation(&mut stored_at(level));
+        assert_eq!(raised, [MetadataRecord::from(at_level(LEVEL_OLDEST))]);
+    }
+    assert_eq!(levels_at_activation(&mut stored_at(Some(LEVEL_OLDEST))), []);
+}
+
+#[test]
+fn the_upgrade_raises_the_level_unless_it_only_validates() {
+    let mut fixture = stored_at(Some(LEVEL_NEWEST - 1));
     let checked = fixture.must(AdminRequest::Upgrade {
         validate_only: true,
     });
     assert_eq!(checked, []);
-    let done = fixture.must(AdminRequest::Upgrade {
-        validate_only: false,
-    });
+    let done = fixture.must(UPGRADE);
     assert_eq!(done, [MetadataRecord::from(at_level(LEVEL_NEWEST))]);
-    fixture.must(drain());
-    let again = fixture.must(AdminRequest::Upgrade {
-        validate_only: false,
-    });
-    assert_eq!(again, []);
 }
 
 #[test]
-fn every_node_must_know_the_level() {
-    let mut fixture = Fixture::at_first_level(2);
-    let Request::RegisterBroker(mut old) = register(3, 3) else {
-        unreachable!()
-    };
-    old.version = "0.1.9".to_owned();
-    fixture.must(Request::RegisterBroker(old.clone()));
-    let refused = fixture.refused(AdminRequest::Upgrade {
-        validate_only: false,
-    });
+fn the_upgrade_needs_every_node_to_know_the_level() {
+    let mut fixture = stored_at(Some(LEVEL_NEWEST - 1));
+    fixture.must(Request::RegisterController(RegisterController {
+        controller: NodeId(9),
+        directory: DirectoryId::from_random(9),
+        internal_endpoint: Endpoint::new("controller-9", 9093),
+        version: "0.3.0".to_owned(),
+    }));
+    let refused = fixture.refused(UPGRADE);
     assert!(
-        refused.message.contains("broker 3 runs version 0.1.9"),
+        refused.message.contains("controller 9 runs version 0.3.0"),
         "{refused:?}"
     );
+}
 
-    // After the upgrade, such a broker is refused.
-    let mut fixture = Fixture::with_brokers(2);
-    let refused = fixture.refused(Request::RegisterBroker(old));
+#[test]
+fn a_broker_that_does_not_know_the_level_is_refused() {
+    let mut old = registration(3, 3);
+    old.version = "0.3.0".to_owned();
+    let refused = Fixture::with_brokers(2).refused(Request::RegisterBroker(old));
     assert_eq!(refused.code, ErrorCode::UnsupportedVersion);
     assert!(refused.message.contains("0.4 or later"), "{refused:?}");
-}
-
-#[test]
-fn a_cluster_keeps_the_features_of_its_level_when_a_newer_one_exists() {
-    let mut image = MetadataImage::default();
-    image.features.insert(LEVEL_FEATURE.to_owned(), LEVEL_0_2);
-    assert_eq!(check_nodes(&image, LEVEL_0_2, "groups"), Ok(()));
-    assert!(check_nodes(&image, LEVEL_NEWEST, "anything newer").is_err());
-}
-
-#[test]
-fn a_new_cluster_does_not_wait_for_the_versions_of_its_controllers() {
-    let mut fixture = Fixture::with_brokers(2);
-    fixture.must(Request::RegisterController(crate::RegisterController {
-        controller: NodeId(9),
-        directory: ottla_model::DirectoryId::from_random(9),
-        internal_endpoint: ottla_metadata::Endpoint::new("controller-9", 9093),
-        version: String::new(),
-    }));
-    assert_eq!(check_nodes(fixture.image(), LEVEL_0_2, "ACLs"), Ok(()));
-}
-
-#[test]
-fn settings_and_names_that_version_0_2_would_misread_wait_for_the_upgrade() {
-    let topic = |name, configs: &[(&str, &str)]| {
-        let mut topic = crate::fixture::create(name);
-        let configs = configs.iter();
-        topic.configs = configs
-            .map(|(name, value)| (String::from(*name), String::from(*value)))
-            .collect();
-        AdminRequest::CreateTopic(topic)
-    };
-    let new = || {
-        [
-            topic("__heartbeat", &[]),
-            topic("a", &[("compression.type", "zstd")]),
-            topic("b", &[("max.message.bytes", "8388609")]),
-            topic("c", &[("cleanup.policy", "")]),
-            AdminRequest::AlterCluster(ottla_model::admin::AlterCluster {
-                set: vec![("log.retention.ms".to_owned(), "-1".to_owned())],
-                unset: Vec::new(),
-                validate_only: false,
-            }),
-        ]
-    };
-    let mut fixture = Fixture::at_first_level(2);
-    for request in new() {
-        assert_eq!(fixture.refused(request).code, ErrorCode::UnsupportedVersion);
-    }
-    fixture.must(topic(
-        "old",
-        &[("max.message.bytes", "8388608"), ("flush.ms", "1")],
-    ));
-    fixture.must(AdminRequest::Upgrade {
-        validate_only: false,
-    });
-    for request in new() {
-        fixture.must(request);
-    }
-}
-
-#[test]
-fn listeners_and_static_settings_wait_for_the_upgrade() {
-    let new = || {
-        let (mut listens, mut configured) = (registration(7, 1), registration(8, 1));
-        let endpoint = ottla_metadata::Endpoint::new("host", 19092);
-        listens.listeners.insert("DOCKER".to_owned(), endpoint);
-        let (name, value) = ("num.partitions".to_owned(), "3".to_owned());
-        configured.static_configs.insert(name, value);
-        [listens, configured].map(Request::RegisterBroker)
-    };
-    let mut fixture = Fixture::at_first_level(2);
-    for request in new() {
-        assert_eq!(fixture.refused(request).code, ErrorCode::UnsupportedVersion);
-    }
-    fixture.must(AdminRequest::Upgrade {
-        validate_only: false,
-    });
-    for request in new() {
-        fixture.must(request);
-    }
 }

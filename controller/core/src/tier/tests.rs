@@ -102,11 +102,3 @@ fn disabling_needs_consent_and_its_purge_spares_the_next_generation() {
     fixture.must(AdminRequest::Tier(TierRequest::Purged(id.topic, before)));
     assert!(fixture.image().dropped_tiers.is_empty());
 }
-
-#[test]
-fn tiering_waits_for_its_feature_level() {
-    let mut fixture = Fixture::at_first_level(1);
-    fixture.topic("t", &[1], &[]);
-    let refused = fixture.refused(set(REMOTE_STORAGE, "true"));
-    assert_eq!(refused.code, ErrorCode::UnsupportedVersion);
-}

@@ -21,8 +21,6 @@ use crate::{listener, settings, upgrade};
 
 /// The reason in the status while a volume cannot grow.
 const RESIZE_FAILED: &str = "VolumeResizeFailed";
-/// The reason in the status while the cluster cannot have `spec.listeners`.
-const WAITS_FOR_LEVEL: &str = "WaitsForFeatureLevel";
 
 /// Brings a cluster one step closer to what it should be.
 pub async fn reconcile(cluster: Arc<OttlaCluster>, shared: Arc<Shared>) -> Result<Action, Failed> {
@@ -59,7 +57,6 @@ pub async fn reconcile(cluster: Arc<OttlaCluster>, shared: Arc<Shared>) -> Resul
     };
     let pause = match (&report.progress, &report.upgrade) {
         (Some((RESIZE_FAILED, _)), _) => CALM,
-        (Some((WAITS_FOR_LEVEL, _)), _) => LATER,
         (Some(_), _) => SOON,
         (None, Some((false, ..))) if cluster.spec.finish_upgrades => LATER,
         _ => CALM,
@@ -138,7 +135,6 @@ async fn pass(
     let has_ipv6 = write_shared(kubernetes, &context, &deployed).await?;
     let (existing, noted) = observed.members();
     let seen = Seen::look(&context, &observed, &existing).await;
-    let level = named_listeners::check_level(spec, &deployed, seen.level()).await;
     let quorum = seen.quorum();
     let voters = quorum.map_or(Voters::Noted(noted), |it| Voters::Told(it.voters));
     let layout = layout(&spec.pools, &existing, &voters, &places);
@@ -158,7 +154,7 @@ async fn pass(
         layout: &layout,
         observed: &observed,
         has_ipv6,
-        listeners: if level.is_ok() { &spec.listeners } else { &[] },
+        listeners: &spec.listeners,
     };
     let written = writer.write().await?;
     let bootstrap =
@@ -175,9 +171,7 @@ async fn pass(
     }
     // Last, so that they do not hold up a rotation of the CA.
     let resize_error = written.resize_error.map(|it| (RESIZE_FAILED, it));
-    let listeners = level.err().map(|it| (WAITS_FOR_LEVEL, it));
-    let listeners = listeners.or(written.listener_waits);
-    report.progress = report.progress.or(listeners).or(resize_error);
+    report.progress = report.progress.or(written.listener_waits).or(resize_error);
     Ok(report)
 }
 

@@ -77,15 +77,6 @@ impl Seen {
         }
     }
 
-    /// The feature level of the cluster, or why it is not known.
-    pub async fn level(&self) -> Result<u32, String> {
-        let Seen::Answers(ottla, _) = self else {
-            return Err("no broker answers".to_owned());
-        };
-        let planned = ottla.upgrade(true).await;
-        Ok(planned.map_err(|error| error.to_string())?.level_before)
-    }
-
     pub fn quorum(&self) -> Option<Quorum> {
         self.view()?.quorum()
     }

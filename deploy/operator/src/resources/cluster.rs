@@ -88,8 +88,7 @@ pub struct OttlaClusterSpec {
     /// The addresses at which clients reach the brokers.
     #[serde(default)]
     pub listener: Listener,
-    /// Further listeners for clients. They need feature level 3, which comes with version 0.3. A
-    /// change restarts the brokers one by one.
+    /// Further listeners for clients. A change restarts the brokers one by one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 32),

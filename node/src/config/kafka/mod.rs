@@ -324,7 +324,11 @@ impl Translation {
         )? {
             set.extend((!enabled).then(|| ("auto.leader.rebalance.delay.ms", NEVER_MS.to_owned())));
         }
-        for key in Scope::Cluster.keys().iter().filter(|it| !it.needs_level_4) {
+        for key in Scope::Cluster
+            .keys()
+            .iter()
+            .filter(|it| !it.is_dynamic_only)
+        {
             let Some(value) = self.settings.take(key.name, "a setting of the cluster") else {
                 continue;
             };

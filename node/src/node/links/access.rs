@@ -107,7 +107,7 @@ mod tests {
             ("RaftService/Vote", true, false),
             ("ControllerService/Decide", true, false),
             ("ReplicaService/Probe", true, true),
-            ("ReplicaService/Replicate", false, true),
+            ("ReplicaService/WriteMarkers", false, true),
             ("LogService/Fetch", false, true),
             ("FaultService/ArmFault", false, true),
         ] {

@@ -12,8 +12,6 @@ use ottla_model::ErrorCode as E;
 use super::transactions::Producer;
 use super::{COORDINATOR_MOVED, Client, Coordinator, Failure, expect};
 use crate::check::{Grant, Moment, Partition, TopicKind};
-use crate::plan::Workload;
-use crate::run::Run;
 use crate::world::{dice, os};
 
 /// The member has missed a rebalance. A transactional producer survives only the first two.
@@ -40,11 +38,6 @@ pub struct Committer {
     pub has_stray_join: bool,
     /// A coordinator that has written a commit knows everything before it.
     fresh: Option<(i32, Moment)>,
-}
-
-/// Whether groups use such a topic. Before the upgrade, offsets are kept by a topic's name.
-pub fn is_consumed(run: &Run, kind: TopicKind) -> bool {
-    kind != TopicKind::Recreated || !run.plan.has(Workload::Upgrade)
 }
 
 impl Committer {
@@ -227,11 +220,7 @@ pub async fn run(mut client: Client) {
     // Offsets that nobody writes again must last through the remaining faults.
     let ends = dice::range(0..2 * client.run.plan.duration_ms);
     while client.think().await && os::now() < ends {
-        let partition = client
-            .run
-            .topics
-            .borrow()
-            .pick(|kind| is_consumed(&client.run, kind));
+        let partition = client.run.topics.borrow().pick(|_| true);
         if let Some(partition) = partition {
             committer
                 .work(&mut client, producer.as_mut(), partition)

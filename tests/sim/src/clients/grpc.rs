@@ -147,10 +147,9 @@ fn deliver(client: &Client, cursor: &mut Cursor, record: v1::SubscribedRecord) {
     cursor.deliver(&mut client.run.records.borrow_mut(), &record.into());
 }
 
-/// Raises the feature level at some time.
+/// Asks for the newest feature level at some time.
 pub async fn upgrade(client: Client) {
     sleep_ms(dice::range(0..client.run.plan.duration_ms)).await;
-    client.run.may_be_upgraded.set(true);
     while client.think().await {
         let mut service = OperationsServiceClient::new(client.channel());
         let upgraded = timeout(
@@ -158,8 +157,8 @@ pub async fn upgrade(client: Client) {
             service.upgrade_cluster(v1::UpgradeClusterRequest::default()),
         );
         if let Ok(Ok(_)) = upgraded.await {
-            trace::note("feature level raised");
-            return trace::count("feature level raised");
+            trace::note("upgrade finished");
+            return trace::count("upgrade finished");
         }
     }
 }

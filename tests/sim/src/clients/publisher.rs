@@ -16,7 +16,6 @@ use super::{Client, Failure, back_off, expect};
 use crate::check::Partition;
 use crate::durability;
 use crate::faults::SKEW_MS_MAX;
-use crate::plan::Workload;
 use crate::world::dice;
 use crate::world::trace::{self, require};
 
@@ -30,9 +29,7 @@ impl Client {
     /// `NoResponse` for what the retry policy repeats. Any other error must be deserved.
     pub(super) fn judge(&self, status: &Status, deserved: &[E]) -> Failure {
         tracing::trace!("client {} {status:?}", self.number());
-        let is_early = |code| code == E::UnsupportedVersion && self.run.plan.has(Workload::Upgrade);
-        let error = from_status(status)
-            .filter(|it| status.code() != Code::Unavailable && !is_early(it.code));
+        let error = from_status(status).filter(|_| status.code() != Code::Unavailable);
         error
             .and_then(|it| expect("gRPC", it.code.number(), &[deserved]).err())
             .unwrap_or(Failure::NoResponse)

@@ -23,8 +23,8 @@ use crate::world::{dice, os, sleep_ms};
 pub const VALIDATED: &str = "validated";
 /// No version of them is ever deleted.
 const LASTING: [&str; 2] = ["validated-value", "other"];
-/// The registry's errors that say nothing of its content: it is away, or not upgraded yet.
-const TRANSIENT: [u64; 4] = [42205, 50001, 50002, 50004];
+/// The registry's errors that say nothing of its content: it is away.
+const TRANSIENT: [u64; 3] = [50001, 50002, 50004];
 
 /// What clients were told.
 #[derive(Debug, Default)]

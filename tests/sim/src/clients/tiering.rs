@@ -6,7 +6,7 @@ use ottla_model::TopicId;
 use super::{Client, admin, read};
 use crate::check::{Partition, TopicKind};
 use crate::heal::Check;
-use crate::plan::{Plan, Workload};
+use crate::plan::Workload;
 use crate::world::dice::{self, Delay};
 use crate::world::store::{self, Conditions};
 use crate::world::trace;
@@ -65,7 +65,7 @@ pub async fn run(mut client: Client) {
 }
 
 /// Whether the store has at most so many objects of a partition whose names end so.
-pub fn has_at_most(plan: &Plan, partition: Partition, most: usize, ending: &str) -> Check {
+pub fn has_at_most(partition: Partition, most: usize, ending: &str) -> Check {
     let folder = format!(
         "/{}/{}/",
         TopicId::from_bytes(partition.topic),
@@ -73,8 +73,7 @@ pub fn has_at_most(plan: &Plan, partition: Partition, most: usize, ending: &str)
     );
     let mut keys: Vec<_> = store::state().objects.keys().cloned().collect();
     keys.retain(|it| it.contains(&folder) && it.ends_with(ending));
-    // An upgraded cluster has the default delay of deletions, which is longer than a run.
-    match keys.len() <= most || plan.has(Workload::Upgrade) {
+    match keys.len() <= most {
         true => Ok(()),
         false => Err(format!("the store keeps {keys:?}")),
     }

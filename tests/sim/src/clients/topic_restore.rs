@@ -133,10 +133,7 @@ pub async fn check(client: &mut Client) {
             found == expected,
             "{restored:?} has {found:?}, not {expected:?}"
         );
-        heal::until("I11", async || {
-            tiering::has_at_most(&run.plan, source, 0, "")
-        })
-        .await;
+        heal::until("I11", async || tiering::has_at_most(source, 0, "")).await;
     }
     trace::count("topic restored");
     delete(client, restored).await;

@@ -1,7 +1,7 @@
 use ottla_broker_core::gateway::is_transient;
 use ottla_broker_core::transactions::Producer;
 use ottla_broker_replicas::fixture::{LoneBroker, caller};
-use ottla_metadata::{BrokerRegistered, Endpoint, FeatureLevelChanged, LEVEL_0_4, LEVEL_FEATURE};
+use ottla_metadata::{BrokerRegistered, Endpoint};
 use ottla_model::{DirectoryId, ErrorCode, IncarnationId, ProducerEpoch, ProducerId};
 
 use super::*;
@@ -46,11 +46,6 @@ async fn append(
 async fn a_sequence_gap_fails_a_call_only_if_no_other_broker_can_be_the_leader() {
     let lone = LoneBroker::start(DataPlane::start);
     let broker = &lone.broker;
-    let level = FeatureLevelChanged {
-        name: LEVEL_FEATURE.to_owned(),
-        level: LEVEL_0_4,
-    };
-    lone.apply([level.into()]);
     assert_eq!(append(broker, 0).await, (Ok(()), None));
     let gap = Some(ErrorCode::OutOfOrderSequenceNumber);
     assert_eq!(append(broker, 5).await, (Ok(()), gap));

@@ -9,7 +9,6 @@ use ottla_model::ErrorCode as E;
 use super::{Member, REBALANCE_TIMEOUT_MS};
 use crate::check::Partition;
 use crate::clients::{COORDINATOR_MOVED, Client, Failure, expect};
-use crate::plan::Workload;
 use crate::world::{dice, sleep_ms, trace};
 
 pub(super) const JOIN: i32 = 0;
@@ -40,8 +39,6 @@ pub async fn run(client: Client, number: usize) {
 
 pub(super) async fn run_with<P: Protocol>(client: Client, number: usize) {
     let mut member = Member::new(client, P::GROUP, number);
-    // Before the upgrade, a new coordinator does not know that a static member has left.
-    member.committer.has_stray_join = member.client.run.plan.has(Workload::Upgrade);
     for start in 0.. {
         member.committer.member_id = Text::from(format!("member-{number}-{start}"));
         member.take_part::<P>().await;

@@ -8,7 +8,7 @@ pub mod streams;
 use ottla_kafka::Text;
 
 use super::Client;
-use super::commits::{Committer, is_consumed};
+use super::commits::Committer;
 use super::transactions::Producer;
 use crate::check::{Grant, Partition};
 use crate::world::{dice, trace};
@@ -43,12 +43,7 @@ impl Member {
     }
 
     fn subscription(&self) -> Vec<Text> {
-        let run = &self.client.run;
-        let kinds = run
-            .plan
-            .topics
-            .iter()
-            .filter(|kind| is_consumed(run, **kind));
+        let kinds = self.client.run.plan.topics.iter();
         kinds.map(|kind| kind.name()).collect()
     }
 

@@ -1,20 +1,15 @@
 //! A member of a streams group (KIP-1071). Each topic is the source of a subtopology of its name,
 //! so an active task is a partition.
 
-use std::rc::Rc;
-
 use ottla_kafka::messages::streams_groups::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, TaskIds, Topology,
 };
 use ottla_kafka::{Nullable, Text};
-use ottla_model::ErrorCode as E;
 
 use super::consumer::{JOIN, OUTDATED, Protocol, run_with};
 use super::{Member, REBALANCE_TIMEOUT_MS};
 use crate::check::Partition;
 use crate::clients::{COORDINATOR_MOVED, Client, Failure, expect};
-use crate::plan::Workload;
-use crate::world::trace::require;
 
 pub async fn run(client: Client, number: usize) {
     run_with::<TaskIds>(client, number).await;
@@ -54,29 +49,12 @@ impl Protocol for TaskIds {
             process_id: Some(Text::from(format!("process-{}", member.number))),
             ..Default::default()
         };
-        let run = Rc::clone(&member.client.run);
-        let before_upgrade: &[E] =
-            match run.plan.has(Workload::Upgrade) && !run.has_streams_member.get() {
-                true => &[E::UnsupportedVersion],
-                false => &[],
-            };
         let response: StreamsGroupHeartbeatResponse = member.send_heartbeat(request).await?;
         expect(
             "StreamsGroupHeartbeat",
             response.error_code,
-            &[
-                &COORDINATOR_MOVED,
-                &OUTDATED,
-                member.committer.deserved(),
-                before_upgrade,
-            ],
+            &[&COORDINATOR_MOVED, &OUTDATED, member.committer.deserved()],
         )?;
-        require!(
-            "I10",
-            run.may_be_upgraded.get(),
-            "a streams group began before its feature level"
-        );
-        run.has_streams_member.set(true);
         Ok((response.member_epoch, response.active_tasks))
     }
 }
