@@ -1,15 +1,11 @@
 //! The client configuration: how commands reach a cluster, and who they are there.
 
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use ottla_client::{Credentials, Security, TlsFiles};
 use ottla_node::config::{Problem, parse_toml};
 use serde::Deserialize;
-
-/// The longest password or token, in bytes.
-const SECRET_BYTES_MAX: u64 = 64 * 1024;
 
 /// The keys of the file. Relative paths are relative to its directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -43,12 +39,10 @@ impl ClientSettings {
     /// Reads a file, and the files with secrets that it names. `password` is used if the file names
     /// a user and no file with the password.
     pub fn load(path: &Path, password: Option<String>) -> anyhow::Result<ClientSettings> {
-        let bytes = std::fs::read(path)
+        let text = ottla_text::read(path)
             .with_context(|| format!("cannot read the client configuration {}", path.display()))?;
         let home = path.parent().unwrap_or(Path::new(""));
-        Ok(parse_toml(path, &bytes, |file| {
-            check(file, home, password)
-        })?)
+        Ok(parse_toml(path, &text, |file| check(file, home, password))?)
     }
 }
 
@@ -108,11 +102,9 @@ fn check(
 /// The content of a file with a secret, without the end of its line.
 fn secret(key: &str, path: &Path) -> Result<String, Problem> {
     let shown = path.display();
-    let mut text = String::new();
-    let read = std::fs::File::open(path)
-        .and_then(|file| file.take(SECRET_BYTES_MAX).read_to_string(&mut text));
-    read.map_err(|error| fault(key, format!("cannot read {shown}: {error}")))?;
-    let secret = text.trim_end_matches(['\r', '\n']);
+    let text = ottla_text::read(path);
+    let text = text.map_err(|error| fault(key, format!("cannot read {shown}: {error}")))?;
+    let secret = text.trim_end_matches('\n');
     match secret.is_empty() {
         true => Err(fault(key, format!("{shown} is empty"))),
         false => Ok(secret.to_owned()),

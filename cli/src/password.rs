@@ -1,8 +1,7 @@
 //! Passwords: typed without echo, or read from a file or a pipe. Never from the command line, which
 //! others on the machine can read.
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal as _, Read};
+use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
@@ -14,6 +13,8 @@ use crate::output;
 
 /// The longest password, in bytes.
 const BYTES_MAX: u64 = PASSWORD_BYTES_MAX as u64;
+/// With a byte-order mark and a line end.
+const LINE_BYTES_MAX: u64 = BYTES_MAX + 5;
 /// What Ctrl-C types while it sends no signal.
 const INTERRUPT: u8 = 3;
 
@@ -21,11 +22,15 @@ const INTERRUPT: u8 = 3;
 pub fn read_new(user: &str, file: Option<&Path>) -> anyhow::Result<Secret> {
     if let Some(path) = file {
         let shown = path.display();
-        let file = File::open(path).with_context(|| format!("cannot read {shown}"))?;
-        return first_line(file).with_context(|| format!("no password in {shown}"));
+        let text = ottla_text::read(path).with_context(|| format!("cannot read {shown}"))?;
+        return first_line(text).with_context(|| format!("no password in {shown}"));
     }
     if !io::stdin().is_terminal() {
-        return first_line(io::stdin()).context("no password on standard input");
+        // Only one line is read, because the writer may keep the pipe open.
+        let mut line = Vec::new();
+        let mut input = io::stdin().lock().take(LINE_BYTES_MAX);
+        input.read_until(b'\n', &mut line)?;
+        return typed(&line).context("no password on standard input");
     }
     let password = ask(&format!("New password for {user}: "))?;
     let again = ask("The same again: ")?;
@@ -35,14 +40,13 @@ pub fn read_new(user: &str, file: Option<&Path>) -> anyhow::Result<Secret> {
     }
 }
 
-/// Reads a line without its end.
-fn first_line(input: impl Read) -> anyhow::Result<Secret> {
-    let mut line = String::new();
-    BufReader::new(input.take(BYTES_MAX + 2)).read_line(&mut line)?;
-    let line = Secret::new(line);
-    let text = line.expose();
-    let text = text.strip_suffix('\n').unwrap_or(text);
-    let text = text.strip_suffix('\r').unwrap_or(text);
+fn typed(line: &[u8]) -> anyhow::Result<Secret> {
+    first_line(ottla_text::decode_lines(line)?)
+}
+
+fn first_line(text: String) -> anyhow::Result<Secret> {
+    let text = Secret::new(text);
+    let text = text.expose().lines().next().unwrap_or_default();
     match text.len() as u64 {
         0 => bail!("the first line is empty"),
         1..=BYTES_MAX => Ok(Secret::new(text)),
@@ -63,7 +67,7 @@ fn ask(question: &str) -> anyhow::Result<Secret> {
     eprint!("{question}");
     let mut line = Vec::new();
     let ends = [b'\n', INTERRUPT];
-    let mut bytes = terminal.lock().take(BYTES_MAX + 2).bytes();
+    let mut bytes = terminal.lock().take(LINE_BYTES_MAX).bytes();
     let outcome = loop {
         match bytes.next() {
             Some(Ok(byte)) if ends.contains(&byte) => break Ok(byte == INTERRUPT),
@@ -79,7 +83,7 @@ fn ask(question: &str) -> anyhow::Result<Secret> {
     if is_interrupted {
         bail!("interrupted; nothing was changed");
     }
-    first_line(line.as_slice())
+    typed(&line)
 }
 
 #[cfg(test)]
@@ -88,9 +92,10 @@ mod tests {
 
     #[test]
     fn a_password_is_the_first_line_with_its_blanks() {
-        let read = |text: &str| first_line(text.as_bytes()).map(|it| it.expose().to_owned());
+        let read = |text: &str| typed(text.as_bytes()).map(|it| it.expose().to_owned());
         assert_eq!(read("a b \r\nrest").unwrap(), "a b ");
         assert_eq!(read("secret").unwrap(), "secret");
+        assert_eq!(read("\u{feff}secret\r\n").unwrap(), "secret");
         assert!(read("").is_err() && read("\nsecret").is_err());
         let longest = "x".repeat(1_024);
         assert_eq!(read(&format!("{longest}\n")).unwrap(), longest);

@@ -235,6 +235,10 @@ fn open_lazily(
     // Brokers log the client id, and count connections by library and version.
     let version = env!("CARGO_PKG_VERSION");
     let agent = format!("{} ottla-client/{version}", config.client_id);
+    let agent = http::HeaderValue::from_bytes(agent.as_bytes()).map_err(|_| {
+        let id = &config.client_id;
+        Failure::NotConnected(format!("the client id {id:?} has a control character"))
+    })?;
     let endpoint = Endpoint::from_shared(format!("http://{place}"))
         .and_then(|endpoint| endpoint.user_agent(agent))
         .map_err(unusable)?;

@@ -3,7 +3,6 @@
 pub mod limit;
 
 use std::collections::BTreeSet;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -29,8 +28,6 @@ use self::limit::Limit;
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// The version of the format of Kafka's reassignment files.
 const FILE_VERSION: u32 = 1;
-/// The largest file that is read.
-const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// How many partitions a message names.
 const NAMED_MAX: usize = 10;
 
@@ -117,12 +114,14 @@ pub struct CancelArgs {
 
 /// A plan as a file. The format is that of `kafka-reassign-partitions`, with additions.
 #[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct File {
     version: u32,
     partitions: Vec<Entry>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Entry {
     topic: String,
     partition: i32,
@@ -134,6 +133,9 @@ struct Entry {
     /// What is copied.
     #[serde(default)]
     bytes: u64,
+    /// Kafka's tool writes `any` for each replica, unless the user has chosen directories.
+    #[serde(default, skip_serializing)]
+    log_dirs: Vec<String>,
 }
 
 impl From<&PlannedMove> for Entry {
@@ -145,6 +147,7 @@ impl From<&PlannedMove> for Entry {
             replicas: planned.to.clone(),
             from: planned.from.clone(),
             bytes: planned.bytes,
+            log_dirs: Vec::new(),
         }
     }
 }
@@ -223,21 +226,11 @@ fn about_stuck(stuck: &[TopicPartition]) -> String {
 }
 
 fn read(path: &Path) -> CommandResult<File> {
-    let text = || -> std::io::Result<String> {
-        let mut text = String::new();
-        let source: Box<dyn std::io::Read> = match path == Path::new("-") {
-            true => Box::new(std::io::stdin()),
-            false => Box::new(std::fs::File::open(path)?),
-        };
-        source.take(FILE_BYTES_MAX).read_to_string(&mut text)?;
-        Ok(text)
-    };
     let refused = |reason: String| {
         CommandError::usage(format_args!("cannot read {}: {reason}", path.display()))
     };
-    let text = text().map_err(|error| refused(error.to_string()))?;
-    let text = text.trim_start_matches('\u{feff}');
-    let file: File = serde_json::from_str(text).map_err(|error| {
+    let text = ottla_text::read_file_or_stdin(path).map_err(|error| refused(error.to_string()))?;
+    let file: File = serde_json::from_str(&text).map_err(|error| {
         let advice = "`ottla partition reassign plan -o json` prints a plan";
         refused(format!("it is no plan: {error}")).advised(advice)
     })?;
@@ -252,6 +245,11 @@ fn read(path: &Path) -> CommandResult<File> {
             topic, partition, ..
         } = empty;
         return Err(refused(format!("{topic}-{partition} has no replicas")));
+    }
+    let mut log_dirs = file.partitions.iter().flat_map(|entry| &entry.log_dirs);
+    if let Some(dir) = log_dirs.find(|dir| *dir != "any") {
+        let advice = "apply such a plan with `ottla kafka-reassign-partitions --execute`";
+        return Err(refused(format!("it names the log directory {dir}")).advised(advice));
     }
     Ok(file)
 }
@@ -551,6 +549,13 @@ mod tests {
             let error = told(text).unwrap_err();
             assert!(error.contains(fault), "{error}");
         };
+        let entry = |more: &str| {
+            format!(
+                r#"{{"version":1,"partitions":[{{"topic":"t","partition":0,"replicas":[1],{more}}}]}}"#
+            )
+        };
+        refused(&entry(r#""log_dirs":["/fast"]"#), "log directory /fast");
+        refused(&entry(r#""leader":1"#), "unknown field `leader`");
         refused("{\"version\":2,\"partitions\":[]}", "version 2");
         refused(
             "{\"version\":1,\"partitions\":[{\"topic\":\"t\"}]}",

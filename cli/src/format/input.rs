@@ -8,9 +8,6 @@ use super::{Field, FormatError, Piece, parse};
 /// The maximum length of a record in the input. It bounds the buffer if the terminator never comes.
 const RECORD_TEXT_MAX: usize = 2 * ottla_model::limits::BATCH_BYTES_MAX;
 
-/// The byte-order mark that some programs write at the start of UTF-8 text.
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-
 /// A record from the input.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct InputRecord {
@@ -29,7 +26,7 @@ pub enum MalformedRecord {
     #[error("record {number} is longer than {RECORD_TEXT_MAX} bytes")]
     TooLong { number: u64 },
     #[error(
-        "the input is {0} text; convert it to UTF-8 first, for instance with `iconv -f {0} -t \
+        "the input is {0} text; convert it to UTF-8 first, for instance with `iconv -f UTF-16 -t \
          UTF-8`, or store the bytes as they are with --format '%v\\n'"
     )]
     Encoding(&'static str),
@@ -149,12 +146,8 @@ impl InputFormat {
             return Ok(None);
         }
         if number == 1 && !self.is_raw() {
-            if let Some(encoding) = wide_encoding(buffer) {
-                return Err(MalformedRecord::Encoding(encoding));
-            }
-            if buffer.starts_with(BYTE_ORDER_MARK) {
-                buffer.drain(..BYTE_ORDER_MARK.len());
-            }
+            let text = ottla_text::without_byte_order_mark(buffer);
+            *buffer = text.map_err(MalformedRecord::Encoding)?.to_vec();
         }
         // The last record may end without a terminator.
         let text = match buffer.strip_suffix(terminator.as_slice()) {
@@ -239,25 +232,6 @@ pub fn parse_header(text: &[u8]) -> Result<(String, Vec<u8>), String> {
     let name = std::str::from_utf8(&text[..at])
         .map_err(|_| format!("the header name {:?} is not UTF-8", lossy(&text[..at])))?;
     Ok((name.to_owned(), text[at + 1..].to_vec()))
-}
-
-/// Recognises UTF-16 and UTF-32 by the byte-order mark, or by the zero bytes of the first
-/// characters.
-fn wide_encoding(text: &[u8]) -> Option<&'static str> {
-    let zeros_at = |odd: usize| {
-        let bytes = text.iter().take(64).enumerate();
-        text.len() >= 4
-            && bytes
-                .into_iter()
-                .all(|(at, byte)| (at % 2 == odd) == (*byte == 0))
-    };
-    match text {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Some("UTF-32"),
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Some("UTF-16"),
-        _ if zeros_at(1) => Some("UTF-16LE"),
-        _ if zeros_at(0) => Some("UTF-16BE"),
-        _ => None,
-    }
 }
 
 fn lossy(bytes: &[u8]) -> String {
@@ -377,17 +351,17 @@ mod tests {
             text.encode_utf16().flat_map(order).collect()
         };
         for (text, name) in [
-            (wide("\u{feff}a\nb\n", u16::to_le_bytes), "UTF-16 text"),
-            (wide("\u{feff}\u{4e2d}\n", u16::to_be_bytes), "UTF-16 text"),
-            (wide("ab\n", u16::to_le_bytes), "iconv -f UTF-16LE"),
-            (wide("ab\n", u16::to_be_bytes), "iconv -f UTF-16BE"),
-            (b"\xff\xfe\0\0a\0\0\0\n\0\0\0".to_vec(), "UTF-32"),
+            (wide("\u{feff}a\nb\n", u16::to_le_bytes), "UTF-16LE text"),
+            (
+                wide("\u{feff}\u{4e2d}\n", u16::to_be_bytes),
+                "UTF-16BE text",
+            ),
         ] {
             let refused = read_all("%v", &text).unwrap_err();
             assert!(refused.contains(name), "{refused}");
             assert!(read_all("%v\\n", &text).is_ok(), "{name}");
         }
-        for good in [&b"a\0\n"[..], b"\0\0\0\0\n", b"a\0bc\n", b"abc\n", b"\n"] {
+        for good in [&b"a\0\n"[..], b"\0\0\0\0\n", b"a\0b\0\n", b"abc\n", b"\n"] {
             assert!(read_all("%v", good).is_ok(), "{good:?}");
         }
     }

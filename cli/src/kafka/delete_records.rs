@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_java::properties::read_bounded;
+use ottla_java::properties::read_text;
 use ottla_model::{Offset, PartitionIndex};
 use serde::Deserialize;
 
@@ -28,21 +28,22 @@ static SYNTAX: Syntax = Syntax {
 };
 
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct File {
     version: Option<u32>,
     partitions: Vec<Entry>,
 }
 
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Entry {
     topic: String,
     partition: i32,
     offset: i64,
 }
 
-fn parse(bytes: &[u8]) -> Result<Vec<Entry>, String> {
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-    let file: File = serde_json::from_slice(bytes)
+fn parse(text: &str) -> Result<Vec<Entry>, String> {
+    let file: File = serde_json::from_str(text)
         .map_err(|it| format!("The offset JSON file is invalid: {it}"))?;
     if let Some(version) = file.version.filter(|it| *it != 1) {
         return Err(format!("Not supported version field value {version}"));
@@ -72,7 +73,7 @@ pub async fn run(arguments: &[String]) -> CommandResult {
         return Ok(());
     };
     let entries =
-        parse(&read_bounded(given.required("offset-json-file")?)?).map_err(CommandError::usage)?;
+        parse(&read_text(given.required("offset-json-file")?)?).map_err(CommandError::usage)?;
     let admin = connection::of_admin(&given)?.connect().await?.admin();
     print_text("Executing records delete operation\nRecords delete operation completed:\n")?;
     for Entry {

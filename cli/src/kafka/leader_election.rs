@@ -111,10 +111,15 @@ fn missing(flags: &[&str]) -> CommandError {
 /// The partitions that a file names.
 fn parse(text: &str) -> CommandResult<BTreeSet<At>> {
     #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
     struct File {
+        /// The format has only one.
+        #[serde(rename = "version")]
+        _version: Option<u32>,
         partitions: Option<Vec<Entry>>,
     }
     #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
     struct Entry {
         topic: String,
         partition: i32,

@@ -8,7 +8,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use hdrhistogram::Histogram;
 use ottla_client::{Producer, ProducerRecord};
-use ottla_java::properties::read_bounded;
+use ottla_java::properties::read_text;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
@@ -102,7 +102,7 @@ fn payloads(given: &Given) -> CommandResult<Payloads> {
             "--record-size is larger than any batch may be",
         )),
         (None, Some(path), false) => {
-            let text = String::from_utf8_lossy(&read_bounded(path)?).into_owned();
+            let text = read_text(path)?;
             let delimiter = given
                 .text("payload-delimiter")
                 .filter(|it| *it != r"\n")

@@ -181,7 +181,7 @@ fn check(given: &Given) -> CommandResult<&'static str> {
 
 /// The text of a file that a flag names.
 pub(super) fn read_file(path: &str) -> CommandResult<String> {
-    std::fs::read_to_string(path)
+    ottla_text::read(path)
         .map_err(|error| CommandError::usage(format_args!("Unable to read file {path}: {error}")))
 }
 

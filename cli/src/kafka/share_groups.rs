@@ -201,6 +201,7 @@ async fn reset_offsets(client: &Client, group: &str, reset: &Reset) -> CommandRe
             "Share group '{group}' is not empty."
         )));
     }
+    reset.check_groups(&BTreeSet::from([group.to_owned()]))?;
     let offsets = reset
         .plan(client, group, share::start_offsets(&found))
         .await?;

@@ -1,5 +1,6 @@
 //! Every page of a closed node asks who looks: nobody, a user without rights, a user with just the
-//! right ones, another node, a super user. A page without a row fails the test.
+//! right ones, another node, a super user. A page without a row fails the test, and so does a
+//! change that accepts an unknown field.
 
 #![allow(clippy::too_many_lines, reason = "its rows are a table")]
 
@@ -279,7 +280,7 @@ fn rows() -> Vec<Row> {
 fn routed() -> impl Iterator<Item = &'static str> {
     let lines = ROUTER.lines().map(str::trim);
     let routes = lines.filter(|it| it.starts_with("GET ") || it.starts_with("POST "));
-    let heads = routes.filter_map(|it| it.split(" => ").next());
+    let heads = routes.filter_map(|it| it.split(" => ").next()?.split(" with ").next());
     heads.flat_map(|it| it.split('"').skip(1).step_by(2))
 }
 
@@ -419,6 +420,12 @@ fn every_page_of_a_closed_node_asks_who_looks() {
             Stranger::Served | Stranger::Public => assert_eq!(status, 200, "{what}: {text}"),
         }
         rule("add");
+        if let Some(form) = row.form {
+            let extended = format!("{form}&settings=x");
+            let (status, text) = ask(&cluster, &anybody, Some("admin"), row.path, Some(&extended));
+            let is_named = text.contains("no field 'settings'");
+            assert!(status == 400 && is_named, "{what}: {status} {text}");
+        }
         let (status, text) = ask(&cluster, &anybody, Some("entitled"), row.path, row.form);
         let expected = row.absent.map_or(vec![200, 303], |absent| vec![absent]);
         assert!(expected.contains(&status), "{what}: {status} {text}");

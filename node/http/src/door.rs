@@ -357,7 +357,7 @@ async fn respond(
     let root = site.base_path.strip(request.uri_mut());
     connection.introduce(|| {
         let agent = request.headers().get(USER_AGENT);
-        let agent = agent.and_then(|agent| agent.to_str().ok());
+        let agent = agent.and_then(|agent| str::from_utf8(agent.as_bytes()).ok());
         let (name, version) = product(agent.unwrap_or_default());
         site.node.metrics().clients().enter("http", name, version)
     });

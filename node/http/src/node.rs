@@ -71,6 +71,7 @@ pub fn log(site: &Site, request: &Request) -> Result<Answer, Failure> {
         if !site.is_writable {
             return Err(Failure::refused("console.enabled is false".to_owned()));
         }
+        request.accept_only(&["filter"])?;
         let filter = request.form.need("filter")?;
         site.node.set_log_filter(filter).map_err(Failure::invalid)?;
     }

@@ -11,8 +11,7 @@ use crate::answer::Failure;
 
 /// The largest body of a request, in bytes. A record that is produced here must fit.
 pub const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// The search for misspelt fields compares at most this many names, of at most this length.
-const NAMES_COMPARED_MAX: usize = 64;
+/// So much of an unknown field's name is shown, and compared with the known names.
 const NAME_BYTES_MAX: usize = 64;
 /// Programs find every page as JSON below this path, whatever they accept.
 const API: [&str; 2] = ["api", "v1"];
@@ -40,41 +39,28 @@ impl Fields {
         self.with_nulls().any(|it| it == (name, None))
     }
 
-    /// Refuses all other fields, because a misspelt field would count as missing.
+    /// Refuses all other fields, because a misspelt field would count as missing. `*` in a known
+    /// name stands for any text before or after the rest.
     pub fn refuse_unknown(&self, known: &[&str]) -> Result<(), Failure> {
-        self.refuse_misspelt(known)?;
-        match self.iter().find(|(name, _)| !known.contains(name)) {
-            Some((name, _)) => Err(Failure::invalid(format!(
-                "there is no field '{name}'; the fields are: {}",
-                known.join(", ")
-            ))),
-            None => Ok(()),
-        }
-    }
-
-    /// Refuses a field whose name is close to that of a missing field. Other unknown fields are
-    /// ignored, because clients may rely on sending extra fields.
-    pub fn refuse_misspelt(&self, known: &[&str]) -> Result<(), Failure> {
-        let missing = known.iter().copied().filter(|it| self.get(it).is_none());
-        let missing = Vec::from_iter(missing);
-        let is_compared = |name: &str| name.len() <= NAME_BYTES_MAX && !known.contains(&name);
-        let unknown = self.iter().filter(|(name, _)| is_compared(name));
-        for (name, _) in unknown.take(NAMES_COMPARED_MAX) {
-            if let Some(meant) = nearest(name, missing.iter().copied()) {
-                let message = format!("there is no field '{name}'; did you mean '{meant}'?");
-                return Err(Failure::invalid(message));
-            }
-        }
-        Ok(())
-    }
-
-    /// A field without which a change does more, such as a reset of all topics instead of one. An
-    /// unknown field in its place is refused.
-    pub fn optional(&self, name: &str, known: &[&str]) -> Result<Option<&str>, Failure> {
-        if self.iter().all(|(it, _)| it != name) {
-            self.refuse_unknown(known)?;
-        }
-        Ok(self.get(name))
+        let is_known = |name: &str| {
+            known.iter().any(|known| match known.strip_suffix('*') {
+                Some(rest) if let Some(inner) = rest.strip_prefix('*') => name.contains(inner),
+                Some(prefix) => name.starts_with(prefix),
+                None => name == *known,
+            })
+        };
+        let Some((name, _)) = self.iter().find(|(name, _)| !is_known(name)) else {
+            return Ok(());
+        };
+        let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
+        let advice = match nearest(name, known.iter().copied()) {
+            Some(meant) => format!("did you mean '{meant}'?"),
+            None if known.is_empty() => "no field belongs there".to_owned(),
+            None => format!("the fields are: {}", known.join(", ")),
+        };
+        Err(Failure::invalid(format!(
+            "there is no field '{name}'; {advice}"
+        )))
     }
 
     /// A field that must be there.
@@ -186,6 +172,15 @@ pub struct Request {
 }
 
 impl Request {
+    /// Refuses a change that has other fields than these, or has them in its query.
+    pub fn accept_only(&self, known: &[&str]) -> Result<(), Failure> {
+        if let Some((name, _)) = self.query.iter().next() {
+            let message = format!("'{name}' is in the query; a POST has its fields in the body");
+            return Err(Failure::invalid(message));
+        }
+        self.form.refuse_unknown(known)
+    }
+
     /// The segments after the first.
     pub fn rest(&self) -> Vec<&str> {
         self.path.iter().skip(1).map(String::as_str).collect()
@@ -274,13 +269,13 @@ mod tests {
     }
 
     #[test]
-    fn the_search_for_misspelt_fields_is_bounded() {
-        let check = |extra: usize| {
-            let body = "zz=&".repeat(extra) + "topics=t";
-            Fields::parse(body.as_bytes()).refuse_misspelt(&["topic"])
-        };
-        assert!(check(NAMES_COMPARED_MAX - 1).is_err());
-        assert!(check(BODY_BYTES_MAX / 4).is_ok());
+    fn only_known_fields_pass() {
+        let known = ["topic", "replicas:*", "*.*"];
+        let check = |body: &str| Fields::parse(body.as_bytes()).refuse_unknown(&known);
+        assert!(check("topic=t&replicas:t-0=1&retention.ms=1").is_ok());
+        for body in ["topics=t", "topic=t&settings=x", "replicas=1"] {
+            assert!(check(body).is_err(), "{body}");
+        }
     }
 
     #[test]

@@ -18,6 +18,7 @@ use crate::door::Site;
 use crate::login::{ask_to_log_in, log_in, log_out};
 use crate::node::{log, metrics, state};
 use crate::pages::layout::Identity;
+use crate::pages::topics::create::SETTING;
 use crate::pages::{
     brokers, clients, drills, groups, history, leaders, mirrors, quorum, reassignments, records,
     schemas, topic, topics, transactions,
@@ -54,12 +55,16 @@ enum Handler {
     Page(for<'v> fn(&'v Visit<'v>) -> BoxFuture<'v, Outcome>),
 }
 
+/// A route that changes the cluster lists the fields that it accepts.
 macro_rules! routes {
-    ($($($method:ident)|+ $($path:literal)|+ => $kind:ident |$call:ident| $outcome:expr;)*) => {
+    ($($($method:ident)|+ $($path:literal)|+ $(with $fields:expr)? => $kind:ident |$call:ident| $outcome:expr;)*) => {
         &[$((
             &[$(MethodFilter::$method),+],
             &[$($path),+],
-            Handler::$kind(|$call| Box::pin(async move { $outcome })),
+            Handler::$kind(|$call| Box::pin(async move {
+                $($call.request.accept_only(&$fields)?;)?
+                $outcome
+            })),
         ),)*]
     };
 }
@@ -118,26 +123,26 @@ const ROUTES: &[(&[MethodFilter], &[&str], Handler)] = routes! {
     GET "/transactions" => Page |it| it.page(&transactions::list(it.client, it.query()).await?);
     GET "/transactions/{name}" => Page |it| it.page(&transactions::describe(it.client, it.name()).await?);
 
-    POST "/topics" => Page |it| it.or_form(topics::create::create(it).await, async { Ok(topics::create::form(it)) }).await;
-    POST "/restore-topic" => Page |it| it.or_form(topics::restore::restore(it).await, async { Ok(topics::restore::form(it)) }).await;
-    POST "/topics/{name}/settings" => Page |it| it.or_form(topic::settings::alter(it).await, topic::settings::show(it)).await;
-    POST "/topics/{name}/partitions" => Page |it| it.or_form(topic::changes::add_partitions(it).await, topic::changes::partitions_form(it)).await;
-    POST "/topics/{name}/replication-factor" => Page |it| it.or_form(topic::changes::set_replication_factor(it).await, topic::changes::replication_factor_form(it)).await;
-    POST "/topics/{name}/delete" => Page |it| it.or_form(topic::changes::delete(it).await, topic::changes::delete_form(it)).await;
-    POST "/topics/{name}/delete-records" => Page |it| it.or_form(topic::delete_records::delete(it).await, topic::delete_records::plan(it)).await;
-    POST "/topics/{name}/messages" => Page |it| it.or_form(records::produce::produce(it).await, records::produce::form(it)).await;
-    POST "/check-schema" => Page |it| it.or_form(schemas::register::check(it).await, schemas::register::form(it)).await;
-    POST "/register-schema" => Page |it| it.or_form(schemas::register::register(it).await, schemas::register::form(it)).await;
-    POST "/schema-compatibility" => Page |it| schemas::changes::set_compatibility(it).await;
-    POST "/registry/{name}/delete" => Page |it| it.or_form(schemas::changes::delete(it).await, schemas::changes::delete_form(it)).await;
-    POST "/reassignments/new" => Page |it| it.or_form(reassignments::start::start(it).await, reassignments::start::form(it)).await;
-    POST "/reassignments/throttle" => Page |it| reassignments::set_throttle(it).await;
-    POST "/groups/{name}/reset" => Page |it| it.or_form(groups::reset::execute(it).await, async { Ok(groups::reset::form(it)) }).await;
-    POST "/groups/{name}/delete" => Page |it| it.delete_group().await;
-    POST "/transactions/{name}/abort" => Page |it| it.abort_transaction().await;
-    POST "/mirrors/{name}/pause" => Page |it| it.pause_mirror(true).await;
-    POST "/mirrors/{name}/resume" => Page |it| it.pause_mirror(false).await;
-    POST "/reassignments/cancel" => Page |it| it.cancel_reassignment().await;
+    POST "/topics" with ["name", "partitions", "replication_factor", "configs", SETTING] => Page |it| it.or_form(topics::create::create(it).await, async { Ok(topics::create::form(it)) }).await;
+    POST "/restore-topic" with topics::restore::FIELDS => Page |it| it.or_form(topics::restore::restore(it).await, async { Ok(topics::restore::form(it)) }).await;
+    POST "/topics/{name}/settings" with ["setting", "value", "ask"] => Page |it| it.or_form(topic::settings::alter(it).await, topic::settings::show(it)).await;
+    POST "/topics/{name}/partitions" with ["partitions"] => Page |it| it.or_form(topic::changes::add_partitions(it).await, topic::changes::partitions_form(it)).await;
+    POST "/topics/{name}/replication-factor" with ["replication_factor", "ask"] => Page |it| it.or_form(topic::changes::set_replication_factor(it).await, topic::changes::replication_factor_form(it)).await;
+    POST "/topics/{name}/delete" with ["name", "topic_id"] => Page |it| it.or_form(topic::changes::delete(it).await, topic::changes::delete_form(it)).await;
+    POST "/topics/{name}/delete-records" with ["name", "topic_id", "offsets", "before", "partition"] => Page |it| it.or_form(topic::delete_records::delete(it).await, topic::delete_records::plan(it)).await;
+    POST "/topics/{name}/messages" with records::produce::FIELDS => Page |it| it.or_form(records::produce::produce(it).await, records::produce::form(it)).await;
+    POST "/check-schema" with schemas::register::FIELDS => Page |it| it.or_form(schemas::register::check(it).await, schemas::register::form(it)).await;
+    POST "/register-schema" with schemas::register::FIELDS => Page |it| it.or_form(schemas::register::register(it).await, schemas::register::form(it)).await;
+    POST "/schema-compatibility" with ["subject", "level"] => Page |it| schemas::changes::set_compatibility(it).await;
+    POST "/registry/{name}/delete" with ["version", "permanent", "name"] => Page |it| it.or_form(schemas::changes::delete(it).await, schemas::changes::delete_form(it)).await;
+    POST "/reassignments/new" with ["replicas:*", "topic", "balance", "without"] => Page |it| it.or_form(reassignments::start::start(it).await, reassignments::start::form(it)).await;
+    POST "/reassignments/throttle" with ["rate"] => Page |it| reassignments::set_throttle(it).await;
+    POST "/groups/{name}/reset" with ["to", "topic", "planned"] => Page |it| it.or_form(groups::reset::execute(it).await, async { Ok(groups::reset::form(it)) }).await;
+    POST "/groups/{name}/delete" with [] => Page |it| it.delete_group().await;
+    POST "/transactions/{name}/abort" with ["number"] => Page |it| it.abort_transaction().await;
+    POST "/mirrors/{name}/pause" with ["topic"] => Page |it| it.pause_mirror(true).await;
+    POST "/mirrors/{name}/resume" with ["topic"] => Page |it| it.pause_mirror(false).await;
+    POST "/reassignments/cancel" with ["topic", "partition"] => Page |it| it.cancel_reassignment().await;
 };
 
 /// Only who may see the console learns what it lacks.

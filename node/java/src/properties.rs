@@ -3,54 +3,37 @@
 mod providers;
 
 use std::collections::BTreeMap;
-use std::io::Read as _;
 
 use anyhow::Context as _;
 
 pub use self::providers::resolve as resolve_providers;
 use crate::invalid;
 
-/// The largest properties file, keystore or truststore.
-const FILE_BYTES_MAX: u64 = 16 << 20;
 /// What Java takes for white space in a properties file.
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
 /// Reads a file of Java properties.
 pub fn read_file(path: &str) -> anyhow::Result<BTreeMap<String, String>> {
-    let values = decode(read_bounded(path)?).and_then(|text| parse(&text));
-    values.map_err(|why| invalid(format_args!("{path}: {why}")))
+    parse(&read_text(path)?).map_err(|why| invalid(format_args!("{path}: {why}")))
 }
 
-/// Reads a file that a setting names, unless it is too large for that.
-pub fn read_bounded(path: &str) -> anyhow::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    std::fs::File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .with_context(|| format!("cannot read {path}"))?;
-    anyhow::ensure!(
-        bytes.len() as u64 <= FILE_BYTES_MAX,
-        "{path} has more than {FILE_BYTES_MAX} bytes"
-    );
-    Ok(bytes)
+/// Reads a text file that a setting or a flag names.
+pub fn read_text(path: &str) -> anyhow::Result<String> {
+    ottla_text::read(path).with_context(|| format!("cannot read {path}"))
 }
 
-/// UTF-8 if the file is valid as that, otherwise Java's ISO 8859-1.
-fn decode(bytes: Vec<u8>) -> Result<String, String> {
-    if bytes.contains(&0) {
-        return Err("the file is binary or UTF-16; save it as UTF-8".to_owned());
-    }
-    Ok(match String::from_utf8(bytes) {
-        Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
-        Err(error) => error.into_bytes().into_iter().map(char::from).collect(),
-    })
+pub(crate) fn read_bytes(path: &str) -> anyhow::Result<Vec<u8>> {
+    ottla_text::read_bytes(path).with_context(|| format!("cannot read {path}"))
 }
 
 /// Parses Java properties: a setting a line, with `=`, `:` or blanks after its name. Lines that
 /// begin with `#` or `!` are comments. A backslash at the end of a line continues it.
 fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     let mut values = BTreeMap::new();
-    let lines = text.lines().flat_map(|it| it.split('\r'));
-    let mut lines = lines.map(|it| it.trim_start_matches(BLANKS)).zip(1..);
+    let mut lines = text
+        .lines()
+        .map(|it| it.trim_start_matches(BLANKS))
+        .zip(1..);
     while let Some((line, number)) = lines.next() {
         if line.is_empty() || line == "\\" || line.starts_with(['#', '!']) {
             continue;
@@ -104,7 +87,7 @@ fn split(line: &str) -> (&str, &str) {
     (name, rest.trim_start_matches(BLANKS))
 }
 
-/// `None` if a `\u` lacks its four digits. They stand for a unit of UTF-16.
+/// `None` if a `\u` lacks its four digits, or they are half of a UTF-16 character.
 fn unescaped(text: &str) -> Option<String> {
     let mut units = Vec::new();
     let mut rest = text.chars();
@@ -127,7 +110,7 @@ fn unescaped(text: &str) -> Option<String> {
         }
         units.extend_from_slice(character.encode_utf16(&mut [0; 2]));
     }
-    Some(String::from_utf16_lossy(&units))
+    String::from_utf16(&units).ok()
 }
 
 #[cfg(test)]
@@ -153,16 +136,15 @@ mod tests {
 
     #[test]
     fn line_endings_and_encodings_do_not_matter() {
-        let read = |bytes: &[u8]| decode(bytes.to_vec()).and_then(|it| parse(&it));
+        let read = |bytes: &[u8]| parse(&ottla_text::decode_lines(bytes).unwrap());
         for (bytes, value) in [
             (&b"#\ra=1\\\r 2\rb=3"[..], "12"),
             (b"\xef\xbb\xbfa=\xc3\xa4\\\r\n b\r\n", "äb"),
-            (b"a=\xa0\xe4", "\u{a0}ä"),
             (br"a=\ud83d\ude00", "\u{1f600}"),
         ] {
             assert_eq!(read(bytes).unwrap()["a"], value);
         }
         assert!(read(b"\na=C:\\users").unwrap_err().contains("line 2"));
-        assert!(read(b"\xff\xfea\0").unwrap_err().contains("UTF-16"));
+        assert!(read(br"a=\ud83d").unwrap_err().contains("line 1"));
     }
 }

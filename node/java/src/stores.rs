@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use ottla_tls::{Files, HostNames, in_memory};
 
 use crate::invalid;
-use crate::properties::read_bounded;
+use crate::properties::read_bytes;
 
 /// The file of a keystore or a truststore.
 struct Store {
@@ -40,7 +40,7 @@ impl Store {
 
     /// A PEM file with the trusted certificates.
     fn trusted(&self) -> anyhow::Result<PathBuf> {
-        let file = read_bounded(&self.path)?;
+        let file = read_bytes(&self.path)?;
         match keystore::as_pem(&file) {
             Some(_) => Ok(PathBuf::from(&self.path)),
             None => Ok(in_memory(
@@ -57,7 +57,7 @@ impl Store {
         warn: fn(&str),
     ) -> anyhow::Result<Option<PathBuf>> {
         let Store { path, password, .. } = self;
-        let file = read_bounded(path)?;
+        let file = read_bytes(path)?;
         if let Some(text) = keystore::as_pem(&file) {
             return Ok(Some(match keystore::pem_identity(&text, key_password)? {
                 Some(converted) => in_memory(self.name, &converted),
@@ -146,7 +146,7 @@ impl Stores {
             }
             // The file has the other half.
             Some(store) if self.key.is_none() || self.chain.is_none() => {
-                text.extend(keystore::as_pem(&read_bounded(&store.path)?));
+                text.extend(keystore::as_pem(&read_bytes(&store.path)?));
             }
             _ => {}
         }

@@ -1,7 +1,8 @@
 //! Errors in a configuration, in one line: the file, the line, the key, and the remedy.
 
-use std::io;
 use std::path::{Path, PathBuf};
+
+use ottla_text::ReadError;
 
 use ottla_views::nearest::nearest;
 use toml::de::{DeTable, DeValue};
@@ -15,7 +16,7 @@ pub enum ConfigError {
     Read {
         path: PathBuf,
         #[source]
-        source: io::Error,
+        source: ReadError,
     },
     #[error("{}:{line}: the file is not UTF-8 text; save it as UTF-8", path.display())]
     NotText { path: PathBuf, line: usize },
@@ -74,12 +75,11 @@ impl ConfigError {
         }
     }
 
-    /// `valid` are the bytes before the first one that is not UTF-8.
-    pub(super) fn not_text(path: &Path, valid: &[u8]) -> ConfigError {
-        let line = valid.iter().filter(|byte| **byte == b'\n').count() + 1;
-        ConfigError::NotText {
-            path: path.to_owned(),
-            line,
+    pub(super) fn unreadable(path: &Path, error: ReadError) -> ConfigError {
+        let path = path.to_owned();
+        match error {
+            ReadError::NotText { line } => ConfigError::NotText { path, line },
+            source => ConfigError::Read { path, source },
         }
     }
 

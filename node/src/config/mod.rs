@@ -68,14 +68,9 @@ impl NodeConfig {
 
     /// Reads and checks the file at `path`.
     pub fn load(path: &Path, overrides: Overrides) -> Result<NodeConfig, ConfigError> {
-        let bytes = std::fs::read(path).map_err(|source| ConfigError::Read {
-            path: path.to_owned(),
-            source,
-        })?;
-        let text = std::str::from_utf8(&bytes)
-            .map_err(|error| ConfigError::not_text(path, &bytes[..error.valid_up_to()]))?;
+        let text = ottla_text::read(path).map_err(|error| ConfigError::unreadable(path, error))?;
         let is_the_files = overrides.data_dir.is_none();
-        let mut config = NodeConfig::parse(path, text, overrides)?;
+        let mut config = NodeConfig::parse(path, &text, overrides)?;
         if is_the_files {
             config.data_dir = data_dir::resolve(path, config.data_dir);
         }
@@ -142,11 +137,9 @@ impl NodeConfig {
 /// `path` is used in errors only.
 pub fn parse_toml<F: DeserializeOwned, T>(
     path: &Path,
-    bytes: &[u8],
+    text: &str,
     check: impl FnOnce(F) -> Result<T, Problem>,
 ) -> Result<T, ConfigError> {
-    let text = std::str::from_utf8(bytes)
-        .map_err(|error| ConfigError::not_text(path, &bytes[..error.valid_up_to()]))?;
     let file = toml::from_str(text).map_err(|error| ConfigError::syntax(path, text, &error))?;
     check(file).map_err(|problem| ConfigError::key(path, text, problem))
 }

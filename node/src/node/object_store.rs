@@ -42,8 +42,7 @@ fn read_access(section: &TieredStorageSection) -> Result<Access, String> {
 }
 
 fn read_options(file: &Path) -> Result<Vec<(String, String)>, String> {
-    let bytes = ottla_java::properties::read_bounded(&file.to_string_lossy());
-    let bytes = bytes.map_err(|error| format!("{error:#}"))?;
-    let options = parse_options(&String::from_utf8_lossy(&bytes));
+    let text = ottla_text::read(file).map_err(|error| error.to_string());
+    let options = text.and_then(|text| parse_options(&text));
     options.map_err(|error| format!("{}: {error}", file.display()))
 }

@@ -1,6 +1,5 @@
 //! The public keys with which tokens are checked: from a file, or from the issuer's address.
 
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,7 +70,7 @@ pub fn none_yet(section: &TokensSection) -> TokenRules {
 pub fn read(section: &TokensSection, authorities: Option<&Path>) -> Result<TokenRules, String> {
     let text = match is_remote(section) {
         true => fetch(&section.keys, authorities),
-        false => fs::read_to_string(&section.keys).map_err(|error| error.to_string()),
+        false => ottla_text::read(&section.keys).map_err(|error| error.to_string()),
     };
     let keys = text.and_then(|text| KeySet::parse(&text).map_err(|error| error.to_string()));
     let keys = keys.map_err(|error| {
@@ -127,6 +126,7 @@ fn fetch(address: &str, authorities: Option<&Path>) -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::io::{Read as _, Write as _};
     use std::net::TcpListener;
     use std::thread;

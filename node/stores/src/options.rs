@@ -2,7 +2,7 @@
 
 /// Errors name a line but not its text, which may be a secret.
 pub fn parse_options(text: &str) -> Result<Vec<(String, String)>, String> {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let lines = text.lines().map(str::trim);
     let is_ignored = |it: &str| it.is_empty() || it.starts_with('#') || it == "[default]";
     let lines = (1..).zip(lines).filter(|(_, line)| !is_ignored(line));
     lines
@@ -33,7 +33,7 @@ mod tests {
     fn the_usual_forms_mean_the_same() {
         for text in [
             "KEY=a#b==",
-            "\u{feff}[default]\r\nKEY = a#b== \r\n",
+            "[default]\r\nKEY = a#b== \r\n",
             "# keys\n\nexport KEY=\"a#b==\"",
             "KEY='a#b==' # prod",
             "KEY=a#b==  # prod",

@@ -182,7 +182,15 @@ impl<'a> Checker<'a> {
         let names = [&field.name].into_iter().chain(&field.aliases);
         let (reason, help) = match Vec::from_iter(names.filter_map(|it| written.get(it)))[..] {
             [written] => return self.check(&field.of, &written.of, &at),
-            [] if field.default.is_some() => return Vec::new(),
+            [] if let Some(default) = &field.default => {
+                let Err(why) = self.reader.check_default(field, default) else {
+                    return Vec::new();
+                };
+                (
+                    format!("{writer} does not write this field, and in {reader} {why}"),
+                    "give the field a default of its own type",
+                )
+            }
             [] => (
                 format!("{reader} has no default for this field, and {writer} does not write it"),
                 "add and remove only fields with a default; a renamed field needs an alias",

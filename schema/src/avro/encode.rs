@@ -36,6 +36,17 @@ impl Avro {
         }
     }
 
+    /// Why a field's default is no value of its type. Readers fail on such a default.
+    pub(super) fn check_default(&self, field: &Field, default: &Json) -> Result<(), String> {
+        let at = At {
+            field: "the default",
+            depth: 0,
+            is_default: true,
+            inexact: &[],
+        };
+        self.encode_value(&field.of, default, at).map(drop)
+    }
+
     fn encode_value(&self, of: &Type, json: &Json, at: At<'_>) -> Result<Vec<u8>, String> {
         if at.depth > TYPE_DEPTH_MAX {
             return Err(format!("{} is nested too deeply", at.field));

@@ -58,6 +58,18 @@ fn an_incompatibility_names_the_field_the_reason_and_the_remedy() {
 }
 
 #[test]
+fn a_default_of_another_type_makes_no_field_optional() {
+    let old = record(r#"{"name":"a","type":"long"}"#);
+    let adding = |field: &str| problems(&record(&format!(r#"{{"name":"b",{field}}}"#)), &old);
+    for wrong in [r#""n/a""#, "null", "1.5"] {
+        let problem = adding(&format!(r#""type":"int","default":{wrong}"#));
+        assert!(problem.contains("the default is no valid int"), "{problem}");
+    }
+    assert_eq!(adding(r#""type":"int","default":0"#), "");
+    assert_eq!(adding(r#""type":["int","null"],"default":null"#), "");
+}
+
+#[test]
 fn a_type_that_contains_an_incompatible_recursive_type_is_incompatible() {
     let node = |value: &str| {
         format!(

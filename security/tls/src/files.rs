@@ -8,9 +8,6 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-/// The largest file of certificates, in bytes.
-const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
-
 /// The files that a process identifies itself and others with.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Files {
@@ -28,10 +25,8 @@ pub enum TlsError {
     #[error("cannot read {file}: {source}", file = file.display())]
     Read {
         file: PathBuf,
-        source: std::io::Error,
+        source: ottla_text::ReadError,
     },
-    #[error("{file} is larger than {FILE_BYTES_MAX} bytes", file = file.display())]
-    TooLarge { file: PathBuf },
     #[error("{file} contains no {what} in PEM form: {reason}", file = file.display())]
     Content {
         file: PathBuf,
@@ -101,14 +96,11 @@ fn read(file: Option<&PathBuf>) -> Result<Option<Vec<u8>>, TlsError> {
         return Ok(Some(pem.clone()));
     }
     drop(all);
-    let failed = |source| TlsError::Read {
+    let text = ottla_text::read(file).map_err(|source| TlsError::Read {
         file: file.clone(),
         source,
-    };
-    if std::fs::metadata(file).map_err(failed)?.len() > FILE_BYTES_MAX {
-        return Err(TlsError::TooLarge { file: file.clone() });
-    }
-    std::fs::read(file).map(Some).map_err(failed)
+    })?;
+    Ok(Some(text.into_bytes()))
 }
 
 /// The certificates in a file.

@@ -13,7 +13,7 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use crate::files::{TlsError, read_pem};
+use crate::files::TlsError;
 use crate::leaf::{Leaf, refusal};
 
 /// The name of the issuer, and the serial number.
@@ -83,11 +83,14 @@ fn read(file: &Path) -> Result<BTreeSet<CertificateId>, TlsError> {
         what: "certificate revocation list",
         reason: reason.to_owned(),
     };
-    let content = read_pem(file)?;
-    let text = content
-        .strip_prefix("\u{feff}".as_bytes())
-        .unwrap_or(&content);
-    let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(text).collect();
+    let content = ottla_text::read_bytes(file).map_err(|source| TlsError::Read {
+        file: file.to_owned(),
+        source,
+    })?;
+    // A list in DER form is no text, and so has no sections.
+    let text = ottla_text::decode_lines(&content).unwrap_or_default();
+    let sections = CertificateRevocationListDer::pem_slice_iter(text.as_bytes());
+    let lists: Result<Vec<_>, _> = sections.collect();
     let mut lists = lists.map_err(|_| invalid("a section is truncated or malformed"))?;
     if lists.is_empty() {
         lists.push(content.into());

@@ -103,7 +103,7 @@ def test_an_empty_cleanup_policy_is_not_its_default(console):
 
 
 def test_a_misspelt_field_does_not_count_as_missing(console):
-    topic = console.create("misspelt", 2, configs={"retention.ms": "-1"}, comment="ignored, as by earlier versions")
+    topic = console.create("misspelt", 2, configs={"retention.ms": "-1"})
     console.cluster.run("consume", "misspelt", "--group", "misspelt", "--from-beginning", "-n", "1")
     console.post("/register-schema", subject="misspelt", schema=ORDER)
     for path, fields, wrong in [

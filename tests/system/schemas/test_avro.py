@@ -11,6 +11,7 @@ from harness.registry import Registry
 
 PAIRS, PRINTED = 10_000, 1_000
 PRIMITIVES = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"]
+DEFAULTS = dict(zip(PRIMITIVES, [None, True, 1, 1, 1.5, 1.5, "b", "s"], strict=True)) | {"array": [], "map": {}}
 FIELDS, NAMESPACES = "abcde", ["x", "x.y"]
 
 
@@ -74,6 +75,16 @@ class Generator:
     def text(self, types):
         defined = set()
 
+        def with_fitting_default(field):
+            """Java's rules count any default, and Ottla's only one that fits."""
+            of = field["type"][0] if isinstance(field["type"], list) else field["type"]
+            plain = {name: value for name, value in field.items() if name != "default"}
+            if "default" not in field or isinstance(of, int) and types[of]["type"] == "record":
+                return plain
+            if isinstance(of, int):
+                return plain | {"default": types[of]["symbols"][0] if "symbols" in types[of] else "x" * types[of]["size"]}
+            return plain | {"default": DEFAULTS[of[0] if isinstance(of, tuple) else of]}
+
         def write(of):
             if isinstance(of, str):
                 return self.random.choice([of, of, {"type": of}, {"type": of, "x": "y"}])
@@ -85,7 +96,8 @@ class Generator:
             if of in defined:
                 return f"{named['namespace']}.{named['name']}"
             defined.add(of)
-            fields = [it | {"name": name, "type": write(it["type"])} for name, it in named.get("fields", {}).items()]
+            fields = [with_fitting_default(it) | {"name": name, "type": write(it["type"])}
+                      for name, it in named.get("fields", {}).items()]
             return named | ({"fields": fields} if "fields" in named else {})
         return json.dumps(write(0))
 

@@ -39,7 +39,8 @@ pub fn caller<T>(request: &Request<T>, listener: Listener) -> Caller {
 
 fn caller_of(metadata: &MetadataMap, extensions: &Extensions, listener: Listener) -> Caller {
     let connection = extensions.get::<Connection>().cloned();
-    let header = |name| metadata.get(name)?.to_str().ok();
+    // A client id may have letters beyond ASCII, as in Kafka.
+    let header = |name| str::from_utf8(metadata.get(name)?.as_encoded_bytes()).ok();
     let forwarded = header(ON_BEHALF_OF).filter(|_| listener == Listener::Internal);
     let (address, client_id) = match forwarded.and_then(|text| text.split_once(' ')) {
         Some((address, client_id)) => (address.parse::<IpAddr>().ok(), client_id),
@@ -200,6 +201,15 @@ mod tests {
         for text in ["", "S", "1x", "-1S"] {
             assert_eq!(parse_timeout(text), None, "{text}");
         }
+    }
+
+    #[test]
+    fn a_client_id_may_have_accents() {
+        let agent = http::HeaderValue::from_bytes("büro tonic/0.14".as_bytes()).unwrap();
+        let mut request = http::Request::new(());
+        request.headers_mut().insert("user-agent", agent);
+        let caller = caller(&Request::from_http(request), Listener::Client);
+        assert_eq!(&*caller.client_id, "büro");
     }
 
     #[test]

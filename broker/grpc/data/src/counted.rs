@@ -48,7 +48,7 @@ impl<S> Counted<S> {
         };
         connection.introduce(|| {
             let agent = request.headers().get(header::USER_AGENT);
-            let agent = agent.and_then(|agent| agent.to_str().ok());
+            let agent = agent.and_then(|agent| str::from_utf8(agent.as_bytes()).ok());
             let agent = agent.unwrap_or_default();
             let usage = connection.usage();
             usage.name(client_id(agent));

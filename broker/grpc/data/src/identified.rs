@@ -122,7 +122,7 @@ fn refused(error: ApiError) -> Answer {
 fn caller_of(request: &Request<Body>) -> Caller {
     let connection = request.extensions().get::<Connection>().cloned();
     let agent = request.headers().get(header::USER_AGENT);
-    let agent = agent.and_then(|agent| agent.to_str().ok());
+    let agent = agent.and_then(|agent| str::from_utf8(agent.as_bytes()).ok());
     let proxied = proxied_address(connection.as_ref(), request.headers());
     let mut caller = client_of(connection, agent.unwrap_or_default());
     caller.address = proxied.or(caller.address);

@@ -36,9 +36,26 @@ impl PlanFile {
                 ))
             });
             let (group, at, offset) = read?;
-            offsets.entry(group).or_default().insert(at, offset);
+            let earlier = offsets.entry(group).or_default().insert(at, offset);
+            if earlier.is_some_and(|earlier| earlier != offset) {
+                return Err(CommandError::usage(format_args!(
+                    "line {} of the file gives a partition a second offset: {line}",
+                    index + 1
+                )));
+            }
         }
         Ok(PlanFile(offsets))
+    }
+
+    /// Refuses a file with rows of a group that is not among those to reset.
+    pub fn check_groups(&self, reset: &BTreeSet<String>) -> CommandResult {
+        match self.0.keys().find(|group| !reset.contains(*group)) {
+            None => Ok(()),
+            Some(group) => Err(CommandError::usage(format_args!(
+                "the file has offsets of the group {group:?}, which is not selected; add --group \
+                 for it, or remove its lines. --all-groups selects only groups that exist"
+            ))),
+        }
     }
 
     pub fn offset(&self, group: &str, at: &At) -> Option<i64> {
@@ -135,12 +152,23 @@ mod tests {
     }
 
     #[test]
+    fn a_row_of_a_group_that_is_not_reset_is_refused() {
+        let file = PlanFile::parse("a,t,0,1\nb,t,0,1\n", None).unwrap();
+        let check =
+            |groups: &[&str]| file.check_groups(&groups.iter().map(ToString::to_string).collect());
+        assert!(check(&["a", "b", "c"]).is_ok());
+        let refused = check(&["a"]).unwrap_err().to_string();
+        assert!(refused.contains("group \"b\""), "{refused}");
+    }
+
+    #[test]
     fn a_wrong_line_is_named() {
         for (text, only, said) in [
             ("t,0,1\nt,x,1\n", Some("g"), "line 2"),
             ("t,0,1", None, "group,topic,partition,offset"),
             ("\"t,0,1", Some("g"), "line 1"),
             ("t,-1,1", Some("g"), "line 1"),
+            ("t,0,1\nt,0,2", Some("g"), "line 2"),
         ] {
             let refused = PlanFile::parse(text, only).unwrap_err().to_string();
             assert!(refused.contains(said), "{refused}");

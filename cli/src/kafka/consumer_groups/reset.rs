@@ -69,8 +69,17 @@ impl Reset {
         })
     }
 
+    /// Refuses a file of offsets with rows of other groups than these.
+    pub fn check_groups(&self, groups: &BTreeSet<String>) -> CommandResult {
+        match &self.target {
+            Target::File(file) => file.check_groups(groups),
+            _ => Ok(()),
+        }
+    }
+
     /// Plans for all groups before the first one is moved.
     pub async fn run(&self, client: &Client, groups: BTreeSet<String>) -> CommandResult {
+        self.check_groups(&groups)?;
         let states = of_consumers(client).await?.into_iter();
         let states: BTreeMap<String, String> = states.map(|it| (it.group, it.state)).collect();
         let mut plan = Offsets::new();

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use anyhow::Context as _;
 use ottla_views::groups::partitions::At;
 use ottla_views::timestamp::PointInTime;
 use regex::Regex;
@@ -10,6 +9,7 @@ use regex::Regex;
 use super::plan_file::PlanFile;
 use crate::exit::{CommandError, CommandResult};
 use crate::kafka::flags::Given;
+use crate::kafka::reassign_partitions::read_file;
 
 /// The flags that say where. One of them is needed.
 const TARGETS: [&str; 8] = [
@@ -70,11 +70,7 @@ impl Target {
             "to-latest" => Target::Latest,
             "to-current" => Target::Current,
             _ => {
-                let content = std::fs::read_to_string(text);
-                let content = content.with_context(|| format!("cannot read {text}"));
-                let unreadable =
-                    |error: anyhow::Error| CommandError::usage(format_args!("{error:#}"));
-                let content = content.map_err(unreadable)?;
+                let content = read_file(text)?;
                 let groups = given.texts("group");
                 let only = if let [group] = groups[..] {
                     Some(group)

@@ -34,6 +34,7 @@ pub struct Copy {
 }
 
 #[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct File {
     #[serde(default = "first_version")]
     version: i64,
@@ -41,15 +42,22 @@ struct File {
     partitions: Vec<Entry>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Entry {
     topic: String,
     partition: i32,
     replicas: Vec<i32>,
     log_dirs: Option<Vec<String>>,
+    /// With these two, `ottla partition reassign plan` explains a move.
+    #[serde(default, rename = "from", skip_serializing)]
+    _from: Vec<i32>,
+    #[serde(default, rename = "bytes", skip_serializing)]
+    _bytes: u64,
 }
 
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Topics {
     #[serde(default = "first_version")]
     version: i64,
@@ -58,6 +66,7 @@ struct Topics {
 }
 
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct NamedTopic {
     topic: String,
 }
@@ -164,6 +173,7 @@ pub fn to_json<'d>(
             partition: at.1,
             replicas: replicas.clone(),
             log_dirs: Some(directories.collect()),
+            ..Entry::default()
         }
     };
     let file = File {
@@ -266,6 +276,7 @@ mod tests {
                 "Size of replicas list [4]",
             ),
             (vec![entry(1, "[\"x\"]")], "invalid type"),
+            (vec![entry(1, "[4],\"logdirs\":[]")], "unknown field"),
         ] {
             let text = format!("{{\"partitions\":[{}]}}", entries.join(","));
             let refused = Plan::parse(&text).and_then(|plan| plan.check());

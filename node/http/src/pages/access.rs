@@ -145,8 +145,8 @@ fn check_known(fields: &Fields) -> Result<(), Failure> {
 async fn wanted(client: &Client, part: &[&str], fields: &Fields) -> Result<Wanted, Failure> {
     if part.last() != Some(&"remove") {
         check_names(fields)?;
-        check_known(fields)?;
     }
+    check_known(fields)?;
     let wanted = match part {
         [] => rules::add(fields)?,
         ["remove"] => rules::remove(client, fields).await?,

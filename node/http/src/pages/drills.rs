@@ -143,6 +143,7 @@ async fn start(drills: Option<&Arc<dyn Drills>>, form: &Fields) -> Result<u64, F
 
 /// What a form asks for.
 fn order(form: &Fields) -> Result<(Target, u32), Failure> {
+    form.refuse_unknown(&["target", "times"])?;
     let name = form.need("target")?;
     let target = offered().find(|it| it.name() == name);
     let target = target.ok_or_else(|| {

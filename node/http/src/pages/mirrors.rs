@@ -39,7 +39,7 @@ pub async fn set_paused(
     form: &Fields,
     is_paused: bool,
 ) -> Result<String, Failure> {
-    let topics = Vec::from_iter(form.optional("topic", &["topic"])?.map(str::to_owned));
+    let topics = Vec::from_iter(form.get("topic").map(str::to_owned));
     match is_paused {
         true => client.mirrors().pause(name, &topics).await?,
         false => client.mirrors().resume(name, &topics, false).await?,

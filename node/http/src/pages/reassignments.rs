@@ -88,7 +88,7 @@ pub async fn set_throttle(visit: &Visit<'_>) -> Outcome {
     let name = REFILL_RATE.to_owned();
     let (set, unset) = match visit
         .form()
-        .optional("rate", &["rate"])?
+        .get("rate")
         .map(|it| typed_value(REFILL_RATE, it))
     {
         Some(Ok(rate)) => (vec![(name, rate)], Vec::new()),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::Context as _;
 use regex::Regex;
 
-use super::{read_bounded, read_file};
+use super::{read_bytes, read_file};
 use crate::invalid;
 
 const VARIABLE: &str = r"\$\{([^}:]*):(?:([^}:]*):)?([^}]*)\}";
@@ -78,8 +78,10 @@ fn provide(class: &str, path: &str, key: &str) -> anyhow::Result<Option<String>>
     match class.strip_prefix(PACKAGE) {
         Some("FileConfigProvider") => Ok(read_file(path)?.remove(key)),
         Some("DirectoryConfigProvider") => {
-            let content = read_bounded(&format!("{path}/{key}"))?;
-            Ok(Some(String::from_utf8_lossy(&content).into_owned()))
+            // As in Kafka, the value has the line ends of its file.
+            let file = format!("{path}/{key}");
+            let value = ottla_text::decode(&read_bytes(&file)?);
+            Ok(Some(value.with_context(|| format!("cannot read {file}"))?))
         }
         Some("EnvVarConfigProvider") => Ok(std::env::var(key).ok()),
         _ => Err(invalid(format_args!(

@@ -28,8 +28,8 @@ pub struct KeyEntry {
 
 /// The text of a file, if it is in PEM form.
 pub fn as_pem(file: &[u8]) -> Option<String> {
-    let text = String::from_utf8_lossy(file);
-    text.contains("-----BEGIN ").then(|| text.into_owned())
+    let text = ottla_text::decode_lines(file).ok()?;
+    text.contains("-----BEGIN ").then_some(text)
 }
 
 /// The trusted certificates of a JKS or PKCS12 store. As in Java, those of its keys count.

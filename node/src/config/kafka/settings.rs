@@ -257,10 +257,7 @@ fn unescaped(name: &str, variable: &str, value: &str) -> Result<String, Refusal>
 
 /// The text of a file that a setting names.
 pub(super) fn text_of(path: &str) -> Result<String, String> {
-    let bytes = properties::read_bounded(path).map_err(|error| format!("{error:#}"))?;
-    Ok(String::from_utf8_lossy(&bytes)
-        .trim_start_matches('\u{feff}')
-        .to_owned())
+    properties::read_text(path).map_err(|error| format!("{error:#}"))
 }
 
 impl Settings {

@@ -135,7 +135,7 @@ impl Folder {
 
     fn authority(&self) -> anyhow::Result<Authority> {
         let shown = self.path.display();
-        let read = |name: &str| fs::read_to_string(self.path.join(name));
+        let read = |name: &str| ottla_text::read(self.path.join(name));
         if !self.path.join(AUTHORITY_KEY).exists() {
             return Err(FolderError::NoCa(self.path.clone()).into());
         }

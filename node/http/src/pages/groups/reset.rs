@@ -42,7 +42,8 @@ pub fn form(visit: &Visit<'_>) -> Answer {
 async fn planned(visit: &Visit<'_>) -> Result<Reset, Failure> {
     let fields = visit.fields().clone();
     let position = cursor::position(fields.need("to")?)?;
-    let topic = fields.optional("topic", &["to", "topic", "planned"])?;
+    visit.request.query.refuse_unknown(&["to", "topic"])?;
+    let topic = fields.get("topic");
     let topics = topic.map(str::to_owned).into_iter().collect();
     let plan = reset::plan(
         visit.client,

@@ -24,7 +24,7 @@ use crate::visit::{Outcome, Visit};
 /// Shorter than the timeout of a page, so that the user learns why a record was not written.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
-const FIELDS: [&str; 13] = [
+pub const FIELDS: [&str; 13] = [
     "key",
     "key_format",
     "key_subject",
@@ -228,8 +228,6 @@ fn headers(form: &Fields) -> Result<Vec<Header>, Failure> {
 pub async fn produce(visit: &Visit<'_>) -> Outcome {
     let (topic, form) = (visit.name(), visit.form());
     let [key, value] = ["key", "value"].map(|part| PartFields { visit, part });
-    form.refuse_misspelt(&FIELDS)?;
-    form.optional("value", &FIELDS)?;
     let headers = headers(form)?;
     let record = ProducerRecord {
         partition: form.parsed("partition")?.map(PartitionIndex),

@@ -35,7 +35,6 @@ pub fn compatibility_form(subject: Option<&str>, level: Option<Level>) -> Markup
 
 pub async fn set_compatibility(visit: &Visit<'_>) -> Outcome {
     let (form, registry) = (visit.form(), registry(visit.client));
-    form.refuse_unknown(&["subject", "level"])?;
     let (subject, name) = (form.get("subject").unwrap_or(GLOBAL), form.need("level")?);
     match Level::ALL.into_iter().find(|it| it.name() == name) {
         Some(level) => {
@@ -93,7 +92,6 @@ pub async fn delete_form(visit: &Visit<'_>) -> Outcome {
 
 pub async fn delete(visit: &Visit<'_>) -> Outcome {
     let form = visit.form();
-    form.refuse_unknown(&["version", "permanent", "name"])?;
     let (version, is_permanent) = (form.parsed("version")?, form.is_on("permanent")?);
     if is_permanent {
         visit.check_typed_name("schemas permanently")?;

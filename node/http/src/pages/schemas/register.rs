@@ -11,8 +11,9 @@ use crate::pages::forms;
 use crate::request::Fields;
 use crate::visit::{Outcome, Visit};
 
+pub const FIELDS: [&str; 5] = ["subject", "schema", "format", "references", "normalize"];
+
 fn definition(form: &Fields) -> Result<Definition, Failure> {
-    form.refuse_misspelt(&["subject", "schema", "format", "references", "normalize"])?;
     let name = form.get("format").unwrap_or(Format::default().name());
     let format = Format::ALL
         .into_iter()

@@ -56,7 +56,10 @@ pub async fn plan(visit: &Visit<'_>) -> Outcome {
     if typed.get("before").is_none() && !visit.request.wants_json {
         return Ok(form(visit));
     }
-    typed.refuse_misspelt(&["before", "partition"])?;
+    visit
+        .request
+        .query
+        .refuse_unknown(&["before", "partition"])?;
     let position = cursor::position(typed.need("before")?)?;
     let topic_id = topic_id(visit).await?;
     let mut places = places(visit.client, visit.name(), position).await?;

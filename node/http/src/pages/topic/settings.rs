@@ -20,7 +20,7 @@ fn accepts_empty(setting: &str) -> bool {
 pub async fn alter(visit: &Visit<'_>) -> Outcome {
     let (name, form) = (visit.name(), visit.form());
     let setting = form.need("setting")?.to_owned();
-    let typed = match form.optional("value", &["setting", "value", "ask"])? {
+    let typed = match form.get("value") {
         None if accepts_empty(&setting) => form.get_even_empty("value"),
         typed => typed,
     };

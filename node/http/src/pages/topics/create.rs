@@ -12,6 +12,9 @@ use crate::pages::{forms, topic};
 use crate::request::Fields;
 use crate::visit::{Outcome, Visit};
 
+/// The pattern of a field that is a setting of the topic.
+pub const SETTING: &str = "*.*";
+
 /// The settings of a form: the fields with a dot in their names, and the lines of `configs`.
 pub fn configs(form: &Fields) -> Result<BTreeMap<String, String>, Failure> {
     let (lines, mut configs) = (form.pairs("configs")?, BTreeMap::new());
@@ -29,7 +32,6 @@ pub fn configs(form: &Fields) -> Result<BTreeMap<String, String>, Failure> {
 
 pub async fn create(visit: &Visit<'_>) -> Outcome {
     let form = visit.form();
-    form.refuse_misspelt(&["name", "partitions", "replication_factor", "configs"])?;
     let name = form.need("name")?;
     let topic = NewTopic {
         partitions: form.parsed("partitions")?,

@@ -14,15 +14,20 @@ use crate::request::Fields;
 use crate::visit::{Outcome, Visit};
 
 const TITLE: &str = "Topics: restore";
-/// The fields that go from the plan to the restore. The plan itself names the restore point.
-const PASSED_ON: [&str; 6] = [
+pub const FIELDS: [&str; 10] = [
     "topic",
     "new_name",
     "configs",
     "max_replication_factor",
     "allow_incomplete",
     "group_offsets",
+    "from",
+    "before",
+    "request_id",
+    super::create::SETTING,
 ];
+/// The fields that go from the plan to the restore. The plan itself names the restore point.
+const PASSED_ON: &[&str] = FIELDS.split_at(6).0;
 
 #[derive(Debug, Serialize)]
 struct TopicRestore {
@@ -36,7 +41,7 @@ struct TopicRestore {
 }
 
 fn dry_run(typed: &Fields) -> Result<v1::RestoreTopicRequest, Failure> {
-    typed.refuse_misspelt(&[&PASSED_ON[..], &["from", "before", "request_id"]].concat())?;
+    typed.refuse_unknown(&FIELDS)?;
     let before = typed
         .get("before")
         .map(|it| PointInTime::parse(it.trim().trim_start_matches('@')));
@@ -165,7 +170,7 @@ impl Page for TopicRestore {
                 a.button.main href=(topic::path(&topic.name)) { "Open the topic" }
             } @else {
                 form method="post" action="/restore-topic" {
-                    (forms::hidden(&self.typed, &PASSED_ON))
+                    (forms::hidden(&self.typed, PASSED_ON))
                     input type="hidden" name="from" value=(point.id);
                     // A form that is sent again after a timeout finds its own topic.
                     input type="hidden" name="request_id" value=(ottla_shell::env::random::<u64>());
