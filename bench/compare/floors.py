@@ -15,7 +15,7 @@ BASE_PORT = 24_900
 
 def build(target: Path) -> Path:
     program, source = target / "floor", Path(__file__).parent / "floor" / "broker.c"
-    peers.run("gcc", "-std=gnu23", "-O2", "-msse4.2", "-pthread", "-o", program, source, "-l:libzstd.so.1")
+    peers.run("gcc", "-std=gnu23", "-O2", "-msse4.2", "-o", program, source, "-l:libzstd.so.1")
     return program
 
 

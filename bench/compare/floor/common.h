@@ -80,21 +80,13 @@ static void uring_open(struct uring *ring, unsigned entries) {
     };
 }
 
-static void uring_add(struct uring *ring, struct io_uring_sqe request) {
+static void uring_write(struct uring *ring, int file, const char *from, size_t bytes, off_t at, uint64_t tag) {
     unsigned tail = *ring->submit_tail, slot = tail & ring->submit_mask;
-    ring->requests[slot] = request;
+    ring->requests[slot] = (struct io_uring_sqe){
+        .opcode = IORING_OP_WRITE, .fd = file, .addr = (uintptr_t)from, .len = bytes, .off = at, .user_data = tag};
     ring->submit_array[slot] = slot;
     __atomic_store_n(ring->submit_tail, tail + 1, __ATOMIC_RELEASE);
     ring->unsubmitted++;
-}
-
-static void uring_write(struct uring *ring, int file, const char *from, size_t bytes, off_t at, uint64_t tag) {
-    uring_add(ring, (struct io_uring_sqe){
-        .opcode = IORING_OP_WRITE, .fd = file, .addr = (uintptr_t)from, .len = bytes, .off = at, .user_data = tag});
-}
-
-static void uring_sync(struct uring *ring, int file) {
-    uring_add(ring, (struct io_uring_sqe){.opcode = IORING_OP_FSYNC, .fd = file, .fsync_flags = IORING_FSYNC_DATASYNC});
 }
 
 // Submits what was added, and waits for so many results.

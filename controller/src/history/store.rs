@@ -95,6 +95,10 @@ pub struct Page {
 }
 
 impl Store {
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the flusher is off, and no other thread has the store yet"
+    )]
     pub fn open(dir: &Path) -> Result<Store, sled::Error> {
         // sled panics on some kinds of damage.
         let opened = std::panic::catch_unwind(|| {
@@ -125,8 +129,11 @@ impl Store {
 
     /// Writes sled's buffer to its file, and syncs that file.
     pub fn sync(&self) -> Result<(), sled::Error> {
-        // Without the guard, a reader could free the buffer that the flush uses.
         let guard = sled::pin();
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the guard keeps a reader from freeing the buffer that the flush uses"
+        )]
         self.state.flush()?;
         drop(guard);
         Ok(self.file.sync_all()?)

@@ -2,6 +2,5 @@
 
 mod ci;
 mod edges;
-mod profiles;
-mod terms;
+mod links;
 mod tidy;

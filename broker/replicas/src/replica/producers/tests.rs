@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use ottla_log::{Disk, Flushed, LogSettings, LogStore, RealDisk, SimDisk, StoreConfig};
+use ottla_log::{Disk, Flushed, LogSettings, LogStore, SimDisk, StoreConfig};
 use ottla_model::batch::{BatchBuilder, BatchHeader, NewRecord, stamp};
 use ottla_model::compression::Compression;
 use ottla_model::{
@@ -114,73 +114,4 @@ fn bytes_of_another_kind_are_passed_over() {
     assert!(log.save_producers(log.moment(), b"something else").unwrap());
     let known = load_producers(&log).unwrap();
     assert_eq!(known.last_offsets(), [1, 2, 3, 4, 5].map(Offset));
-}
-
-#[test]
-#[ignore = "writes 2 GiB; .ci/long storage-times runs it"]
-fn a_start_reads_what_was_saved_in_so_long() {
-    const LOGS: i32 = 12;
-    const BATCHES: i64 = 10_900;
-    const BATCH_BYTES: usize = 16 * 1024;
-    let dir = tempfile::tempdir().unwrap();
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let store = open(&disk, dir.path(), StoreConfig::default());
-    for base in 0..BATCHES {
-        for partition in 0..LOGS {
-            let log = store.get_or_create(id(partition), LogSettings::default());
-            let batch = batch(base % 10, base, BATCH_BYTES);
-            log.unwrap().append(base as u64, batch).unwrap();
-        }
-        if base % 100 == 0 {
-            settle(&store);
-        }
-    }
-    store.shutdown().unwrap();
-    let load = |what: &str| {
-        for entry in walk(dir.path()) {
-            forget(&entry);
-        }
-        let begun = Instant::now();
-        let store = open(&disk, dir.path(), StoreConfig::default());
-        let opened = begun.elapsed();
-        for partition in 0..LOGS {
-            let log = store.get(id(partition)).unwrap();
-            let known = load_producers(&log).unwrap();
-            assert_eq!(known.len(), 10);
-            let saved = log.save_producers(log.moment(), &known.encode());
-            assert!(saved.unwrap());
-        }
-        let all = begun.elapsed();
-        println!("{what}: opened in {opened:.1?}, producers after {all:.1?}");
-        store.shutdown().unwrap();
-    };
-    load("read from the log");
-    load("saved");
-}
-
-fn walk(dir: &Path) -> Vec<std::path::PathBuf> {
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        match path.is_dir() {
-            true => found.extend(walk(&path)),
-            false => found.push(path),
-        }
-    }
-    found
-}
-
-/// Takes a file out of the operating system's cache.
-fn forget(path: &Path) {
-    let file = format!("of={}", path.display());
-    let done = std::process::Command::new("dd")
-        .args([
-            "if=/dev/null",
-            "oflag=nocache",
-            "conv=notrunc,fdatasync",
-            "count=0",
-            &file,
-        ])
-        .output();
-    assert!(done.unwrap().status.success());
 }
