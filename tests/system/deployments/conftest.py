@@ -1,11 +1,8 @@
 import pytest
-from deployments.nodes import Nodes
+from harness.nodes import Nodes
 
 
 @pytest.fixture
 def nodes(ottla, directory):
-    nodes = Nodes(ottla, directory)
-    yield nodes
-    for node in nodes.all.values():
-        node.kill()
-        print(f"--- node {node.id}\n{node.log()[-1500:]}")
+    with Nodes(ottla, directory) as nodes:
+        yield nodes

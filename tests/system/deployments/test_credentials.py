@@ -10,8 +10,8 @@ import time
 
 import pytest
 from confluent_kafka import Producer
-from deployments.nodes import certificate, jaas, write_properties
 from harness import run, wait_for
+from harness.nodes import certificate, jaas, write_properties
 
 
 def call(connection, key, version, body=b""):

@@ -7,8 +7,8 @@ import threading
 
 import pytest
 from confluent_kafka import Producer
-from deployments.nodes import AUTHORIZER, certificate, jaas, write_properties
 from harness import run, wait_for
+from harness.nodes import AUTHORIZER, certificate, jaas, write_properties
 from swap import client
 
 LINKS = {"broker": "inter.broker", "controller": "controller"}

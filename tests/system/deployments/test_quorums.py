@@ -4,9 +4,9 @@ import json
 import re
 import shutil
 
-from deployments.nodes import jaas
 from deployments.test_links import logins, secure
 from harness import java, run, wait_for
+from harness.nodes import jaas
 from swap import client
 
 

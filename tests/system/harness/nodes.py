@@ -1,8 +1,8 @@
-"""Nodes that run from a server.properties, on loopback."""
+"""Nodes that run from a server.properties or from KAFKA_* variables, on loopback."""
 
 import subprocess
 
-from harness import fail, free_ports, run, wait_for
+from .base import fail, free_ports, run, wait_for
 
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 
@@ -64,9 +64,18 @@ class Node:
         return self
 
     def start(self):
+        return self.launch(["--config", self.file()], self.environment)
+
+    def start_from_variables(self):
+        """Starts without a file, as Kafka's images do."""
+        variables = {f"KAFKA_{name.upper().replace('.', '_')}": str(value)
+                     for name, value in (self.nodes.settings | self.settings).items() if value is not None}
+        return self.launch([], self.environment | variables)
+
+    def launch(self, arguments, environment):
         with self.output.open("w") as log:
-            self.process = subprocess.Popen([self.nodes.ottla, "server", "--config", self.file()],
-                                            env=self.environment, stdout=log, stderr=log)
+            self.process = subprocess.Popen([self.nodes.ottla, "server", *arguments],
+                                            env=environment, stdout=log, stderr=log)
         return self
 
     def log(self):
@@ -98,6 +107,14 @@ class Nodes:
                          "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3,
                          "group.initial.rebalance.delay.ms": 0, "ottla.log.journal_file_bytes": 16 << 20}
         self.protocols()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        for node in self.all.values():
+            node.kill()
+            print(f"--- node {node.id}\n{node.log()[-1500:]}")
 
     def protocols(self, client="PLAINTEXT", broker="PLAINTEXT", controller="PLAINTEXT"):
         self.settings["listener.security.protocol.map"] = f"CLIENT:{client},BROKER:{broker},CONTROLLER:{controller}"
