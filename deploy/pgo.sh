@@ -18,7 +18,7 @@ command -v go >/dev/null || { echo "the load needs Go" >&2; exit 1; }
 
 work=$target/pgo
 RUSTFLAGS="${RUSTFLAGS:-} -C profile-generate=$work/raw" cargo build --manifest-path "$root/Cargo.toml" \
-    --target-dir "$work" --target "$triple" --profile dist --locked --bin ottla
+    --target-dir "$work" --target "$triple" --profile dist --locked --package ottla-cli
 rm -rf "$work/raw" "$work"/*.profdata
 # Code that no load runs is optimised for size, so both protocols and TLS take part.
 LLVM_PROFILE_FILE=$work/raw/%m.profraw "$root/bench/run" compare --ottla "$work/$triple/dist/ottla" \

@@ -23,7 +23,7 @@ else
         export RUSTFLAGS="${RUSTFLAGS:-} -C profile-use=$profile"
     fi
     cargo build --manifest-path "$root/Cargo.toml" --target-dir "$target" --target "$triple" \
-        --profile dist --locked --bin ottla
+        --profile dist --locked --package ottla-cli
     binary=$target/$triple/dist/ottla
 fi
 

@@ -2,7 +2,7 @@
 
     bench/run compare [--data /dev/shm/compare] [--rows large,read] [--rounds 3] [--seconds 20]
 
-Needs `cargo build --release`, Java 25 with Maven, Go, and about 20 GiB of free space."""
+Needs `cargo build --release -p ottla-cli`, Java 25 with Maven, Go, and about 20 GiB of free space."""
 
 import argparse
 import contextlib

@@ -3,7 +3,7 @@
     bench/run extents [--megabytes 3000] [--partitions 12,1000]
 
 Two topics get batches of at most 16 KiB at the same time, so they share all retained files. Each case runs with extents,
-and with `log.extent_min_bytes = 0`. Needs `cargo build --release` and Go."""
+and with `log.extent_min_bytes = 0`. Needs `cargo build --release -p ottla-cli` and Go."""
 
 import argparse
 import itertools

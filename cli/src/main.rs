@@ -3,6 +3,7 @@
 
 mod access;
 mod args;
+mod build_kind;
 mod client_file;
 mod cmd;
 mod confirm;

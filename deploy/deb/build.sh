@@ -12,7 +12,7 @@ target="${CARGO_TARGET_DIR:-$root/target}"
 if [ $# -gt 0 ]; then
     binary=$1
 else
-    (cd "$root" && cargo build --profile dist --locked --bin ottla)
+    (cd "$root" && cargo build --profile dist --locked --package ottla-cli)
     binary="$target/dist/ottla"
 fi
 

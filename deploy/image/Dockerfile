@@ -5,7 +5,7 @@
 FROM rust:1.100-slim-trixie AS files
 WORKDIR /source
 COPY . .
-RUN cargo build --profile dist --locked --bin ottla \
+RUN cargo build --profile dist --locked --package ottla-cli \
     && deploy/image/files.sh target/dist/ottla /files \
     && rm -rf target
 

@@ -249,7 +249,9 @@ pub async fn run(command: BenchCommand) -> CommandResult {
         BenchCommand::Produce(args) => produce(args).await,
         BenchCommand::Consume(args) => consume(args).await,
         BenchCommand::Latency(args) => latency(args).await,
-    }
+    }?;
+    crate::build_kind::note_if_unoptimised();
+    Ok(())
 }
 
 async fn produce(args: ProduceArgs) -> CommandResult {

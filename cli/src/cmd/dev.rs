@@ -224,6 +224,7 @@ fn tell(args: &DevArgs, manifest: &Manifest, creation: Option<String>) -> Comman
             properties.display()
         ));
     }
+    crate::build_kind::note_if_unoptimised();
     output::note("Ctrl-C stops the cluster.");
     Ok(())
 }

@@ -11,6 +11,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("ottla-model", &["ottla-access"]),
     ("ottla-platform", &[]),
     ("ottla-text", &[]),
+    (
+        "ottla-test-features",
+        &["ottla-broker-replicas", "ottla-broker-service"],
+    ),
     ("ottla-tls", &["ottla-text"]),
     ("ottla-auth", &["ottla-access"]),
     ("ottla-metadata", &["ottla-access", "ottla-model"]),
