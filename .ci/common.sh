@@ -1,8 +1,9 @@
 # shellcheck shell=bash
-# What .ci/run and .ci/long share.
+# What the scripts in this folder share.
 
-# Nothing is built twice, so incremental builds only cost time.
-export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=0
+export CARGO_TERM_COLOR=never
+# In a fresh clone nothing is built twice, so incremental builds only cost time.
+[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0
 
 step() { printf '\n=== %s (%s s)\n' "$1" "$SECONDS"; }
 

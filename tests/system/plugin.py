@@ -30,6 +30,7 @@ def pytest_addoption(parser):
     add("--part", help="only the long tests of this part of .ci/long; use it with -m long")
     add("--prepare", action="store_true", help="only download and build what the tests need from registries")
     add("--claims", type=path, help="an empty directory through which several runs divide the tests")
+    add("--slice", default="1/1", metavar="PART/PARTS", help="with --claims: only this part of the tests")
     add("--build-releases", action="store_true", help="build the released versions, even if OTTLA_RELEASES has them")
     add("--load", help="test_grow, test_quorum: bytes or records per second, or full")
     add("--old-brokers", type=path, help="test_cut_links: the program that the brokers run, as during an upgrade")
@@ -48,12 +49,12 @@ def pytest_configure(config):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
-    """Refuses a long test that no part of .ci/long runs, and applies --part. .ci/run has all other tests."""
+    """Refuses a long test that no part of .ci/long runs, and applies --part. .ci/full has all other tests."""
     parts = subprocess.check_output([ROOT / ".ci/long", "--system-parts"], text=True).split()
     part_of = {item: "".join(mark.args) for item in items if (mark := item.get_closest_marker("long"))}
     for item, part in part_of.items():
         if part not in parts:
-            raise pytest.UsageError(f"{item.nodeid} runs neither in .ci/run nor in .ci/long: "
+            raise pytest.UsageError(f"{item.nodeid} runs neither in .ci/full nor in .ci/long: "
                                     f"mark it with long(PART), where PART is one of {', '.join(parts)}")
     if config.option.part:
         items[:] = [item for item in items if part_of.get(item) == config.option.part]
@@ -69,7 +70,8 @@ def pytest_runtestloop(session):
 
 
 def run_claimed(session):
-    for group in claimed(session.items, session.config.option.claims):
+    option = session.config.option
+    for group in claimed(session.items, option.claims, option.slice):
         for item, following in itertools.pairwise([*group, None]):
             session.config.hook.pytest_runtest_protocol(item=item, nextitem=following)
             if session.shouldfail:

@@ -19,6 +19,8 @@ import pytest
 from harness import ROOT, fail, is_running
 from harness import run as run_command
 
+pytestmark = pytest.mark.online
+
 CLIENT = ROOT / "tests/system/swap/client.py"
 REQUIREMENTS = ROOT / "tests/system/clients/python/requirements.txt"
 DEADLINE = 60

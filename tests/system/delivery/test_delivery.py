@@ -34,10 +34,10 @@ def librdkafka():
 
 
 def rust():
-    """The example of the Rust client, which .ci/run has built."""
-    subprocess.run(["cargo", "build", "--quiet", "--locked", "--workspace", "--profile", "ci", "--example",
+    """The example of the Rust client, which `cargo test --workspace` has built."""
+    subprocess.run(["cargo", "build", "--quiet", "--locked", "--workspace", "--example",
                     "delivery"], cwd=ROOT, check=True)
-    return ["env", "OTTLA_BOOTSTRAP=SERVERS", TARGET / "ci" / "examples" / "delivery"]
+    return ["env", "OTTLA_BOOTSTRAP=SERVERS", TARGET / "debug" / "examples" / "delivery"]
 
 
 def prepare(_):

@@ -60,18 +60,18 @@ cargo run --quiet | tee "$work/rust.out"
 expect "hello from Python" "$work/rust.out"
 expect "hello from Rust" "$work/rust.out"
 
-# The client's examples read a topic with one partition. .ci/run has built them.
+# The client's examples read a topic with one partition. `cargo test --workspace` has built them.
 cd "$clone"
 "$ottla" topic delete orders >/dev/null
 for topic in orders payments parcels shipments; do
     "$ottla" topic create "$topic" --partitions 1 >/dev/null
 done
 env -u CARGO_PROFILE_DEV_DEBUG CARGO_TARGET_DIR="$built" \
-    cargo build --quiet --workspace --examples --profile ci --locked
+    cargo build --quiet --workspace --examples --locked
 
 # example NAME TEXT: the program ends, and prints the text.
 example() {
-    timeout 20 "$built/ci/examples/$1" >"$work/$1.out"
+    timeout 20 "$built/debug/examples/$1" >"$work/$1.out"
     expect "$2" "$work/$1.out"
 }
 
@@ -79,7 +79,7 @@ example() {
 # if it prints a last text.
 until_stopped() {
     : >"$work/$1.out"
-    "$built/ci/examples/$1" >"$work/$1.out" &
+    "$built/debug/examples/$1" >"$work/$1.out" &
     program=$!
     local deadline=$((SECONDS + 20))
     until grep -q "$2" "$work/$1.out"; do

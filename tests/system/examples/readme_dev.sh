@@ -8,14 +8,14 @@ out=$(mktemp)
 trap 'rm -f "$out"' EXIT
 if [ $# = 0 ]; then
     # Building takes minutes, and starting seconds.
-    cargo build --release --quiet
-    cargo run --release --quiet -- dev > "$out" &
+    cargo build --quiet
+    cargo run --quiet -- dev > "$out" &
 else
     "$1" dev > "$out" &
 fi
 dev=$!
 trap 'rm -f "$out"; kill "$dev" 2>/dev/null || true' EXIT
-ottla=${1:-target/release/ottla}
+ottla=${1:-target/debug/ottla}
 # The table of nodes is printed once all of them serve.
 deadline=$((SECONDS + 60))
 until grep -q 127.0.0.1:9092 "$out"; do

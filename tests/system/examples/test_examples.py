@@ -20,6 +20,6 @@ def test_main_command_with_its_build():
     run(HERE / "readme_dev.sh")
 
 
-@pytest.mark.quiet
+@pytest.mark.online
 def test_examples(ottla):
     run(HERE / "examples.sh", ottla, env=os.environ | {"PORT": str(free_ports(2)[0])})

@@ -4,16 +4,20 @@ from urllib.parse import quote
 
 
 def group_of(item):
-    """The tests of a folder or of a module share builds and clusters. A quiet test shares nothing."""
-    return item.nodeid if item.get_closest_marker("quiet") else item.nodeid.partition("::")[0].partition("/")[0]
+    """The tests of a folder or of a module share builds and clusters."""
+    return item.nodeid.partition("::")[0].partition("/")[0]
 
 
-def claimed(items, directory):
-    """Yields the groups that this run gets. It claims a group only when the caller asks for the next."""
+def claimed(items, directory, selection):
+    """Yields the groups that this run gets. It claims a group only when the caller asks for the next. With the
+    selection `2/3`, it considers every third group, beginning with the second."""
+    part, parts = map(int, selection.split("/"))
+    if not 1 <= part <= parts:
+        raise ValueError(f"there is no part {part} of {parts}")
     groups = {}
     for item in items:
         groups.setdefault(group_of(item), []).append(item)
-    for name, group in groups.items():
+    for name, group in list(groups.items())[part - 1::parts]:
         try:
             (directory / quote(name, safe="")).touch(exist_ok=False)
         except FileExistsError:

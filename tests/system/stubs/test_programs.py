@@ -15,6 +15,7 @@ from mirror.source import Side
 from stubs.build import BUILT, LANGUAGES, PAGE, PROGRAMS, shell
 
 KEYS, RECORDS_PER_KILL = 7, 60
+pytestmark = pytest.mark.online
 
 
 def prepare(_):

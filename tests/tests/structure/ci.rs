@@ -1,7 +1,9 @@
-//! Every test of a crate runs in `.ci/run` or in a part of `.ci/long`. `tests/system/plugin.py`
+//! Every test of a crate runs in `.ci/full` or in a part of `.ci/long`. `tests/system/plugin.py`
 //! checks the same for the system tests.
 
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::Command;
 
 use cargo_metadata::MetadataCommand;
 use ottla_tests::workspace::{files_ending, root};
@@ -23,14 +25,14 @@ fn marked<'a>(text: &'a str, attribute: &str) -> Vec<(&'a str, &'a str)> {
 
 #[test]
 fn a_script_names_every_ignored_test() {
-    let scripts = [".ci/run", ".ci/long"].map(|script| read(&root().join(script)));
+    let scripts = [".ci/steps.sh", ".ci/long"].map(|script| read(&root().join(script)));
     let mut count = 0;
     for path in files_ending(".rs") {
         for (name, attribute) in marked(&read(&path), "#[ignore") {
             count += 1;
             assert!(
                 scripts.iter().any(|script| script.contains(name)),
-                "{}: neither .ci/run nor .ci/long runs {name} ({attribute})",
+                "{}: neither .ci/full nor .ci/long runs {name} ({attribute})",
                 path.display()
             );
         }
@@ -79,4 +81,33 @@ fn a_script_tests_every_other_workspace() {
     others.sort();
     assert_eq!(others, ["deploy/operator", "tests/fuzz"]);
     assert!(long.contains("cargo_operator test") && long.contains("tests/fuzz/run"));
+}
+
+/// Each library with its features, as `cargo tree` selects them with these arguments.
+fn libraries(arguments: &[&str]) -> BTreeSet<String> {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args([
+        "tree",
+        "--offline",
+        "--prefix",
+        "none",
+        "--format",
+        "{p} {f}",
+    ]);
+    let output = cargo.args(arguments).current_dir(root()).output();
+    let tree = String::from_utf8(output.expect("cargo runs").stdout).expect("text");
+    let lines = tree.lines().map(|line| line.trim_end_matches(" (*)"));
+    lines.map(str::to_owned).collect()
+}
+
+#[test]
+fn running_and_testing_share_one_build() {
+    let running = libraries(&["--edges", "normal,build"]);
+    let testing = libraries(&["--workspace"]);
+    assert!(running.len() > 300, "{running:?}");
+    let built_again = Vec::from_iter(running.difference(&testing));
+    assert!(
+        built_again.is_empty(),
+        "tests need more features of {built_again:?}; add those to tests/features/Cargo.toml"
+    );
 }
