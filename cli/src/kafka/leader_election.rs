@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use ottla_client::{Client, ClientError};
 use ottla_model::{ErrorCode, PartitionIndex};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::connection::{self, BOOTSTRAP, CONFIG_FILE};
 use super::flags::{Flag, Given, Syntax};
@@ -123,6 +124,11 @@ fn parse(text: &str) -> CommandResult<BTreeSet<At>> {
     struct Entry {
         topic: String,
         partition: i32,
+        /// After a reassignment, its plan serves as the list of partitions.
+        #[serde(rename = "replicas")]
+        _replicas: Option<IgnoredAny>,
+        #[serde(rename = "log_dirs")]
+        _log_dirs: Option<IgnoredAny>,
     }
     let file: File = serde_json::from_str(text).map_err(|error| {
         CommandError::usage(format_args!("Replica election data is not valid: {error}"))
@@ -132,7 +138,10 @@ fn parse(text: &str) -> CommandResult<BTreeSet<At>> {
         .partitions
         .ok_or_else(|| CommandError::usage(missing))?;
     let mut partitions = BTreeSet::new();
-    for Entry { topic, partition } in entries {
+    for Entry {
+        topic, partition, ..
+    } in entries
+    {
         let name = format!("{topic}-{partition}");
         if !partitions.insert((topic, partition)) {
             return Err(CommandError::usage(format_args!(
@@ -283,6 +292,9 @@ mod tests {
         let read = |text: String| parse(&text).map_err(|error| error.to_string());
         let partitions = read(format!("{{\"partitions\":[{one}]}}"));
         assert_eq!(partitions, Ok(BTreeSet::from([("t".to_owned(), 1)])));
+        let moved = one.replace('}', ",\"replicas\":[2],\"log_dirs\":[\"any\"]}");
+        let plan = read(format!("{{\"version\":1,\"partitions\":[{moved}]}}"));
+        assert_eq!(plan, partitions);
         let twice = read(format!("{{\"partitions\":[{one},{one}]}}")).unwrap_err();
         assert!(twice.ends_with("duplicate partitions: [t-1]"), "{twice}");
         assert!(read("{}".to_owned()).unwrap_err().contains("is missing"));
