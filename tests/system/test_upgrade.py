@@ -179,16 +179,17 @@ def test_a_cluster_that_runs_at_level_3_is_refused_at_the_first_node(at_level_3,
 def test_new_controllers_do_not_raise_the_level_under_a_broker_that_still_runs(at_level_3, ottla):
     cluster, (*controllers, broker) = at_level_3, at_level_3.nodes
     cluster.stop_node(broker["id"])
-    restart_as(cluster, broker, None, "broker")
+    old_broker = restart_as(cluster, broker, None, "broker")
     wait_for("the broker registers", lambda: "registered" in (cluster.data_dir / "restarted-3.log").read_text())
     for node in controllers:
         cluster.kill(node["id"])
     processes = [restart_as(cluster, node, ottla, "controller") for node in controllers]
     ended = wait_for("a controller ends", lambda: [pair for pair in zip(controllers, processes) if pair[1].poll()])
     assert_refused_for_level_3(cluster, *ended[0])
-    for process in processes:
+    for process in [*processes, old_broker]:
         process.kill()
         process.wait()
-    for node in controllers:
+    for node in [*controllers, broker]:
         restart_as(cluster, node, None, "controller", "broker")
+    cluster.healthy()
     assert releases.feature_level(cluster) == 3
