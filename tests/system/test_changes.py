@@ -43,6 +43,7 @@ def limit(cluster):
     return limits[0] if limits else None
 
 
+@pytest.mark.smoke
 def test_moves(cluster):
     cluster.run("cluster", "alter", "--config", "balancer.enable=false")
     cluster.run("topic", "create", "everywhere", "--replication-factor", "4")

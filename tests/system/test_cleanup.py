@@ -7,6 +7,7 @@ import threading
 import time
 from pathlib import Path
 
+import pytest
 from harness import KEYED, Writer, fail, wait_for
 
 ROUNDS = 5
@@ -120,6 +121,7 @@ def wait_for_text(file, text):
     wait_for(f"{text} in {file}", lambda: file.exists() and text in file.read_bytes(), 60, 0.05)
 
 
+@pytest.mark.smoke
 def test_settings_changed_meanwhile(cluster):
     """A broker starts with the metadata on its disk, and must not apply the retention of that copy."""
     cluster.run("topic", "create", "extended", "--partitions", "1", "--replication-factor", "1",

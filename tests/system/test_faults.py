@@ -38,6 +38,7 @@ def noticed(cluster, within=15):
         time.sleep(0.02)
 
 
+@pytest.mark.smoke
 def test_all_nodes_killed(cluster):
     """All six processes at once under load, then started again."""
     writer = Writer(cluster)

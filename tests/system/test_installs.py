@@ -174,6 +174,7 @@ def test_wheel(directory, ottla):
         time.sleep(0.05)
 
 
+@pytest.mark.smoke
 def test_deb(directory, ottla):
     # xz would take longer than the rest of this test.
     run(ROOT / "deploy/deb/build.sh", ottla, directory, env={**os.environ, "DPKG_DEB_COMPRESSOR_TYPE": "none"})

@@ -118,6 +118,7 @@ def test_addresses(setup):
            [f"127.0.0.1:{it}" for it in setup.ports["open"].values()])
 
 
+@pytest.mark.smoke
 def test_security(setup):
     expect("anonymous writes", setup.write("open", {}, "public"), {None})
     expect("anonymous writes", setup.write("open", {}, "private"), {"TOPIC_AUTHORIZATION_FAILED"})

@@ -92,6 +92,7 @@ def test_a_throttled_move_stays_throttled_and_can_be_cancelled(cluster):
     assert places(cluster, node) == before
 
 
+@pytest.mark.smoke
 def test_one_of_three_disks_fails_under_load(cluster):
     cluster.run("topic", "create", "single", "--partitions", "9", "--replication-factor", "1")
     node = cluster.nodes[0]

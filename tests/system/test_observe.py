@@ -195,6 +195,7 @@ def consume(cluster, count):
                 "--timeout", "60s")
 
 
+@pytest.mark.smoke
 def test_well_formed(cluster):
     """The text, the rules and the configuration pass Prometheus' own checks."""
     for node in cluster.nodes:

@@ -138,6 +138,7 @@ def test_nulls_and_repeated_headers_are_produced_as_sent(console):
         (None, [{"key": "null", "value": None}]), ("", listed)]
 
 
+@pytest.mark.smoke
 def test_records_are_produced_in_each_format(console):
     records = f"{console.create('formats')}/messages"
     console.post("/register-schema", subject="formats-value", schema=ORDER)

@@ -4,6 +4,7 @@ import json
 import re
 import shutil
 
+import pytest
 from deployments.test_links import logins, secure
 from harness import java, run, wait_for
 from harness.nodes import jaas
@@ -33,6 +34,7 @@ def await_voters(node, ids):
     return wait_for(f"the voters are {ids}", voters)
 
 
+@pytest.mark.smoke
 def test_a_standalone_quorum_grows_and_shrinks(nodes):
     first, second, third, fourth = dynamic(nodes, 4)
     first.format("--standalone")

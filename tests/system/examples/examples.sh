@@ -54,8 +54,6 @@ cargo new --quiet --vcs none hello && cd hello
 cargo add --quiet --git "file://$clone" ottla-client
 cargo add --quiet tokio --features macros,rt-multi-thread
 sed "s/:9092/:$port/" "$clone/tests/examples/hello.rs" >src/main.rs
-# Other tests run beside this build.
-nice -n 19 cargo build --quiet
 cargo run --quiet | tee "$work/rust.out"
 expect "hello from Python" "$work/rust.out"
 expect "hello from Rust" "$work/rust.out"

@@ -13,6 +13,7 @@ PAGES = ["../README.md", "../deploy/README.md", *(it.name for it in (ROOT / "doc
 PROCEDURES = ["backup.md", "recovery.md", "mirrors.md", "tiered-storage.md", "from-kafka.md"]
 
 
+@pytest.mark.smoke
 def test_every_output_and_every_procedure_has_a_test():
     for module in Path(__file__).parent.glob("test_*.py"):
         importlib.import_module(f"manual.{module.stem}")

@@ -302,6 +302,7 @@ def test_group_offsets_lose_their_epoch_and_stay_within_the_copy(kafka, start, n
     assert here.committed(f"{name}-idle", name).offset == 9
 
 
+@pytest.mark.smoke
 def test_a_promotion_waits_for_the_source_and_loses_nothing(kafka, target, start, name):
     kafka.create(name)
     kafka.write(name, range(10))

@@ -49,6 +49,7 @@ def produce(cluster, topic, values, **settings):
     return errors
 
 
+@pytest.mark.smoke
 def test_a_subject_from_its_first_version_to_its_end(registry):
     at = "/subjects/life%2Fof"
     first, second = (registry.register("life%2Fof", numbered(f"life {it}"), references=None, id=0) for it in (1, 2))

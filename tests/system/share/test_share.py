@@ -206,6 +206,7 @@ def test_admin_describes_resets_and_deletes_a_group(queue):
         queue.admin("describe")
 
 
+@pytest.mark.smoke
 def test_grpc_and_kafka_clients_share_a_group(new_queue):
     queue = new_queue(partitions=2)
     for partition in range(2):

@@ -52,6 +52,7 @@ def test_a_bad_request_stores_nothing(cluster, side, topic, version):
     assert side.values(topic) == ["<ü>"] * 2
 
 
+@pytest.mark.smoke
 def test_users_acls_and_quotas_apply(start_cluster):
     cluster = start_cluster("--nodes", "3", "--secure", "--base-port", str(free_ports(6)[0]))
     cluster.run("topic", "create", "orders", "--partitions", "3")

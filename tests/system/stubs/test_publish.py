@@ -11,6 +11,7 @@ def producer(logs):
     return logs[0].CreateProducer().producer
 
 
+@pytest.mark.smoke
 def test_a_repeated_call_has_the_same_offsets_whatever_has_changed(cluster, logs, side, topic, producer):
     call = {"topic": topic, "producer": producer, "sequence": 1, "records": records(*range(20)) + records("x" * 999, keyed=False)}
     with ThreadPoolExecutor(9) as pool:
@@ -79,6 +80,7 @@ def test_a_stream_that_is_cut_is_resumed_at_another_broker(cluster, logs, side, 
     assert sorted(placed, key=lambda it: it[0]) == sorted(placed)
 
 
+@pytest.mark.smoke
 def test_an_atomic_call_commits_everything_or_nothing(logs, side, topic, producer):
     left, right = f"{topic}-left", f"{topic}-right"
     side.create(left)

@@ -19,6 +19,7 @@ def fill(log, topic, *values):
         log.Publish(topic=topic, partition=partition, records=records(*values))
 
 
+@pytest.mark.smoke
 def test_only_acknowledged_records_are_committed(cluster, logs, side, topic):
     logs[0].Publish(topic=topic, partition=0, records=records(0, 1, 2))
     stream = logs[0].Subscribe(topic=topic, group=topic, earliest=True, max_response_records=1)

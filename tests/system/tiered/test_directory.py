@@ -64,6 +64,7 @@ def test_aborted_records_stay_hidden_although_their_marker_is_many_objects_later
     assert side.values("aborts", True) == consume(cluster, "aborts", "--read-committed") == first + rest
 
 
+@pytest.mark.smoke
 def test_a_time_is_found_in_either_tier(cluster, side):
     tiers.create(cluster, "times", local_retention_ms=3_600_000, retention_ms=-1)
     now = int(time.time() * 1000)

@@ -110,6 +110,7 @@ def test_all_disks_are_wiped_under_transactional_load(cluster, directory, seed):
 
 
 @pytest.mark.shape("--nodes", "1", "--secure")
+@pytest.mark.smoke
 def test_a_deleted_topic_returns_with_users_and_acls_and_outlives_its_source(cluster):
     objects = cluster.data_dir / "objects"
 
