@@ -15,7 +15,9 @@ pub struct Drill {
 }
 
 macro_rules! call {
-    ($call:expr, $method:ident, $request:expr) => {{ call_service!($call, DrillServiceClient::$method, $request) }};
+    ($call:expr, $method:ident, $request:expr) => {
+        call_service!($call, DrillServiceClient::$method, $request)
+    };
 }
 
 impl Drill {
