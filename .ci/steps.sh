@@ -58,7 +58,7 @@ all_lints() {
 # What `cargo test --workspace` leaves out.
 further_rust_tests() {
     step "tests that need root, and the examples of the released client"
-    cargo test --workspace --locked --test bad_input -- --ignored --exact \
+    cargo test --workspace --locked --tests --quiet -- --ignored --exact \
         disks::a_disk_that_cannot_be_used_ends_the_server_with_one_clear_line \
         disks::a_disk_that_fills_up_refuses_producers_and_ends_nothing
     tests/compat/client_examples.sh

@@ -96,8 +96,8 @@ def with_librdkafka(cluster, lines):
 
 
 @pytest.mark.parametrize("transfer", [
-    pytest.param(with_ottla, id="plain"),
-    pytest.param(with_librdkafka, id="secured", marks=[pytest.mark.smoke, pytest.mark.shape("--nodes", "3", "--secure")])])
+    pytest.param(with_ottla, id="plain", marks=pytest.mark.smoke),
+    pytest.param(with_librdkafka, id="secured", marks=pytest.mark.shape("--nodes", "3", "--secure"))])
 def test_flights(cluster, transfer):
     heading, rows = fetch()
     assert len(rows) == FLIGHTS
