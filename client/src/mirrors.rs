@@ -21,7 +21,9 @@ pub struct Mirrors {
 }
 
 macro_rules! call {
-    ($call:expr, $method:ident, $request:expr) => {{ call_service!($call, MirrorServiceClient::$method, $request) }};
+    ($call:expr, $method:ident, $request:expr) => {
+        call_service!($call, MirrorServiceClient::$method, $request)
+    };
 }
 
 fn of_topics(name: &str, topics: &[String]) -> v1::MirrorTopicsRequest {

@@ -38,8 +38,8 @@ pub const LEVELS: &[Level] = &[Level {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the cluster runs at feature level {level}, and this version needs level {LEVEL_OLDEST}; start \
-     this node with version 0.4.0 and finish that upgrade with `ottla cluster upgrade`, or stop all \
-     nodes and start them with this version"
+     this node with version 0.4.0 and finish that upgrade with `ottla cluster upgrade`, or stop \
+     all nodes and start them with this version"
 )]
 pub struct LevelTooOld {
     pub level: u16,
