@@ -44,7 +44,9 @@ pub(crate) fn upgrade(draft: &mut Draft, validate_only: bool) -> Result<AdminRep
     let before = image.level();
     let newest = newest();
     let refused = |message: String| Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
-    if let Some(Older { node, version }) = older_node(image, newest.since) {
+    if before < newest.number
+        && let Some(Older { node, version }) = older_node(image, newest.since)
+    {
         let (major, minor) = newest.since;
         let mut message = match version.as_str() {
             "" => format!("the version of {node} is not known: it has not run since"),

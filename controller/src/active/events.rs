@@ -20,6 +20,9 @@ pub fn log(records: &[MetadataRecord], image: &MetadataImage) {
                 let reason = ottla_model::latency::reason(&it.degradations);
                 tracing::warn!(node = %it.node, reason, "a node is degraded, and steps aside");
             }
+            MetadataRecord::FeatureLevelChanged(it) if it.name == ottla_metadata::LEVEL_FEATURE => {
+                tracing::info!("the cluster is at feature level {} from now on", it.level);
+            }
             _ => {}
         }
     }

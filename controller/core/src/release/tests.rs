@@ -59,8 +59,8 @@ fn the_upgrade_raises_the_level_unless_it_only_validates() {
     assert_eq!(done, [MetadataRecord::from(at_level(LEVEL_NEWEST))]);
 }
 
-#[test]
-fn the_upgrade_needs_every_node_to_know_the_level() {
+/// Data below the newest level, with a controller that last ran as 0.3.0.
+fn with_an_old_controller() -> Fixture {
     let mut fixture = stored_at(Some(LEVEL_NEWEST - 1));
     fixture.must(Request::RegisterController(RegisterController {
         controller: NodeId(9),
@@ -68,7 +68,19 @@ fn the_upgrade_needs_every_node_to_know_the_level() {
         internal_endpoint: Endpoint::new("controller-9", 9093),
         version: "0.3.0".to_owned(),
     }));
-    let refused = fixture.refused(UPGRADE);
+    fixture
+}
+
+#[test]
+fn a_raised_level_is_reported_while_an_old_node_is_still_down() {
+    let mut fixture = with_an_old_controller();
+    levels_at_activation(&mut fixture);
+    assert_eq!(fixture.must(UPGRADE), []);
+}
+
+#[test]
+fn the_upgrade_needs_every_node_to_know_the_level() {
+    let refused = with_an_old_controller().refused(UPGRADE);
     assert!(
         refused.message.contains("controller 9 runs version 0.3.0"),
         "{refused:?}"
