@@ -104,8 +104,12 @@ fn forwarded_principal(metadata: &MetadataMap) -> Option<Principal> {
 }
 
 /// The name of a client in its user agent: the first product is its own, and libraries follow.
+/// Ottla's client marks the end of the name, which may then have spaces.
 pub fn client_id(agent: &str) -> &str {
-    agent.split(' ').next().unwrap_or_default()
+    let marked = agent.rsplit_once(" ottla-client/");
+    marked
+        .or_else(|| agent.split_once(' '))
+        .map_or(agent, |(name, _)| name)
 }
 
 /// Names the topic that a refused call was about, for whoever counts the client's errors.
@@ -210,6 +214,13 @@ mod tests {
         request.headers_mut().insert("user-agent", agent);
         let caller = caller(&Request::from_http(request), Listener::Client);
         assert_eq!(&*caller.client_id, "büro");
+    }
+
+    #[test]
+    fn the_id_of_ottlas_client_may_have_spaces() {
+        assert_eq!(client_id("my app ottla-client/0.5.0 tonic/0.14"), "my app");
+        assert_eq!(client_id("shop grpc-python/1.80 grpc-c/50"), "shop");
+        assert_eq!(client_id("curl/8.14"), "curl/8.14");
     }
 
     #[test]
