@@ -41,6 +41,10 @@ pub fn read_new(user: &str, file: Option<&Path>) -> anyhow::Result<Secret> {
 }
 
 fn typed(line: &[u8]) -> anyhow::Result<Secret> {
+    // In UTF-16, the byte that has ended the line may be half of a letter.
+    if let Err(encoding) = ottla_text::without_byte_order_mark(line) {
+        bail!("it is {encoding} text; convert it to UTF-8, or use --password-file");
+    }
     first_line(ottla_text::decode_lines(line)?)
 }
 
@@ -100,5 +104,14 @@ mod tests {
         let longest = "x".repeat(1_024);
         assert_eq!(read(&format!("{longest}\n")).unwrap(), longest);
         assert!(read(&format!("{longest}x")).is_err());
+    }
+
+    #[test]
+    fn a_line_of_utf_16_is_refused_because_it_may_be_cut_short() {
+        // "a上b" up to its first byte 0x0a.
+        for line in [&b"\xfe\xff\0a\x4e\n"[..], b"\xff\xfea\0\n"] {
+            let refusal = typed(line).err().unwrap().to_string();
+            assert!(refusal.contains("--password-file"), "{refusal}");
+        }
     }
 }

@@ -27,7 +27,7 @@ pub enum MalformedRecord {
     TooLong { number: u64 },
     #[error(
         "the input is {0} text; convert it to UTF-8 first, for instance with `iconv -f UTF-16 -t \
-         UTF-8`, or store the bytes as they are with --format '%v\\n'"
+         UTF-8`, or store the bytes as they are with `ottla produce --format '%v\\n'`"
     )]
     Encoding(&'static str),
     #[error("cannot read standard input")]

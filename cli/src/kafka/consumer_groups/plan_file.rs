@@ -30,8 +30,13 @@ impl PlanFile {
                     Some(_) => "topic,partition,offset",
                     None => "group,topic,partition,offset",
                 };
+                let advice = if index == 0 {
+                    "; if it is a heading, remove it"
+                } else {
+                    ""
+                };
                 CommandError::usage(format_args!(
-                    "line {} of the file is not {form}: {line}",
+                    "line {} of the file is not {form}: {line}{advice}",
                     index + 1
                 ))
             });
@@ -165,6 +170,7 @@ mod tests {
     fn a_wrong_line_is_named() {
         for (text, only, said) in [
             ("t,0,1\nt,x,1\n", Some("g"), "line 2"),
+            ("topic,partition,offset\nt,0,1", Some("g"), "heading"),
             ("t,0,1", None, "group,topic,partition,offset"),
             ("\"t,0,1", Some("g"), "line 1"),
             ("t,-1,1", Some("g"), "line 1"),
