@@ -212,9 +212,10 @@ impl Site {
         visitor: &Visitor,
         request: hyper::Request<Body>,
     ) -> Result<(Request, Vec<FairPermit>), Answer> {
+        let wants_json = crate::request::wants_json(&request);
         let read = async |request, bytes_max| {
             let read = Request::read(request, bytes_max).await;
-            read.map_err(|failure| Answer::failed(&failure, false))
+            read.map_err(|failure| Answer::failed(&failure, wants_json))
         };
         // Probes do not wait for people who wait for records.
         if node::is_probe(request.method(), request.uri().path()) {

@@ -17,6 +17,7 @@ mod pages;
 mod registry;
 mod request;
 mod router;
+mod unique_names;
 mod visit;
 mod visitor;
 

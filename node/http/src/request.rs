@@ -8,6 +8,7 @@ use percent_encoding::percent_decode_str;
 use tonic::body::Body;
 
 use crate::answer::Failure;
+use crate::unique_names::UniqueNames;
 
 /// The largest body of a request, in bytes. A record that is produced here must fit.
 pub const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -93,7 +94,7 @@ impl Fields {
     pub fn pairs(&self, name: &str) -> Result<Fields, Failure> {
         let text = self.get(name).unwrap_or_default();
         if text.trim_start().starts_with('{') {
-            return Fields::of_json(name, text.as_bytes());
+            return Fields::of_json(name, text);
         }
         let pair = |line: &str| match line.split_once('=') {
             Some((key, value)) if !key.trim().is_empty() => {
@@ -107,8 +108,9 @@ impl Fields {
         lines.map(pair).collect::<Result<_, _>>().map(Fields)
     }
 
-    fn of_json(what: &str, json: &[u8]) -> Result<Fields, Failure> {
-        let object: serde_json::Map<String, serde_json::Value> = serde_json::from_slice(json)
+    fn of_json(what: &str, json: &str) -> Result<Fields, Failure> {
+        let object: serde_json::Map<String, serde_json::Value> = serde_json::from_str(json)
+            .and_then(|UniqueNames| serde_json::from_str(json))
             .map_err(|error| Failure::invalid(format!("{what} is no JSON object: {error}")))?;
         let text = |value| match value {
             serde_json::Value::String(text) => Some(text),
@@ -172,8 +174,15 @@ pub struct Request {
 }
 
 impl Request {
-    /// Refuses a change that has other fields than these, or has them in its query.
+    /// Refuses a change that has other fields than these, or has them in its query. Of reads, only
+    /// those of programs are checked: a link may gain fields on its way to a browser.
     pub fn accept_only(&self, known: &[&str]) -> Result<(), Failure> {
+        if matches!(self.method, Method::GET | Method::HEAD) {
+            return match self.wants_json {
+                true => self.query.refuse_unknown(known),
+                false => Ok(()),
+            };
+        }
         if let Some((name, _)) = self.query.iter().next() {
             let message = format!("'{name}' is in the query; a POST has its fields in the body");
             return Err(Failure::invalid(message));
@@ -187,8 +196,9 @@ impl Request {
     }
 
     pub async fn read(request: hyper::Request<Body>, bytes_max: usize) -> Result<Request, Failure> {
+        let wants_json = wants_json(&request);
         let (head, body) = request.into_parts();
-        let (path, is_api) = segments(head.uri.path())?;
+        let (path, _) = segments(head.uri.path())?;
         let query = Fields::parse(head.uri.query().unwrap_or_default().as_bytes());
         let form = match head.method {
             Method::GET | Method::HEAD => Fields::default(),
@@ -201,7 +211,7 @@ impl Request {
             }
         };
         Ok(Request {
-            wants_json: is_api || accepts_json(&head.headers),
+            wants_json,
             method: head.method,
             path,
             query,
@@ -226,6 +236,11 @@ fn segments(path: &str) -> Result<(Vec<String>, bool), Failure> {
     Ok((segments, is_api))
 }
 
+/// Whether the answer to a request is for a program.
+pub fn wants_json(request: &hyper::Request<Body>) -> bool {
+    accepts_json(request.headers()) || matches!(segments(request.uri().path()), Ok((_, true)))
+}
+
 fn accepts_json(headers: &HeaderMap) -> bool {
     let accepted = headers.get(ACCEPT).and_then(|value| value.to_str().ok());
     accepted.is_some_and(|it| it.contains("application/json") && !it.contains("text/html"))
@@ -239,7 +254,9 @@ fn form(headers: &HeaderMap, body: &[u8]) -> Result<Fields, Failure> {
     if !kind.is_some_and(|kind| kind.starts_with("application/json")) {
         return Ok(Fields::parse(body));
     }
-    Fields::of_json("the body", body)
+    let text = ottla_text::decode(body)
+        .map_err(|error| Failure::invalid(format!("the body cannot be read: {error}")))?;
+    Fields::of_json("the body", &text)
 }
 
 #[cfg(test)]
@@ -285,6 +302,19 @@ mod tests {
         let fields = form(&headers, br#"{"name":"t","partitions":3,"key":null}"#).unwrap();
         assert_eq!(fields.get("partitions"), Some("3"));
         assert_eq!(fields.get("key"), None);
-        assert!(form(&headers, b"[1]").is_err());
+        let marked = form(&headers, "\u{feff}{\"name\":\"t\"}".as_bytes()).unwrap();
+        assert_eq!(marked.get("name"), Some("t"));
+        for (body, cause) in [
+            (&b"[1]"[..], "no JSON object"),
+            (b"{\"name\":\"b\xe4r\"}", "not UTF-8"),
+            (br#"{"name":"t","name":"u"}"#, "'name' is given twice"),
+            (
+                br#"{"value":[-1,0.5,true,{"a":1,"a":2}]}"#,
+                "'a' is given twice",
+            ),
+        ] {
+            let refusal = form(&headers, body).unwrap_err().error;
+            assert!(refusal.contains(cause), "{refusal}");
+        }
     }
 }

@@ -55,9 +55,12 @@ enum Handler {
     Page(for<'v> fn(&'v Visit<'v>) -> BoxFuture<'v, Outcome>),
 }
 
-/// A route that changes the cluster lists the fields that it accepts.
+/// A route with data, or one that changes the cluster, lists the fields that it accepts.
 macro_rules! routes {
-    ($($($method:ident)|+ $($path:literal)|+ $(with $fields:expr)? => $kind:ident |$call:ident| $outcome:expr;)*) => {
+    ($(
+        $($method:ident)|+ $($path:literal)|+ $(with $fields:expr)?
+            => $kind:ident |$call:ident| $outcome:expr;
+    )*) => {
         &[$((
             &[$(MethodFilter::$method),+],
             &[$($path),+],
@@ -82,46 +85,46 @@ const ROUTES: &[(&[MethodFilter], &[&str], Handler)] = routes! {
     POST "/logout" => Public |it| Ok(log_out(&it.site));
     GET | POST "/drills" | "/drills/{*rest}" => Drills |it| drills::answer(it.site.drills.as_ref(), &it.request.rest(), &it.request).await;
 
-    GET "/" => Page |it| it.with_charts(Scope::Cluster).await;
-    GET "/charts" => Page |it| it.charts(Scope::Cluster).await;
-    GET "/brokers" => Page |it| it.page(&brokers::list(it.client).await?);
-    GET "/brokers/{id}" => Page |it| it.with_charts(Scope::Broker(it.number("id")?)).await;
-    GET "/brokers/{id}/charts" => Page |it| it.charts(Scope::Broker(it.number("id")?)).await;
-    GET "/topics" => Page |it| it.page(&topics::list(it).await?);
+    GET "/" with ["range"] => Page |it| it.with_charts(Scope::Cluster).await;
+    GET "/charts" with ["range"] => Page |it| it.charts(Scope::Cluster).await;
+    GET "/brokers" with [] => Page |it| it.page(&brokers::list(it.client).await?);
+    GET "/brokers/{id}" with ["range"] => Page |it| it.with_charts(Scope::Broker(it.number("id")?)).await;
+    GET "/brokers/{id}/charts" with ["range"] => Page |it| it.charts(Scope::Broker(it.number("id")?)).await;
+    GET "/topics" with ["search", "internal", "sort", "page"] => Page |it| it.page(&topics::list(it).await?);
     GET "/create-topic" => Page |it| Ok(topics::create::form(it));
     GET "/restore-topic" => Page |it| it.or_form(topics::restore::plan(it).await, async { Ok(topics::restore::form(it)) }).await;
-    GET "/topics/{name}" => Page |it| it.with_charts(Scope::Topic(it.name().into())).await;
-    GET "/topics/{name}/charts" => Page |it| it.charts(Scope::Topic(it.name().into())).await;
-    GET "/topics/{name}/consumers" => Page |it| it.page(&groups::list::of_topic(it).await?);
-    GET "/topics/{name}/settings" => Page |it| topic::settings::show(it).await;
+    GET "/topics/{name}" with ["range"] => Page |it| it.with_charts(Scope::Topic(it.name().into())).await;
+    GET "/topics/{name}/charts" with ["range"] => Page |it| it.charts(Scope::Topic(it.name().into())).await;
+    GET "/topics/{name}/consumers" with ["search"] => Page |it| it.page(&groups::list::of_topic(it).await?);
+    GET "/topics/{name}/settings" with [] => Page |it| topic::settings::show(it).await;
     GET "/topics/{name}/partitions" => Page |it| topic::changes::partitions_form(it).await;
     GET "/topics/{name}/replication-factor" => Page |it| topic::changes::replication_factor_form(it).await;
     GET "/topics/{name}/delete" => Page |it| topic::changes::delete_form(it).await;
     GET "/topics/{name}/delete-records" => Page |it| it.or_form(topic::delete_records::plan(it).await, async { Ok(topic::delete_records::form(it)) }).await;
     GET "/topics/{name}/produce" => Page |it| records::produce::form(it).await;
-    GET "/topics/{name}/messages" => Page |it| it.or_form(records::search(it).await, async { Ok(records::form(it)) }).await;
-    GET "/topics/{name}/messages/{partition}/{offset}" => Page |it| it.page(&records::one(it).await?);
+    GET "/topics/{name}/messages" with records::SEARCH_FIELDS => Page |it| it.or_form(records::search(it).await, async { Ok(records::form(it)) }).await;
+    GET "/topics/{name}/messages/{partition}/{offset}" with [] => Page |it| it.page(&records::one(it).await?);
     GET "/topics/{name}/messages/{partition}/{offset}/value" => Page |it| it.download().await;
-    GET "/groups" => Page |it| it.page(&groups::list::all(it).await?);
+    GET "/groups" with ["search"] => Page |it| it.page(&groups::list::all(it).await?);
     GET "/groups/{name}/delete" => Page |it| groups::delete_form(it).await;
-    GET "/groups/{name}" => Page |it| it.with_charts(Scope::Group(it.name().into())).await;
-    GET "/groups/{name}/charts" => Page |it| it.charts(Scope::Group(it.name().into())).await;
+    GET "/groups/{name}" with ["range"] => Page |it| it.with_charts(Scope::Group(it.name().into())).await;
+    GET "/groups/{name}/charts" with ["range"] => Page |it| it.charts(Scope::Group(it.name().into())).await;
     GET "/groups/{name}/reset" => Page |it| it.or_form(groups::reset::plan(it).await, async { Ok(groups::reset::form(it)) }).await;
-    GET "/clients" => Page |it| it.page(&clients::list(it.console, it.client, it.query()).await);
+    GET "/clients" with ["search", "client", "protocol", "broker", "errors"] => Page |it| it.page(&clients::list(it.console, it.client, it.query()).await);
     GET | POST "/access" | "/access/{*rest}" => Page |it| it.access().await;
-    GET "/history" => Page |it| it.page(&history::load(it.client, it.query()).await?);
-    GET "/leaders" => Page |it| it.page(&leaders::load(it.client, it.query())?);
-    GET "/mirrors" => Page |it| it.page(&mirrors::list(it.client, None).await?);
-    GET "/mirrors/{name}" => Page |it| it.page(&mirrors::list(it.client, Some(it.name())).await?);
-    GET "/quorum" => Page |it| it.page(&quorum::load(it.client).await?);
-    GET "/reassignments" => Page |it| it.page(&reassignments::list(it).await?);
+    GET "/history" with ["topic", "partition", "broker", "limit"] => Page |it| it.page(&history::load(it.client, it.query()).await?);
+    GET "/leaders" with ["topic", "search"] => Page |it| it.page(&leaders::load(it.client, it.query())?);
+    GET "/mirrors" with [] => Page |it| it.page(&mirrors::list(it.client, None).await?);
+    GET "/mirrors/{name}" with [] => Page |it| it.page(&mirrors::list(it.client, Some(it.name())).await?);
+    GET "/quorum" with [] => Page |it| it.page(&quorum::load(it.client).await?);
+    GET "/reassignments" with [] => Page |it| it.page(&reassignments::list(it).await?);
     GET "/reassignments/new" => Page |it| reassignments::start::form(it).await;
     GET "/register-schema" => Page |it| schemas::register::form(it).await;
     GET "/registry/{name}/delete" => Page |it| schemas::changes::delete_form(it).await;
-    GET "/registry" => Page |it| it.page(&schemas::list(it.client, it.query()).await?);
-    GET "/registry/{name}" => Page |it| it.page(&schemas::describe(it.client, it.name(), &it.query()).await?);
-    GET "/transactions" => Page |it| it.page(&transactions::list(it.client, it.query()).await?);
-    GET "/transactions/{name}" => Page |it| it.page(&transactions::describe(it.client, it.name()).await?);
+    GET "/registry" with ["prefix", "deleted", "offset"] => Page |it| it.page(&schemas::list(it.client, it.query()).await?);
+    GET "/registry/{name}" with ["version", "from"] => Page |it| it.page(&schemas::describe(it.client, it.name(), &it.query()).await?);
+    GET "/transactions" with ["search"] => Page |it| it.page(&transactions::list(it.client, it.query()).await?);
+    GET "/transactions/{name}" with [] => Page |it| it.page(&transactions::describe(it.client, it.name()).await?);
 
     POST "/topics" with ["name", "partitions", "replication_factor", "configs", SETTING] => Page |it| it.or_form(topics::create::create(it).await, async { Ok(topics::create::form(it)) }).await;
     POST "/restore-topic" with topics::restore::FIELDS => Page |it| it.or_form(topics::restore::restore(it).await, async { Ok(topics::restore::form(it)) }).await;

@@ -122,6 +122,10 @@ def test_a_misspelt_field_does_not_count_as_missing(console):
     ]:
         assert f"no field '{next(iter(wrong))}'" in console.post(path, 400, **fields, **wrong)["error"]
     assert "did you mean 'partition'?" in console.get(f"{topic}/delete-records", 400, before="end", partitions=0)["error"]
+    for path in ["/topics", f"{topic}/messages", "/charts", "/groups", "/history", "/access", "/access/users", "/quorum"]:
+        assert "no field 'serch'" in console.get(path, 400, serch="x")["error"]
+    malformed = console.request("/api/v1/topics", b'{"name": "never",}', {"content-type": "application/json"}, 400)
+    assert "trailing comma" in json.loads(malformed)["error"]
     assert console.changed_settings(topic) == {"retention.ms": "-1"}
     assert console.values(topic) == ["0", "1"]
     assert console.get("/groups/misspelt")["partitions"][0]["committed"] == 1

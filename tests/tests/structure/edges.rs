@@ -69,6 +69,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "ottla-schema",
             "ottla-schema-rest",
             "ottla-shell",
+            "ottla-text",
             "ottla-views",
         ],
     ),

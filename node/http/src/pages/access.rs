@@ -62,6 +62,13 @@ pub async fn show(
     part: &[&str],
     request: &Request,
 ) -> Result<Answer, Failure> {
+    request.accept_only(match part {
+        [] => &["principal", "resource", "name"],
+        ["explain"] => &["principal", "host", "operation", "resource", "name"],
+        ["users"] => &["search", "change"],
+        ["quotas"] => &["search"],
+        _ => &FIELDS,
+    })?;
     let (query, json) = (request.query.clone(), request.wants_json);
     let shown = match part {
         [] => rules::list(client, query)

@@ -99,6 +99,20 @@ async fn read(visit: &Visit<'_>, wanted: &Wanted) -> Result<(Found, Vec<DecodedR
     ))
 }
 
+/// The fields of a search.
+pub const SEARCH_FIELDS: [&str; 10] = [
+    "from",
+    "after",
+    "before",
+    "partition",
+    "limit",
+    "filter",
+    "where",
+    "match",
+    "wait",
+    "tail",
+];
+
 fn wanted(visit: &Visit<'_>) -> Result<Wanted, Failure> {
     let query = visit.fields();
     let get = |name| query.get(name);
