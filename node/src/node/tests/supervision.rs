@@ -16,10 +16,11 @@ use super::{PATIENCE, config, connect, mirrored_node, ports, write};
 use crate::{Hooks, Node};
 
 /// The tasks that have ended, or may have, when a node is in use.
-const ENDING: [&str; 8] = [
+const ENDING: [&str; 9] = [
     "certificate-reload",
     "jwks-refresh",
     "metadata-catch-up",
+    "old-level-guard",
     "quorum-bootstrap",
     "recovery",
     "stray-logs",
