@@ -241,8 +241,10 @@ async fn a_call_continues_the_trace_of_its_client() {
     assert_eq!(value(&request, "messaging.kafka.offset"), "1");
     assert_eq!(request.status, None);
     let steps = ["wait", "append", "commit", "respond"].map(|name| &parts[name]);
-    for pair in steps.windows(2) {
-        assert!(pair[0].end_time_unix_nano <= pair[1].end_time_unix_nano);
+    let [wait, append, commit, respond] = steps.map(|step| step.end_time_unix_nano);
+    // Another thread commits the batch, perhaps before the appending thread runs again.
+    for end in [append, commit] {
+        assert!((wait..=respond).contains(&end), "{steps:?}");
     }
     for step in steps {
         assert!(step.start_time_unix_nano >= request.start_time_unix_nano);
