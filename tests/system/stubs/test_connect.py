@@ -17,6 +17,10 @@ JSON = ("-H", "Content-Type: application/json")
 PASSWORD = "correct horse battery"
 
 
+def prepare(_):
+    python()
+
+
 def curl(url, call, body, *options):
     text = body if isinstance(body, str) else json.dumps(body)
     answer = run("curl", "-sS", "-w", "%{http_code}", "--data-binary", "@-", *options, f"{url}/ottla.v1.LogService/{call}", input=text)
