@@ -72,6 +72,7 @@ build_optimised() {
 
 # Where the programs under test are.
 programs=target/ci
+system_lanes=4
 
 # simulate COUNT
 simulate() { "$programs/ottla-sim" run --from 1 --count "$1"; }
@@ -91,7 +92,7 @@ system_tests() {
     step "system tests"
     local run=(tests/system/run --ottla "$programs/ottla" --exitfirst "${@:2}")
     lane system-1 online_then_offline "($1) and not alone" "${run[@]}"
-    for number in 2 3 4; do
+    for number in $(seq 2 "$system_lanes"); do
         lane "system-$number" offline "($1) and not alone" "${run[@]}"
     done
     wait_for_lanes system

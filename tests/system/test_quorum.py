@@ -241,7 +241,6 @@ def story(cluster, port):
 
 
 @pytest.mark.shape("--controllers", "3", "--brokers", "3", "--base-port", str(BASE_PORT))
-@pytest.mark.smoke
 def test_controllers_come_and_go(cluster, pytestconfig):
     if load := pytestconfig.option.load:
         loaded(cluster, BASE_PORT, load)
