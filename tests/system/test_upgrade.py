@@ -179,8 +179,11 @@ def test_a_cluster_that_runs_at_level_3_is_refused_at_the_first_node(at_level_3,
 def test_new_controllers_do_not_raise_the_level_under_a_broker_that_still_runs(at_level_3, ottla):
     cluster, (*controllers, broker) = at_level_3, at_level_3.nodes
     cluster.stop_node(broker["id"])
+    # The stored data may bring the log of an earlier start.
+    log = cluster.data_dir / "restarted-3.log"
+    log.unlink(missing_ok=True)
     old_broker = restart_as(cluster, broker, None, "broker")
-    wait_for("the broker registers", lambda: "registered" in (cluster.data_dir / "restarted-3.log").read_text())
+    wait_for("the broker registers", lambda: "registered" in log.read_text())
     for node in controllers:
         cluster.kill(node["id"])
     processes = [restart_as(cluster, node, ottla, "controller") for node in controllers]
