@@ -127,7 +127,7 @@ async fn run(command: Command) -> CommandResult {
         Command::Drill(command) => cmd::drill::run(command).await,
         Command::Bench(command) => cmd::bench::run(command).await,
         Command::Certs(command) => cmd::certs::run(&command),
-        Command::Log(command) => cmd::log::run(&command),
+        Command::Log(command) => cmd::log::run(&command).await,
         Command::Completion(args) => cmd::completion::run(&args),
         Command::InstallKafkaTools(args) => kafka::install(&args),
         Command::Kafka(tool) => kafka::run(tool).await,

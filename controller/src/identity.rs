@@ -22,6 +22,9 @@ const NO_STATE: [&str; 4] = ["lock", TEMPORARY, "history", "history.damaged"];
 /// The identity as stored.
 const STATE: [&str; 2] = ["log", "snapshots"];
 const FORMAT: u32 = 1;
+/// The file, beside the controller's directory, by which the operator says that there is no cluster
+/// yet. It is removed once there is one.
+pub const NEW_CLUSTER_FILE: &str = "new-cluster";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Stored {
@@ -178,10 +181,19 @@ impl Identity {
         *self.cluster_id.read()
     }
 
+    /// Whether the operator has said that there is no cluster yet.
+    pub fn is_declared_new(&self) -> bool {
+        let path = self.dir.with_file_name(NEW_CLUSTER_FILE);
+        self.disk.exists(&path).unwrap_or(false)
+    }
+
     /// The cluster became known. It is kept in the directory, unless it was already.
     pub fn set_cluster_id(&self, cluster_id: ClusterId) -> std::io::Result<()> {
         if self.cluster_id() == Some(cluster_id) {
             return Ok(());
+        }
+        if self.is_declared_new() {
+            (self.disk).unlink(&self.dir.with_file_name(NEW_CLUSTER_FILE))?;
         }
         self.write(Some(cluster_id))?;
         *self.cluster_id.write() = Some(cluster_id);

@@ -14,6 +14,7 @@ pub mod feed;
 mod history;
 mod identity;
 mod liveness;
+mod log_surveys;
 mod metrics;
 mod node;
 mod old_level;
@@ -25,6 +26,7 @@ mod versions;
 pub use active::{Decided, Decisions};
 pub use config::{ControllerNodeConfig, LOG_FILE_BYTES, QuorumConfig, Voter};
 pub use error::{FatalError, StartError};
+pub use identity::NEW_CLUSTER_FILE;
 pub use node::{ControllerNode, ControllerStatus};
 
 #[cfg(test)]

@@ -168,6 +168,8 @@ fn label(cause: Cause) -> &'static str {
         Cause::ReplicaDamaged => "replica_damaged",
         Cause::DirectoryOutdated => "directory_outdated",
         Cause::Degraded => "degraded",
+        Cause::BestLog => "best_log",
+        Cause::LeaderLackedRecords => "leader_lacked_records",
     }
 }
 

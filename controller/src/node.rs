@@ -30,6 +30,7 @@ use crate::feed::{Current, Feed};
 use crate::history::History;
 use crate::identity::Identity;
 use crate::liveness::{self, Prober};
+use crate::log_surveys::LogSurveys;
 use crate::metrics::{self, Measures};
 use crate::old_level::OldLevelGuard;
 use crate::quorum::{Guard, OnFatal, Quorum, QuorumParts, QuorumStatus};
@@ -120,6 +121,12 @@ impl ControllerNode {
             let sizes = Sizes::new(prober.dialer.clone());
             let balancer = Balancer::new(decisions.clone(), &feed, sizes.clone());
             Task::lasting("balancer", balancer.run()).start_on(&decision_runtime);
+            let surveys = LogSurveys {
+                decisions: decisions.clone(),
+                feed: Arc::clone(&feed),
+                dialer: prober.dialer.clone(),
+            };
+            Task::lasting("log-surveys", surveys.run()).start_on(&decision_runtime);
             let status = follow(&raft_runtime, &quorum, &identity, &feed);
             let timings = Timings {
                 beat_interval: config.beat_interval,

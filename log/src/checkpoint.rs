@@ -1,98 +1,160 @@
 //! The checkpoint: what the segments of every log durably hold, and the position from which the
-//! journal must be replayed over them. The format is persisted. A rename replaces the whole file.
+//! journal must be replayed over them. The format is persisted. It is stored twice, and a rename
+//! replaces each file as a whole.
 //!
-//! Big endian: magic, version, journal position and number of logs. Each log has its id, the
-//! position up to which its segments contain the journal, its start and end, the offset up to which
-//! it was compacted, its leader epochs and its segments. A CRC-32C of everything ends the file.
+//! Big endian: magic, version, journal position, the journal's identity, whether removed records
+//! remain, and the number of logs. Each log has its id, the position up to which its segments
+//! contain the journal, its start and end, the offset up to which it was compacted, its leader
+//! epochs and its segments. A CRC-32C of everything ends the file.
 
 use std::collections::BTreeMap;
-use std::io::IoSlice;
+use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 
 use ottla_model::checksum::crc32c;
 use ottla_model::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId, TopicIdPartition};
 
 use crate::disk::{Disk, OpenMode};
-use crate::error::{IoContext as _, LogError};
+use crate::error::{IoContext as _, LogError, is_of_the_file};
 use crate::partition::{Epochs, Physical};
 use crate::planted::{self, Bug};
-use crate::segment::{Segment, SegmentIndex};
+use crate::segment::{Fingerprint, Segment, SegmentIndex};
 use crate::wal::WalPosition;
 
 const MAGIC: u32 = 0x4f54_434b;
 /// Version 1 has no offset up to which a log was compacted.
-const VERSION: u32 = 2;
+pub(crate) const VERSION_PLAIN: u32 = 2;
 /// The same format. The version keeps programs out that would take extents for corruption.
-const VERSION_WITH_EXTENTS: u32 = 3;
-const FILE: &str = "checkpoint";
+pub(crate) const VERSION_WITH_EXTENTS: u32 = 3;
+/// Adds the journal's identity, whether removed records remain, and what tells that the files of a
+/// segment are its own and complete.
+pub(crate) const VERSION_WITH_FINGERPRINTS: u32 = 4;
+const FILES: [&str; 2] = ["checkpoint", "checkpoint.copy"];
 
 /// The contents of a checkpoint.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Checkpoint {
     /// The segments contain all journal entries before this position.
     pub position: WalPosition,
     pub logs: BTreeMap<TopicIdPartition, Physical>,
-    /// Whether segments may have extents.
-    pub has_extents: bool,
+    pub version: u32,
+    pub journal_id: Option<u64>,
+    /// Whether files may still have records that were removed from their logs.
+    pub has_remains: bool,
+}
+
+impl Default for Checkpoint {
+    fn default() -> Checkpoint {
+        Checkpoint {
+            position: WalPosition::default(),
+            logs: BTreeMap::new(),
+            version: VERSION_PLAIN,
+            journal_id: None,
+            has_remains: false,
+        }
+    }
+}
+
+/// What the two files of a checkpoint have.
+#[derive(Debug, Default)]
+pub(crate) struct Loaded {
+    /// `None` if both are missing.
+    pub checkpoint: Option<Checkpoint>,
+    /// What is wrong with the file that was not used, if it exists.
+    pub fault: Option<LogError>,
+    pub are_files_equal: bool,
 }
 
 impl Checkpoint {
-    /// The path of the checkpoint of the store in `root`.
-    pub fn path(root: &Path) -> PathBuf {
-        root.join(FILE)
+    /// The paths of the checkpoint of the store in `root`.
+    pub fn paths(root: &Path) -> [PathBuf; 2] {
+        FILES.map(|name| root.join(name))
+    }
+
+    pub fn has_extents(&self) -> bool {
+        let mut segments = self.logs.values().flat_map(|log| &log.segments);
+        segments.any(|segment| segment.extent_bytes > 0)
     }
 
     /// Replaces the checkpoint in `root`.
     pub fn save(&self, disk: &dyn Disk, root: &Path) -> Result<(), LogError> {
-        let temporary = root.join("checkpoint.tmp");
-        let file = disk
-            .open(&temporary, OpenMode::CreateEmpty)
-            .or_log("create", &temporary)?;
-        file.write_at(&[IoSlice::new(&self.encode())], 0)
-            .or_log("write", &temporary)?;
-        file.sync_data().or_log("sync", &temporary)?;
-        disk.rename(&temporary, &Checkpoint::path(root))
-            .or_log("rename", &temporary)?;
+        let (temporary, bytes) = (root.join("checkpoint.tmp"), self.encode());
+        for path in Checkpoint::paths(root) {
+            let file = disk
+                .open(&temporary, OpenMode::CreateEmpty)
+                .or_log("create", &temporary)?;
+            file.write_at(&[IoSlice::new(&bytes)], 0)
+                .or_log("write", &temporary)?;
+            file.sync_data().or_log("sync", &temporary)?;
+            disk.rename(&temporary, &path)
+                .or_log("rename", &temporary)?;
+        }
         if planted::in_disk(disk, Bug::NoDirectorySyncAfterRename) {
             return Ok(());
         }
         disk.sync_dir(root).or_log("sync", root)
     }
 
-    /// Reads the checkpoint in `root`; `None` if there is none. `next_serial` numbers the segments.
+    /// Reads the checkpoint in `root`. `journal_id` is what the journal says of itself, and
+    /// `next_serial` numbers the segments.
+    ///
+    /// # Errors
+    /// [`LogError::Corrupt`] if neither file is intact.
     pub fn load(
         disk: &dyn Disk,
         root: &Path,
+        journal_id: Option<u64>,
         next_serial: &mut dyn FnMut() -> u64,
-    ) -> Result<Option<Checkpoint>, LogError> {
-        let path = Checkpoint::path(root);
-        let file = match disk.open(&path, OpenMode::Existing).or_log("open", &path) {
-            Ok(file) => file,
-            Err(error) if error.is_not_found() => return Ok(None),
-            Err(error) => return Err(error),
-        };
-        let mut bytes = vec![0; file.size().or_log("get the size of", &path)? as usize];
-        let read = file.read_at(&mut bytes, 0).or_log("read", &path)?;
-        bytes.truncate(read);
-        if let Some(version) = version_of(&bytes).filter(|version| *version > VERSION_WITH_EXTENTS)
-        {
-            let what = format!("version {version}");
-            return Err(LogError::Newer { path, what });
+    ) -> Result<Loaded, LogError> {
+        let (mut intact, mut contents, mut fault) = (Vec::new(), Vec::new(), None);
+        for path in Checkpoint::paths(root) {
+            let bytes = match disk.read(&path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                Err(error) if is_of_the_file(&error) => Vec::new(),
+                read => read.or_log("read", &path)?,
+            };
+            if let Some(newer) = version_of(&bytes).filter(|it| *it > VERSION_WITH_FINGERPRINTS) {
+                let what = format!("version {newer}");
+                return Err(LogError::Newer { path, what });
+            }
+            if !contents.contains(&bytes) {
+                let what = "its checksum or its structure is invalid";
+                match Checkpoint::decode(&bytes, next_serial) {
+                    Some(checkpoint) => intact.push(checkpoint),
+                    None => fault = Some(LogError::corrupt(&path, 0, what)),
+                }
+            }
+            contents.push(bytes);
         }
-        Checkpoint::decode(&bytes, next_serial)
-            .map(Some)
-            .ok_or_else(|| LogError::corrupt(&path, 0, "its checksum or its structure is invalid"))
+        let prefers_copy = match &intact[..] {
+            [first, copy] if first.journal_id == copy.journal_id => {
+                // A version before 0.5 leaves the copy as it is.
+                copy.journal_id.is_some() && copy.position > first.position
+            }
+            [first, copy] => first.journal_id.is_some() && copy.journal_id == journal_id,
+            _ => false,
+        };
+        let checkpoint = intact.into_iter().nth(usize::from(prefers_copy));
+        if let (None, Some(fault)) = (&checkpoint, &fault) {
+            return Err(fault.clone());
+        }
+        Ok(Loaded {
+            checkpoint,
+            fault,
+            are_files_equal: matches!(&contents[..], [first, copy] if first == copy),
+        })
     }
 
     fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         out.extend(MAGIC.to_be_bytes());
-        let version = match self.has_extents {
-            true => VERSION_WITH_EXTENTS,
-            false => VERSION,
-        };
-        out.extend(version.to_be_bytes());
+        out.extend(self.version.to_be_bytes());
         out.extend(self.position.0.to_be_bytes());
+        let has_fingerprints = self.version >= VERSION_WITH_FINGERPRINTS;
+        if has_fingerprints {
+            out.extend(self.journal_id.unwrap_or_default().to_be_bytes());
+            out.push(u8::from(self.has_remains));
+        }
         out.extend((self.logs.len() as u32).to_be_bytes());
         for (id, log) in &self.logs {
             out.extend(id.topic.as_bytes());
@@ -113,6 +175,11 @@ impl Checkpoint {
                 out.extend(segment.last_batch_at.to_be_bytes());
                 out.extend(segment.first_timestamp.0.to_be_bytes());
                 out.extend(segment.max_timestamp.0.to_be_bytes());
+                if has_fingerprints {
+                    out.extend(segment.fingerprint.first_crc.to_be_bytes());
+                    out.extend(segment.fingerprint.last_crc.to_be_bytes());
+                    out.extend(segment.extent_bytes.to_be_bytes());
+                }
             }
         }
         let crc = crc32c(&out);
@@ -130,10 +197,14 @@ impl Checkpoint {
             return None;
         }
         let version = reader.u32()?;
-        if !(1..=VERSION_WITH_EXTENTS).contains(&version) {
+        if !(1..=VERSION_WITH_FINGERPRINTS).contains(&version) {
             return None;
         }
         let position = WalPosition(reader.u64()?);
+        let (journal_id, has_remains) = match version {
+            VERSION_WITH_FINGERPRINTS => (Some(reader.u64()?), reader.take()? != [0]),
+            _ => (None, true),
+        };
         let mut logs = BTreeMap::new();
         for _ in 0..reader.u32()? {
             let topic = TopicId::from_bytes(reader.take()?);
@@ -144,7 +215,9 @@ impl Checkpoint {
         reader.rest.is_empty().then_some(Checkpoint {
             position,
             logs,
-            has_extents: version == VERSION_WITH_EXTENTS,
+            version,
+            journal_id,
+            has_remains,
         })
     }
 }
@@ -202,7 +275,7 @@ impl Reader<'_> {
         for _ in 0..self.u32()? {
             let base = self.offset()?;
             let bytes = self.u64()?;
-            segments.push(Segment {
+            let mut segment = Segment {
                 serial: next_serial(),
                 base,
                 bytes,
@@ -211,7 +284,15 @@ impl Reader<'_> {
                 max_timestamp: self.timestamp()?,
                 index: SegmentIndex::Files,
                 indexed_bytes: bytes,
-            });
+                fingerprint: Fingerprint::default(),
+                extent_bytes: 0,
+            };
+            if version >= VERSION_WITH_FINGERPRINTS {
+                segment.fingerprint.first_crc = self.u32()?;
+                segment.fingerprint.last_crc = self.u32()?;
+                segment.extent_bytes = self.u64()?;
+            }
+            segments.push(segment);
         }
         if let Some(active) = segments.last_mut() {
             active.index = SegmentIndex::Unknown;

@@ -3,13 +3,15 @@
 //! counts as an in-sync replica.
 //!
 //! The directory `damaged` has one file for each log, named after it, or the file `all` for the
-//! whole store. The file contains the reason, but its name alone counts.
+//! whole store. The file contains the reason, but its name alone counts. The file `ends` has a
+//! line for each log that may have lost its last records with a part of the journal: the log's name
+//! and its end.
 
 use std::collections::BTreeMap;
 use std::io::IoSlice;
 use std::path::Path;
 
-use ottla_model::TopicIdPartition;
+use ottla_model::{Offset, TopicIdPartition};
 use parking_lot::Mutex;
 
 use crate::disk::{Disk, OpenMode};
@@ -17,6 +19,7 @@ use crate::error::{IoContext as _, LogError};
 use crate::shared::Shared;
 
 const ALL: &str = "all";
+const ENDS: &str = "ends";
 /// The maximum length of a stored reason, in bytes.
 const REASON_BYTES_MAX: usize = 4096;
 
@@ -27,11 +30,13 @@ pub struct Damage {
     pub all: Option<String>,
     /// The lost logs, each with the reason.
     pub logs: BTreeMap<TopicIdPartition, String>,
+    /// The logs that are in use, but may have had records from these offsets on.
+    pub uncertain_ends: BTreeMap<TopicIdPartition, Offset>,
 }
 
 impl Damage {
     pub fn is_empty(&self) -> bool {
-        self.all.is_none() && self.logs.is_empty()
+        self.all.is_none() && self.logs.is_empty() && self.uncertain_ends.is_empty()
     }
 
     /// Whether this log's records are lost.
@@ -56,6 +61,14 @@ impl DamageNotes {
             let why = reason(&*shared.disk, &dir.join(&entry.name));
             if name == ALL {
                 noted.all = Some(why);
+            } else if name == ENDS {
+                let text = shared.disk.read(&dir.join(ENDS)).unwrap_or_default();
+                let end = |line: &str| {
+                    let (id, end) = line.split_once(' ')?;
+                    Some((id.parse().ok()?, Offset(end.parse().ok()?)))
+                };
+                let text = String::from_utf8_lossy(&text);
+                noted.uncertain_ends = text.lines().filter_map(end).collect();
             } else if let Ok(id) = name.parse() {
                 noted.logs.insert(id, why);
             }
@@ -85,6 +98,19 @@ impl DamageNotes {
         Ok(())
     }
 
+    pub fn note_uncertain_ends(
+        &self,
+        shared: &Shared,
+        ends: BTreeMap<TopicIdPartition, Offset>,
+    ) -> Result<(), LogError> {
+        let mut noted = self.noted.lock();
+        noted.uncertain_ends.extend(ends);
+        let lines = noted.uncertain_ends.iter();
+        let text: String = lines.map(|(id, end)| format!("{id} {end}\n")).collect();
+        let path = shared.dirs.damaged.join(ENDS);
+        (shared.disk.replace(&path, text.as_bytes())).or_log("write", &path)
+    }
+
     /// Removes the notes in `told`. Notes written since then stay.
     pub fn forget(&self, shared: &Shared, told: &Damage) -> Result<(), LogError> {
         let mut noted = self.noted.lock();
@@ -93,6 +119,10 @@ impl DamageNotes {
         }
         for id in told.logs.keys().filter(|id| noted.logs.contains_key(id)) {
             remove(shared, &id.to_string())?;
+        }
+        if !told.uncertain_ends.is_empty() {
+            remove(shared, ENDS)?;
+            noted.uncertain_ends.clear();
         }
         // Synced, because a note that a crash restored would take the refilled replica out of the
         // ISR again, perhaps the last one in it.

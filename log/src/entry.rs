@@ -10,7 +10,8 @@
 use bytes::Bytes;
 use ottla_model::{Offset, PartitionIndex, TopicId, TopicIdPartition};
 
-use crate::segment::{BatchMeta, SparseIndex};
+use crate::partition::Replacement;
+use crate::segment::BatchMeta;
 use crate::swap::Swap;
 use crate::wal::{FilePlace, WalPosition};
 
@@ -26,6 +27,12 @@ const SET_ASIDE: u8 = 7;
 const SWAP: u8 = 8;
 const SKIP: u8 = 9;
 const PLACED: u8 = 10;
+
+/// No log has this id, so an entry with it changes nothing.
+pub(crate) const NO_LOG: TopicIdPartition = TopicIdPartition {
+    topic: TopicId::from_bytes([0; 16]),
+    partition: PartitionIndex(-1),
+};
 
 /// A change of one log.
 #[derive(Debug, Clone)]
@@ -48,8 +55,10 @@ pub(crate) enum Op {
     /// A compacted segment replaces others.
     Swap {
         swap: Swap,
-        index: SparseIndex,
+        new: Replacement,
     },
+    /// Seals the segment with this base. Its entry changes nothing at a replay.
+    Seal(Offset),
     /// The log continues at this offset; there are no records between its end and there.
     Skip(Offset),
     /// The log leaves the store. Its files are kept at this path below the store's directory.
@@ -128,6 +137,7 @@ pub(crate) fn encode(id: TopicIdPartition, op: &Op) -> Vec<Bytes> {
         Op::Truncate(to) => (TRUNCATE, Some(*to)),
         Op::Restart(at) => (RESTART, Some(*at)),
         Op::LogStart { to, .. } => (LOG_START, Some(*to)),
+        Op::Seal(_) => (LOG_START, Some(Offset::ZERO)),
         Op::Delete => (DELETE, None),
         Op::SetAside(_) => (SET_ASIDE, None),
         Op::Swap { .. } => (SWAP, None),
@@ -156,6 +166,7 @@ pub(crate) fn encoded_bytes(op: &Op) -> usize {
             Op::Create | Op::Delete => 0,
             Op::Append { batches, .. } => batches.bytes.len(),
             Op::Truncate(_) | Op::Restart(_) | Op::LogStart { .. } | Op::Skip(_) => 8,
+            Op::Seal(_) => 8,
             Op::Swap { swap, .. } => swap.encoded_bytes(),
             Op::SetAside(name) => name.len(),
         }

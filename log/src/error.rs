@@ -145,6 +145,12 @@ impl ReadError {
     }
 }
 
+/// An error with its sources, for people.
+pub(crate) fn describe(error: &dyn std::error::Error) -> String {
+    let chain = std::iter::successors(Some(error), |error| error.source());
+    Vec::from_iter(chain.map(ToString::to_string)).join(": ")
+}
+
 /// Whether an operating system error concerns this file rather than the whole disk.
 pub(crate) fn is_of_the_file(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(libc::EIO)

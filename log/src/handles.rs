@@ -132,6 +132,9 @@ impl Handles {
         // the megabytes that the system reads ahead of a cold reader.
         file.no_read_ahead();
         let file = Arc::new(SegmentFile::new(file));
+        if mode == OpenMode::CreateEmpty {
+            file.set_identified();
+        }
         self.keep_file(serial, file.clone());
         Ok(file)
     }

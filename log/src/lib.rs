@@ -16,6 +16,7 @@ mod damage;
 pub mod disk;
 pub mod dump;
 mod entry;
+mod erasure;
 mod error;
 mod handles;
 mod lanes;
@@ -28,6 +29,7 @@ mod queue;
 mod recovery;
 mod retained;
 mod segment;
+mod set_aside;
 mod shared;
 pub mod store;
 mod swap;
@@ -39,10 +41,15 @@ pub mod wal;
 pub use compaction::{Cleaner, Compacted, CompactionNeed, Compactor, Fate, KnownProducers};
 pub use damage::Damage;
 pub use disk::{Disk, RealDisk, SimDisk};
+pub use erasure::Eraser;
 pub use error::{LogError, ReadError};
-pub use partition::{FileBatches, LogMoment, PartitionLog, ReadOutcome, SavedProducers};
+pub use partition::{
+    CorruptSegment, FileBatches, IntactRun, LogMoment, PartitionLog, ReadOutcome, SavedProducers,
+    SegmentRewrite,
+};
+pub use set_aside::{Loss, SetAside};
 pub use store::{
     CompactionSettings, FatalObserver, FlushObserver, Flushed, LogSettings, LogStore,
-    PendingDeletion, StoreConfig, StoreStats,
+    PendingDeletion, StoreConfig, StoreFormat, StoreStats,
 };
 pub use wal::{Preparing, Wal, WalConfig, WalFrame, WalPosition, WalReach};

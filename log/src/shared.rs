@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,7 @@ use crate::contention::CommitTimes;
 use crate::damage::DamageNotes;
 use crate::disk::{Disk, DiskFile, FileSystem, PatientDisk, Room};
 use crate::entry::Op;
+use crate::erasure::Removals;
 use crate::error::{IoContext as _, LogError};
 use crate::handles::Handles;
 use crate::lanes::Lanes;
@@ -23,11 +24,15 @@ use crate::partition::PartitionLog;
 use crate::queue::Queue;
 use crate::retained::RetainedFiles;
 use crate::segment::{extents_path, log_path};
-use crate::store::StoreConfig;
 use crate::store::inline::SharedJournal;
+use crate::store::maintenance::Bell;
+use crate::store::{StoreConfig, StoreFormat};
 use crate::syncs::Syncs;
 use crate::unit::{Scheduler, Signal};
 use crate::wal::WalPosition;
+
+/// How often [`Shared::wait_until`] looks.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A change on its way to the journal and then to the segments.
 #[derive(Debug)]
@@ -174,8 +179,12 @@ pub(crate) struct Shared {
     pub catalog: Mutex<BTreeMap<TopicIdPartition, Arc<PartitionLog>>>,
     /// Everything before this journal position is durable, and the observer knows.
     pub journal_end: AtomicU64,
-    /// See [`StoreConfig::extent_bytes_min`].
-    pub extent_bytes_min: AtomicUsize,
+    pub journal_id: AtomicU64,
+    /// A [`StoreFormat`].
+    format: AtomicU8,
+    /// The journal is to leave the files that it has, and to reuse none of them.
+    pub renews_journal: AtomicBool,
+    pub bell: Arc<Bell>,
     /// The journal may be trimmed up to this position.
     pub trim_to: AtomicU64,
     /// The journal is waiting until it may be trimmed further.
@@ -193,6 +202,9 @@ pub(crate) struct Shared {
     pub commit_times: Mutex<CommitTimes>,
     pub commit_observer: OnceLock<CommitObserver>,
     pub damage: DamageNotes,
+    /// The logs that may have corrupt segments.
+    pub corrupt_logs: Mutex<BTreeSet<TopicIdPartition>>,
+    pub removals: Removals,
     pub counters: Counters,
     failure: OnceLock<LogError>,
     next_number: AtomicU64,
@@ -255,7 +267,10 @@ impl Shared {
             room,
             file_system: OnceLock::new(),
             dirs,
-            extent_bytes_min: AtomicUsize::new(config.extent_bytes_min),
+            journal_id: AtomicU64::new(config.journal_id_if_new),
+            format: AtomicU8::new(config.format as u8),
+            renews_journal: AtomicBool::new(false),
+            bell: Arc::default(),
             lanes: Lanes::new(config.lanes),
             config,
             journal: Queue::new(),
@@ -278,10 +293,71 @@ impl Shared {
             commit_times: Mutex::default(),
             commit_observer: OnceLock::new(),
             damage: DamageNotes::default(),
+            corrupt_logs: Mutex::default(),
+            removals: Removals::default(),
             counters: Counters::default(),
             failure: OnceLock::new(),
             next_number: AtomicU64::new(1),
         }
+    }
+
+    pub fn allow_format(&self, format: StoreFormat) {
+        self.format.fetch_max(format as u8, Ordering::AcqRel);
+    }
+
+    pub fn allows(&self, format: StoreFormat) -> bool {
+        self.format.load(Ordering::Acquire) >= format as u8
+    }
+
+    /// See [`StoreConfig::extent_bytes_min`].
+    pub fn extent_bytes_min(&self) -> usize {
+        if self.allows(StoreFormat::Extents) {
+            self.config.extent_bytes_min
+        } else {
+            usize::MAX
+        }
+    }
+
+    /// The logs that have corrupt segments.
+    pub fn corrupt_logs(&self) -> Vec<Arc<PartitionLog>> {
+        let mut ids = self.corrupt_logs.lock();
+        let mut logs = Vec::new();
+        ids.retain(|id| {
+            let log = self.catalog.lock().get(id).cloned();
+            let log = log.filter(|log| !log.lock().corrupt.is_empty());
+            logs.extend(log.clone());
+            log.is_some()
+        });
+        logs
+    }
+
+    /// Waits until another unit has brought something about, or the store is closed.
+    pub fn wait_until(
+        &self,
+        mut holds: impl FnMut() -> Result<bool, LogError>,
+    ) -> Result<(), LogError> {
+        while !holds()? {
+            if self.journal.is_closed() {
+                return Err(self.why_closed());
+            }
+            (self.config.scheduler).wait(&Signal::default(), Some(POLL_INTERVAL));
+        }
+        Ok(())
+    }
+
+    /// Returns when the segments have all changes that are durable now.
+    pub fn await_lanes(&self) -> Result<(), LogError> {
+        let end = self.journal_end.load(Ordering::Acquire);
+        self.lanes.hurry();
+        self.wait_until(|| Ok(self.lanes.applied().0 >= end))
+    }
+
+    /// Returns when a checkpoint contains all changes that are durable now.
+    pub fn await_checkpoint(&self) -> Result<(), LogError> {
+        let end = self.journal_end.load(Ordering::Acquire);
+        self.await_lanes()?;
+        self.bell.request();
+        self.wait_until(|| Ok(self.trim_to.load(Ordering::Acquire) >= end))
     }
 
     /// A number that this process has not used yet.
@@ -404,14 +480,19 @@ impl Shared {
         }
     }
 
+    /// Removes a file or a directory, unless another thread has done so.
+    pub fn remove(&self, path: &Path) -> Result<(), LogError> {
+        let removed = (self.disk.unlink(path)).or_else(|_| self.disk.remove_dir_all(path));
+        match removed.or_log("remove", path) {
+            Err(error) if !error.is_not_found() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     pub fn remove_discarded(&self) {
         let discards = std::mem::take(&mut *self.discards.lock());
         for path in discards {
-            let removed = match self.disk.unlink(&path) {
-                Err(_) => self.disk.remove_dir_all(&path),
-                removed => removed,
-            };
-            if let Err(error) = removed {
+            if let Err(error) = self.remove(&path) {
                 tracing::warn!(path = %path.display(), %error, "could not remove a discarded file; the next start tries again");
             }
         }

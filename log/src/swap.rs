@@ -7,7 +7,7 @@
 
 use ottla_model::{Offset, TimestampMs, TopicIdPartition};
 
-use crate::segment::{Segment, SegmentIndex};
+use crate::segment::{Fingerprint, Segment, SegmentIndex};
 
 const FIXED_BYTES: usize = 48;
 
@@ -48,6 +48,8 @@ impl Swap {
             max_timestamp: self.max_timestamp,
             index: SegmentIndex::Files,
             indexed_bytes: self.bytes,
+            fingerprint: Fingerprint::default(),
+            extent_bytes: 0,
         }
     }
 

@@ -13,6 +13,7 @@ use crate::partition::Physical;
 use crate::recovery::{self, Fold, Folded};
 use crate::segment::log_path;
 use crate::shared::Dirs;
+use crate::wal::Wal;
 
 /// How often the journal is read again when another process writes to it.
 const ATTEMPTS: usize = 10;
@@ -93,12 +94,14 @@ fn sum_up(disk: &dyn Disk, dirs: &Dirs) -> Result<(Fold, Option<Finding>), LogEr
 /// On an error, `fold` contains what was read until then.
 fn sum_up_once(disk: &dyn Disk, dirs: &Dirs, fold: &mut Fold) -> Result<(), LogError> {
     let mut serial = 0;
-    let checkpoint = Checkpoint::load(disk, &dirs.root, &mut || {
+    let journal_id = Wal::stored_id(disk, &dirs.journal);
+    let loaded = Checkpoint::load(disk, &dirs.root, journal_id, &mut || {
         serial += 1;
         serial
     })?;
-    *fold = Fold::new(checkpoint.unwrap_or_default());
-    recovery::look_at_journal(disk, dirs, fold)
+    *fold = Fold::new(loaded.checkpoint.unwrap_or_default());
+    recovery::look_at_journal(disk, dirs, fold)?;
+    loaded.fault.map_or(Ok(()), Err)
 }
 
 /// A text that says how many batches of a file are damaged.

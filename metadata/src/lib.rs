@@ -15,9 +15,9 @@ mod properties;
 pub use batch::MetadataBatch;
 pub use delta::{MetadataDelta, ReplayError};
 pub use image::{
-    Activation, Activations, BrokerRegistration, ControllerRegistration, LEVEL_FEATURE,
-    LEVEL_NEWEST, LEVEL_OLDEST, LEVELS, Level, LevelTooOld, MetadataImage, MirrorImage,
-    PartitionImage, TopicImage, Topics, overrides, release,
+    Activation, Activations, BrokerRegistration, ControllerRegistration, LEVEL_BEST_COPY,
+    LEVEL_FEATURE, LEVEL_NEWEST, LEVEL_OLDEST, LEVELS, Level, LevelTooOld, MetadataImage,
+    MirrorImage, PartitionImage, TopicImage, Topics, overrides, release,
 };
 pub use record::{
     AccessChanged, BackupChanged, BrokerChanged, BrokerRegistered, BrokerUnregistered, Cause,

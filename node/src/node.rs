@@ -272,6 +272,7 @@ impl Node {
             open_segments_max: self.files.segments,
             tail_cache_bytes: usize::try_from(config.log.tail_cache_bytes).unwrap_or(usize::MAX),
             disk_reserve_bytes: config.log.disk_reserve_bytes,
+            erasure_deadline: config.log.erasure_deadline,
             scrub: ScrubPace {
                 bytes_per_second: config.log.scrub_bytes_per_second,
                 interval: config.log.scrub_interval,

@@ -1,10 +1,12 @@
-//! Describes the log directories of this broker, and moves replicas between them.
+//! Describes the log directories of this broker, moves replicas between them, and erases removed
+//! records from them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::Caller;
+use ottla_broker_replicas::erasure::Scope;
 use ottla_broker_service::audit::audit;
 use ottla_broker_service::lookup::{PartitionRef, find, shown};
 use ottla_model::error::ApiError;
@@ -41,6 +43,26 @@ pub fn describe(broker: &Broker) -> Vec<DirStatus> {
         ..DirStatus::default()
     });
     online.chain(offline).collect()
+}
+
+/// Erases removed records now. Returns the folders that were set aside and stay.
+pub async fn erase(
+    broker: &Broker,
+    caller: &Caller,
+    includes_set_aside: bool,
+) -> Result<Vec<PathBuf>, ApiError> {
+    broker.permit(caller, Operation::Alter, Resource::cluster())?;
+    let (scope, change) = if includes_set_aside {
+        let change = "removed records and folders that were set aside are erased";
+        (Scope::AllAndSetAside, change)
+    } else {
+        (Scope::All, "removed records are erased")
+    };
+    audit!(caller, change, "changed");
+    let dirs = broker.manager.dirs();
+    dirs.erase(scope).await?;
+    let folders = dirs.online().flat_map(|dir| dir.erasure.folders());
+    Ok(folders.map(|folder| folder.path).collect())
 }
 
 /// Why a replica does not move.

@@ -69,6 +69,8 @@ pub struct BrokerConfig {
     pub tail_cache_bytes: usize,
     /// With fewer free bytes on the disk than this, writes of producers are refused.
     pub disk_reserve_bytes: u64,
+    /// Removed records are in no file after this time.
+    pub erasure_deadline: Duration,
     /// How fast and how often the scrubber checks stored data for damage.
     pub scrub: ScrubPace,
     /// How long a controlled shutdown waits until this broker's leaders have moved.

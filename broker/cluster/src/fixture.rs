@@ -67,6 +67,7 @@ pub fn config(dir: &Path, identity: BrokerIdentity, controller: SocketAddr) -> B
         open_segments_max: 64,
         tail_cache_bytes: 1 << 20,
         disk_reserve_bytes: 0,
+        erasure_deadline: Duration::from_secs(3_600),
         scrub: ScrubPace {
             bytes_per_second: 1 << 20,
             interval: Duration::from_secs(3_600),
@@ -110,6 +111,7 @@ pub fn first_change() -> ImageChange {
         }
         .into(),
         BrokerRegistered {
+            began_unclean: false,
             broker: NodeId(1),
             incarnation: IncarnationId::from_bytes([1; 16]),
             directory: DirectoryId::from_random(1),

@@ -3,6 +3,7 @@
 mod backup;
 mod gateway;
 mod mirrors;
+mod repair;
 mod schemas;
 pub mod share;
 mod sizes;

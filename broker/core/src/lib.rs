@@ -15,6 +15,7 @@ pub mod leader_epochs;
 pub mod mirror;
 pub mod partition;
 pub mod producers;
+pub mod repair;
 pub mod share;
 pub mod tier;
 pub mod timeseries;

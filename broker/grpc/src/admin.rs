@@ -5,6 +5,7 @@ use bytes::Bytes;
 use ottla_access::{Operation, Resource};
 use ottla_broker_admin::log_dirs::{self, MoveError};
 use ottla_broker_admin::oversight::Oversight;
+use ottla_broker_admin::storage_health;
 use ottla_broker_admin::{Broker, BrokerCell, brokers, settings, topics};
 use ottla_broker_base::{Caller, Listener};
 use ottla_broker_cluster::decisions::Refused;
@@ -241,6 +242,18 @@ impl AdminService for AdminRpc {
             overseen,
             broker.sees_all_topics(&caller),
         )))
+    }
+
+    async fn erase_removed(
+        &self,
+        request: Request<v1::EraseRemovedRequest>,
+    ) -> Result<Response<v1::EraseRemovedResponse>, Status> {
+        let (broker, caller) = (self.broker()?, caller(&request, Listener::Client));
+        let kept = log_dirs::erase(broker, &caller, request.get_ref().include_set_aside).await;
+        let kept = kept.map_err(|error| to_status(&error))?;
+        Ok(Response::new(v1::EraseRemovedResponse {
+            kept_folders: kept.iter().map(|path| path.display().to_string()).collect(),
+        }))
     }
 
     async fn alter_replica_log_dir(
@@ -488,7 +501,9 @@ fn describe_broker(
         ottla_proto::convert::certificate_views(&broker.config.certificates.borrow());
     v1::DescribeBrokerResponse {
         certificates,
-        tiered_storage_problems: ottla_broker_admin::storage_health::problems(broker, names_topics),
+        tiered_storage_problems: storage_health::problems(broker, names_topics),
+        corrupt_ranges: view::ranges(&image, storage_health::corrupt_ranges(broker), names_topics),
+        lost_ranges: view::ranges(&image, storage_health::lost_ranges(broker), names_topics),
         broker: brokers::itself(broker, &image)
             .as_ref()
             .map(|it| view::broker_view(&image, it, listener)),

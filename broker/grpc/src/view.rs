@@ -126,3 +126,27 @@ pub fn topic_summary(topic: &TopicImage, shows_configs: bool) -> v1::TopicSummar
         leaderless: count(&|partition| partition.leader.is_none()),
     }
 }
+
+/// Leaves out the ranges of deleted topics.
+pub fn ranges(
+    image: &MetadataImage,
+    ranges: Vec<ottla_broker_admin::storage_health::AffectedRange>,
+    names_topics: bool,
+) -> Vec<v1::OffsetRangeView> {
+    let views = ranges.into_iter().filter_map(|range| {
+        let topic = image.topic(range.id.topic)?;
+        let folder = range.folder.map(|path| path.display().to_string());
+        Some(v1::OffsetRangeView {
+            partition: names_topics.then(|| v1::TopicPartition {
+                topic: topic.name.to_string(),
+                topic_id: Bytes::copy_from_slice(range.id.topic.as_bytes()),
+                partition: range.id.partition.0,
+            }),
+            from_offset: range.from.0,
+            to_offset: range.to.map(|offset| offset.0),
+            reason: range.reason,
+            folder: folder.unwrap_or_default(),
+        })
+    });
+    views.collect()
+}

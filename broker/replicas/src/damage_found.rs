@@ -1,22 +1,23 @@
-//! The damaged logs that readers have found and that are not handled yet.
+//! The replicas that have to be set aside and rebuilt, until that is handled.
 
 use std::collections::BTreeMap;
 
+use ottla_log::Loss;
 use ottla_model::TopicIdPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Damage that readers found, until it is handled. Bounded by the number of partitions.
+/// Each replica with the reason, and with the records that only it has. Bounded by the number of partitions.
 #[derive(Debug, Default)]
 pub struct DamageFound {
-    found: Mutex<BTreeMap<TopicIdPartition, String>>,
+    found: Mutex<BTreeMap<TopicIdPartition, Loss>>,
     added: Notify,
 }
 
 impl DamageFound {
     /// Never blocks, so it may be called from anywhere.
-    pub fn add(&self, id: TopicIdPartition, why: String) {
-        self.found.lock().entry(id).or_insert(why);
+    pub fn add(&self, id: TopicIdPartition, loss: Loss) {
+        self.found.lock().entry(id).or_insert(loss);
         self.added.notify_one();
     }
 
@@ -26,7 +27,7 @@ impl DamageFound {
     }
 
     /// Takes what was found since the last call.
-    pub fn take(&self) -> BTreeMap<TopicIdPartition, String> {
+    pub fn take(&self) -> BTreeMap<TopicIdPartition, Loss> {
         std::mem::take(&mut self.found.lock())
     }
 

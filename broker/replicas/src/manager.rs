@@ -1,9 +1,11 @@
 //! All replicas of this broker, and how metadata changes are applied to them.
 
 mod disposal;
+mod log_ends;
 mod losses;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_broker_base::config::BrokerConfig;
@@ -12,16 +14,22 @@ use ottla_broker_cluster::image::ImageChange;
 use ottla_broker_core::partition::{
     Assignment, Input, LogState, Partition, PartitionSetup, Role, Writes,
 };
-use ottla_log::{CompactionSettings, LogError, LogSettings, PartitionLog};
-use ottla_metadata::{BrokerRegistration, LEVEL_OLDEST, MetadataImage, PartitionImage, TopicImage};
+use ottla_log::{CompactionSettings, LogError, LogSettings, PartitionLog, StoreFormat};
+use ottla_metadata::{
+    BrokerRegistration, LEVEL_BEST_COPY, LEVEL_OLDEST, MetadataImage, PartitionImage, TopicImage,
+};
 use ottla_model::config::TopicConfig;
 use ottla_model::mirror::MirrorState;
-use ottla_model::{DirectoryId, IncarnationId, NodeId, Offset, TopicId, TopicIdPartition};
+use ottla_model::{
+    DirectoryId, IncarnationId, LeaderEpoch, NodeId, Offset, TopicId, TopicIdPartition,
+};
 use ottla_shell::error_chain;
 use parking_lot::{Mutex, RwLock};
 
 use self::disposal::Disposal;
+pub use self::log_ends::LogEnd;
 use crate::dirs::LogDirs;
+use crate::high_watermarks::HighWatermarks;
 use crate::replica::{Replica, ReplicaContext, Stored, load_producers};
 use crate::replication::ProducerLatency;
 
@@ -32,12 +40,14 @@ pub struct ReplicaManager {
     /// The identity that the directory had when this run began.
     identity: BrokerIdentity,
     setup: SetupDefaults,
-    extent_min_bytes: Option<usize>,
+    high_watermarks: HighWatermarks,
     dirs: Arc<LogDirs>,
     context: Arc<ReplicaContext>,
     replicas: RwLock<HashMap<TopicIdPartition, Arc<Replica>>>,
     pub throttles: crate::throttles::Throttles,
     pub producer_latency: ProducerLatency,
+    /// Offsets that another replica repairs, and that are to be verified here soon.
+    pub scrub_requests: Mutex<BTreeMap<TopicIdPartition, Range<Offset>>>,
     /// Locked while an image is applied, so that they are applied in order.
     applied: Mutex<Applied>,
 }
@@ -73,12 +83,13 @@ impl ReplicaManager {
                 replica_lag_time_max: config.replica_lag_time_max,
                 producer_expiration_ms: config.producer_expiration_ms,
             },
-            extent_min_bytes: config.extent_min_bytes,
+            high_watermarks: HighWatermarks::open(Arc::clone(&config.disk), &config.data_dir),
             dirs,
             context,
             replicas: RwLock::new(HashMap::new()),
             throttles: Default::default(),
             producer_latency: ProducerLatency::default(),
+            scrub_requests: Mutex::default(),
             applied: Mutex::default(),
         }
     }
@@ -128,15 +139,13 @@ impl ReplicaManager {
         applied.settled.get_or_insert_with(|| Arc::clone(image));
         self.throttles.follow(image, self.node_id);
         self.dirs.cordon(image.cordoned_dirs(self.node_id));
-        // A broker that is refused for an old level must be able to go back to a version that
-        // knows no extents.
-        if let Some(bytes) = self
-            .extent_min_bytes
-            .filter(|_| image.level() >= LEVEL_OLDEST)
-        {
-            let dirs = self.dirs.opened().iter();
-            dirs.for_each(|it| it.store.allow_extents(bytes));
-        }
+        // A broker must be able to go back to every version that runs at the cluster's level.
+        let format = match image.level() {
+            LEVEL_BEST_COPY.. => StoreFormat::Fingerprints,
+            LEVEL_OLDEST.. => StoreFormat::Extents,
+            _ => StoreFormat::Plain,
+        };
+        (self.dirs.opened().iter()).for_each(|it| it.store.allow_format(format));
         self.dirs.mark_degraded(image.degradations(self.node_id));
         self.dirs.forget_ended_deletions();
         match &change.delta {
@@ -146,6 +155,8 @@ impl ReplicaManager {
                     self.remove_topic(*topic);
                 }
                 self.remove_logs_of(delta.short_lived_topics());
+                let deleted = delta.deleted_topics().keys();
+                (deleted.chain(delta.short_lived_topics())).for_each(|it| self.note_deleted(*it));
                 let mut ids: BTreeSet<_> = delta.changed_partitions() | delta.changed_tiers();
                 for topic in delta.changed_topics() {
                     ids.extend(self.local_partitions_of(*topic));
@@ -195,8 +206,15 @@ impl ReplicaManager {
     fn apply_unassigned(&self, applied: &mut Applied, id: TopicIdPartition) {
         match applied.image.partition(id) {
             Some(_) => self.apply_partition(applied, id),
-            None => self.remove(id),
+            None => {
+                self.remove(id);
+                self.note_deleted(id.topic);
+            }
         }
+    }
+
+    fn note_deleted(&self, topic: TopicId) {
+        (self.dirs.opened().iter()).for_each(|dir| dir.erasure.note_deleted(topic));
     }
 
     /// Sets aside the logs on disk that the metadata does not assign to this broker, and deletes
@@ -368,8 +386,9 @@ impl ReplicaManager {
         let (dir, log) = self.dirs.get_or_create(id, log_settings(config))?;
         let producers = match load_producers(&log) {
             Ok(producers) => producers,
+            // The replica starts after the repair.
             Err(error) if error.is_damage() => {
-                self.context.damage.add(id, error_chain(&error));
+                log.note_corruption(&error);
                 return None;
             }
             Err(error) => {
@@ -390,7 +409,10 @@ impl ReplicaManager {
             replica_lag_time_max: self.setup.replica_lag_time_max,
             producer_expiration_ms: self.setup.producer_expiration_ms,
         };
-        let core = Partition::new(setup, state);
+        let mut core = Partition::new(setup, state);
+        if let Some(saved) = self.high_watermarks.saved(id) {
+            core.restore_committed_end(saved);
+        }
         let stored = Stored { dir, log };
         let replica = Arc::new(Replica::new(id, stored, core, Arc::clone(&self.context)));
         self.replicas.write().insert(id, Arc::clone(&replica));
@@ -435,6 +457,7 @@ impl ReplicaManager {
         if every_replica {
             // The space of deleted segments is free after the next checkpoint.
             self.request_checkpoint();
+            (self.dirs.online()).for_each(|it| it.store.request_collection());
         }
     }
 }
@@ -491,6 +514,11 @@ fn assignment(
             .get(&id)
             .filter(|_| topic.config.is_tiered)
             .cloned(),
+        accepts_loss_before: match partition.unclean_epoch {
+            // A snapshot from an earlier version lacks the unclean elections.
+            _ if image.level() < LEVEL_BEST_COPY => LeaderEpoch(i32::MAX),
+            epoch => epoch.unwrap_or(LeaderEpoch::NONE),
+        },
         is_from_earlier_run,
     }
 }

@@ -1,6 +1,5 @@
 //! Recovers a broker's logs, and makes replicas of them from the metadata on its disk.
 
-use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -11,14 +10,14 @@ use ottla_broker_cluster::image::{ImageChange, ImageStore};
 use ottla_broker_cluster::registration::Registration;
 use ottla_broker_cluster::registration::refusal::what_to_do;
 use ottla_broker_cluster::watcher::Watcher;
-use ottla_log::{Disk, StoreConfig};
-use ottla_model::BrokerEpoch;
+use ottla_log::{StoreConfig, StoreFormat};
 use ottla_shell::metrics::Metrics;
 use ottla_shell::tasks::Task;
 use ottla_shell::{Clock, env};
 use tokio::task::JoinSet;
 
 use crate::DamageFound;
+use crate::clean_shutdown::CleanShutdown;
 use crate::dirs::{LogDirs, Opening};
 use crate::isr::IsrUpdates;
 use crate::manager::ReplicaManager;
@@ -26,21 +25,8 @@ use crate::replica::{Alarms, ReplicaContext};
 use crate::replication::{LeaderLinkContext, LeaderLinks};
 use crate::timers;
 
-/// The file that marks a clean shutdown. It holds the broker epoch of that run.
-pub const CLEAN_SHUTDOWN_FILE: &str = "clean-shutdown";
-
 /// How long appends that the journal has wait for their segments.
 const SEGMENT_LINGER: Duration = Duration::from_millis(100);
-
-/// The broker epoch of the last run, if it was shut down cleanly. The file is removed, because this
-/// run may not be.
-fn take_clean_epoch(disk: &dyn Disk, dir: &Path) -> Option<BrokerEpoch> {
-    let file = dir.join(CLEAN_SHUTDOWN_FILE);
-    let text = String::from_utf8(disk.read(&file).ok()?).ok()?;
-    disk.unlink(&file).ok()?;
-    disk.sync_dir(dir).ok()?;
-    text.trim().parse().ok()
-}
 
 /// What recovery needs.
 pub struct Recovery {
@@ -70,12 +56,13 @@ impl Recovery {
         let manager_cell: Arc<OnceLock<Arc<ReplicaManager>>> = Arc::new(OnceLock::new());
         let began = std::time::Instant::now();
         let damage = Arc::new(DamageFound::default());
-        let dirs = Arc::new(self.open_dirs(&manager_cell, &damage)?);
+        let shutdown = CleanShutdown::read(&*config.disk, &config.data_dir);
+        let dirs = Arc::new(self.open_dirs(&manager_cell, &damage, &shutdown)?);
         let (logs, logs_after) = (dirs.ids().len(), began.elapsed());
         // Set once, by this thread.
         let _ = self.dirs.set(Arc::clone(&dirs));
         let (image, controllers) = self.metadata();
-        let clean_epoch = take_clean_epoch(&*config.disk, &config.data_dir);
+        let clean_epoch = shutdown.take(&*config.disk, &config.data_dir, &dirs);
         let registration = Arc::new(Registration::new(config.clone(), clean_epoch));
         let streams = config.machine.replication_streams();
         let leader_links = Arc::new(LeaderLinks::new(self.runtimes.shards.clone(), streams));
@@ -155,12 +142,19 @@ impl Recovery {
         &self,
         manager: &Arc<OnceLock<Arc<ReplicaManager>>>,
         damage: &Arc<DamageFound>,
+        shutdown: &CleanShutdown,
     ) -> Result<LogDirs, String> {
         let (config, machine) = (&self.config, self.config.machine);
         // The directories share memory and open files.
         let dirs = config.log_dirs.len().max(1);
         let store = StoreConfig {
             scheduler: env::scheduler(),
+            // Raised with the feature level.
+            format: StoreFormat::Plain,
+            extent_bytes_min: config.extent_min_bytes.unwrap_or(usize::MAX),
+            // Copied extents begin and end within blocks, so a file's can take twice its size.
+            reserve_bytes: (2 * config.journal_file_bytes).min(config.disk_reserve_bytes),
+            free_bytes_min: config.disk_reserve_bytes,
             lanes: machine.segment_writers(),
             linger: SEGMENT_LINGER,
             recovery_threads: machine.recovery_threads(),
@@ -187,6 +181,7 @@ impl Recovery {
         let opening = Opening {
             config,
             store,
+            shutdown,
             flushed,
             found: Arc::clone(damage),
             fatal: Arc::clone(&self.fatal),

@@ -13,8 +13,9 @@ use ottla_broker_base::{Caller, Fatal};
 use ottla_broker_grpc as grpc;
 use ottla_broker_grpc::Health;
 use ottla_broker_grpc::{ClientLayers, ProbeIdentity};
+use ottla_broker_replicas::clean_shutdown::CleanShutdown;
 use ottla_broker_replicas::dirs::{LogDir, LogDirs};
-use ottla_broker_replicas::recovery::{CLEAN_SHUTDOWN_FILE, Recovery};
+use ottla_broker_replicas::recovery::Recovery;
 use ottla_broker_replicas::replica::Replica;
 use ottla_broker_service::admin::change;
 use ottla_broker_service::schemas;
@@ -275,7 +276,8 @@ impl BrokerNode {
         let mut epoch = None;
         self.health.stop().await;
         if let Some(broker) = self.cell.ready() {
-            epoch = broker.registration.epoch();
+            let is_verified = !(broker.manager).has_unverified_candidate(&broker.image.current());
+            epoch = broker.registration.epoch().filter(|_| is_verified);
             broker.manager.stop_following();
         }
         self.tasks.lock().abort_all();
@@ -285,6 +287,7 @@ impl BrokerNode {
             let close = move || {
                 if let Some(manager) = manager {
                     producer_state::save_all(&manager);
+                    manager.save_high_watermarks();
                 }
                 let closed = dirs.online().map(|it| it.store.shutdown());
                 closed.fold(Ok(()), Result::and)
@@ -302,12 +305,10 @@ impl BrokerNode {
     }
 
     fn mark_clean(&self, epoch: Option<BrokerEpoch>) {
-        let Some(epoch) = epoch else { return };
-        let path = self.config.data_dir.join(CLEAN_SHUTDOWN_FILE);
-        let written = self
-            .config
-            .disk
-            .replace(&path, epoch.to_string().as_bytes());
+        let Some((epoch, dirs)) = epoch.zip(self.dirs.get()) else {
+            return;
+        };
+        let written = CleanShutdown::write(&*self.config.disk, &self.config.data_dir, epoch, dirs);
         if let Err(error) = written {
             tracing::warn!(%error, "cannot write the mark of the clean shutdown");
         }

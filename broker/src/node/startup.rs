@@ -16,6 +16,7 @@ use crate::upkeep::compaction::{Compaction, Schedule, Unreadable};
 use crate::upkeep::damage::DamageReports;
 use crate::upkeep::mover::Mover;
 use crate::upkeep::periodic::{self, CaughtUp};
+use crate::upkeep::repair::Repairs;
 use crate::upkeep::{producer_state, scrubber};
 
 /// What the start of a broker needs.
@@ -37,7 +38,7 @@ impl Startup {
         gauges::register(&self.recovery.metrics, &broker);
         self.start_upkeep(&recovered)?;
         recovered.start(tasks);
-        let caught_up = self.start_tasks(&recovered, tasks);
+        let caught_up = self.start_tasks(&broker, &recovered, tasks);
         self.start_compaction(&broker, &caught_up)
     }
 
@@ -46,14 +47,7 @@ impl Startup {
         let (config, manager) = (&recovered.config, &recovered.manager);
         let (stop, dirs) = (&self.background, manager.dirs());
         for dir in dirs.opened() {
-            let damage = Arc::clone(&recovered.replicas.damage);
-            scrubber::start(
-                Arc::clone(dirs),
-                Arc::clone(dir),
-                damage,
-                config.scrub,
-                stop,
-            )?;
+            scrubber::start(Arc::clone(dir), config.scrub, stop)?;
         }
         if !config.log_dirs.is_empty() || dirs.has_leftovers() {
             let mut mover = Mover::new(Arc::clone(manager));
@@ -62,8 +56,13 @@ impl Startup {
         producer_state::start(Arc::clone(manager), stop)
     }
 
-    /// Starts the tasks of health, corruption, throughput, retention and stray logs.
-    fn start_tasks(&self, recovered: &Recovered, tasks: &mut JoinSet<()>) -> CaughtUp {
+    /// Starts the tasks of health, corruption, throughput, retention, erasure and stray logs.
+    fn start_tasks(
+        &self,
+        broker: &Arc<Broker>,
+        recovered: &Recovered,
+        tasks: &mut JoinSet<()>,
+    ) -> CaughtUp {
         let manager = || Arc::clone(&recovered.manager);
         let image = || Arc::clone(&recovered.image);
         let registration = || Arc::clone(&recovered.registration);
@@ -82,7 +81,16 @@ impl Startup {
         let every = recovered.config.retention_check_interval;
         let retention = periodic::retention(manager(), every, caught_up.clone());
         let strays = periodic::set_strays_aside(manager(), image(), caught_up.clone());
+        let repairs = Repairs {
+            broker: Arc::clone(broker),
+            beyond_repair: Arc::clone(&replicas.damage),
+        };
+        let (dirs, deadline) = (recovered.manager.dirs(), recovered.config.erasure_deadline);
+        let erasure = periodic::erasure(Arc::clone(dirs), deadline, caught_up.clone());
         for task in [
+            Task::lasting("repairs", repairs.run(caught_up.clone())),
+            Task::lasting("erasure", erasure),
+            Task::lasting("storage-notes", periodic::keep_notes(manager())),
             Task::lasting("corruption-reports", damage.run()),
             Task::lasting("throughput", throughput),
             Task::lasting("grpc-health", self.health.clone().follow(registration())),

@@ -193,7 +193,7 @@ impl Compaction {
             }
             Err(LogError::Gone { .. }) => {}
             Err(LogError::Read { source, .. }) if source.is_damage() => {
-                replica.found_damaged(&source);
+                replica.log().note_corruption(&source);
             }
             Err(error) => {
                 tracing::error!(partition = %id, error = %error_chain(&error),

@@ -1,4 +1,4 @@
-//! Handles damaged logs and failed log directories. A lost replica is taken out of use at once.
+//! Handles logs beyond repair and failed log directories. A lost replica is taken out of use at once.
 //! Only after the controller has removed it from the ISR does it start again, empty, and refill
 //! from its leader. A broker asks to be unfenced only after it has reported all that it has lost.
 
@@ -43,7 +43,7 @@ impl DamageReports {
             if !found.is_empty() || dirs.opened().iter().any(|it| !it.is_online()) {
                 self.blocking(move |manager| {
                     manager.retire_failed_dirs();
-                    (found.iter()).for_each(|(id, why)| manager.quarantine(*id, why));
+                    (found.iter()).for_each(|(id, loss)| manager.quarantine(*id, loss));
                 })
                 .await;
             }

@@ -6,4 +6,5 @@ pub mod damage;
 pub mod mover;
 pub mod periodic;
 pub mod producer_state;
+pub mod repair;
 pub mod scrubber;

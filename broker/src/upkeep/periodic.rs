@@ -1,4 +1,4 @@
-//! Work that is due from time to time: retention, stray logs, and the throughput.
+//! Work that is due from time to time: retention, erasure, stray logs, and the throughput.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,6 +6,8 @@ use std::time::Duration;
 use ottla_broker_base::Measures;
 use ottla_broker_cluster::image::ImageStore;
 use ottla_broker_cluster::registration::Registration;
+use ottla_broker_replicas::dirs::LogDirs;
+use ottla_broker_replicas::erasure::Scope;
 use ottla_broker_replicas::manager::ReplicaManager;
 use ottla_model::MetadataOffset;
 use ottla_shell::Clock;
@@ -16,6 +18,8 @@ use tokio::time::{MissedTickBehavior, interval};
 /// How often retention runs while the disk is full.
 const SHORT_OF_ROOM_PAUSE: Duration = Duration::from_secs(1);
 
+/// How often the high watermarks are saved. Each save is a sync beside the journal's.
+const NOTES_INTERVAL: Duration = Duration::from_secs(5);
 /// How often the traffic of clients is noted.
 const THROUGHPUT_PERIOD: Duration = Duration::from_secs(1);
 
@@ -92,4 +96,43 @@ pub async fn set_strays_aside(
     }
     let image = store.current();
     tasks::blocking(move || manager.set_strays_aside(&image)).await;
+}
+
+/// Saves the high watermarks, and looks after the folders that were set aside.
+pub async fn keep_notes(manager: Arc<ReplicaManager>) {
+    loop {
+        tokio::time::sleep(NOTES_INTERVAL).await;
+        let manager = Arc::clone(&manager);
+        tasks::blocking(move || {
+            manager.save_high_watermarks();
+            for dir in manager.dirs().online() {
+                if let Err(error) = manager.dirs().give_up_folders(dir, false) {
+                    tracing::debug!(%error, "could not look after the folders that were set aside");
+                }
+            }
+        })
+        .await;
+    }
+}
+
+/// Erases removed records within the deadline. A pass erases what the pass before has seen, so two
+/// passes and their work have to fit. The age of what an earlier run has left is unknown.
+pub async fn erasure(dirs: Arc<LogDirs>, deadline: Duration, mut caught_up: CaughtUp) {
+    // Without controllers, the records that are removed already must go all the same.
+    let _ = tokio::time::timeout(deadline / 3, caught_up.wait_for(|it| *it)).await;
+    let (mut scope, mut has_warned) = (Scope::All, false);
+    loop {
+        let mut next = tokio::time::Instant::now() + deadline / 3;
+        match dirs.erase(scope).await {
+            Ok(()) => has_warned = false,
+            Err(error) => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(error = %error.message, "erasure is incomplete; will try again");
+                }
+                next = tokio::time::Instant::now() + deadline / 30;
+            }
+        }
+        scope = Scope::Older;
+        tokio::time::sleep_until(next).await;
+    }
 }

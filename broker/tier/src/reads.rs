@@ -14,7 +14,10 @@ use ottla_broker_core::tier::{
     Activity, CHUNK_BYTES, Chunk, ChunkCache, ChunkEntry, ChunkKey, Entry, Gap, Gaps, Lookup, Need,
     Reserved, chunk_key,
 };
-use ottla_broker_replicas::replica::Replica;
+use ottla_broker_replicas::replica::{Replica, end_of};
+use ottla_log::IntactRun;
+use ottla_model::ErrorCode;
+use ottla_model::batch::joined;
 use ottla_model::error::ApiError;
 use ottla_model::tier::{ObjectId, Tier};
 use ottla_model::{Instant, Offset, TopicIdPartition};
@@ -34,6 +37,9 @@ const SEGMENTS_AHEAD_MAX: usize = 8;
 /// How long readers get the error of a download, unless a retry succeeds.
 const FAILURE_KEPT: Duration = Duration::from_secs(2);
 const RETRY_BACKOFF: Duration = Duration::from_millis(400);
+/// How often a repair looks for its download, and how many times.
+const UPLOADED_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const UPLOADED_POLLS_MAX: u32 = 3_000;
 /// Chunks become evictable by age, which nobody announces.
 const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -80,7 +86,9 @@ pub struct RemoteRead {
 #[derive(Clone)]
 struct Reader {
     tiering: Arc<Tiering>,
-    replica: Arc<Replica>,
+    id: TopicIdPartition,
+    /// Whose consumers wait for the download.
+    replica: Option<Arc<Replica>>,
     tier: Tier,
     offsets: Range<Offset>,
 }
@@ -100,15 +108,54 @@ impl Tiering {
         let Some(tier) = tier.filter(|it| (it.start..it.end).contains(&offsets.start)) else {
             return Ok(RemoteRead::default());
         };
-        let (tiering, replica) = (Arc::clone(self), Arc::clone(replica));
         let offsets = offsets.start..offsets.end.min(tier.end);
         Reader {
-            tiering,
-            replica,
+            tiering: Arc::clone(self),
+            id: replica.id,
+            replica: Some(Arc::clone(replica)),
             tier,
             offsets,
         }
         .read(max_bytes)
+    }
+
+    /// The first of the wanted batches that were uploaded, for tiering or for the backup.
+    pub async fn read_uploaded(
+        self: &Arc<Self>,
+        id: TopicIdPartition,
+        wanted: Range<Offset>,
+        max_bytes: usize,
+    ) -> Result<Option<IntactRun>, ApiError> {
+        for _ in 0..UPLOADED_POLLS_MAX {
+            let Some(tier) = self
+                .image
+                .current()
+                .tiers
+                .get(&id)
+                .map(|it| Tier::clone(it))
+            else {
+                return Ok(None);
+            };
+            let offsets = wanted.start.max(tier.start)..wanted.end.min(tier.end);
+            if offsets.is_empty() {
+                return Ok(None);
+            }
+            let reader = Reader {
+                tiering: Arc::clone(self),
+                id,
+                replica: None,
+                tier,
+                offsets: offsets.clone(),
+            };
+            let batches = reader.read(max_bytes)?.batches;
+            if let Some(end) = end_of(&batches) {
+                let (offsets, batches) = (offsets.start..end.min(offsets.end), joined(batches));
+                return Ok(Some(IntactRun { offsets, batches }));
+            }
+            tokio::time::sleep(UPLOADED_POLL_INTERVAL).await;
+        }
+        let message = "timed out reading from the object store";
+        Err(ApiError::new(ErrorCode::RequestTimedOut, message))
     }
 
     pub fn cached_bytes(&self) -> usize {
@@ -135,7 +182,7 @@ impl Tiering {
 
 impl Reader {
     fn key(&self, offset: Offset) -> ChunkKey {
-        chunk_key(self.replica.id, &self.tier, offset)
+        chunk_key(self.id, &self.tier, offset)
     }
 
     fn read(mut self, room: usize) -> Result<RemoteRead, ApiError> {
@@ -149,7 +196,7 @@ impl Reader {
         {
             read.batches.push(filler);
         }
-        let at = (self.replica.id, self.offsets.start);
+        let at = (self.id, self.offsets.start);
         let failure = state.failures.get(&at).cloned();
         drop(state);
         if let Some(need) = need.filter(|_| !self.offsets.is_empty()) {
@@ -210,7 +257,7 @@ impl Reader {
     }
 
     fn begin_lookup(self, need: Need) {
-        let (tiering, id) = (Arc::clone(&self.tiering), self.replica.id);
+        let (tiering, id) = (Arc::clone(&self.tiering), self.id);
         let awaited = (need == Need::Now).then_some(self.offsets.start);
         let mut state = tiering.reads.state.lock();
         let failure = awaited.and_then(|it| state.failures.get(&(id, it)));
@@ -234,7 +281,7 @@ impl Reader {
 
     /// Starts the downloads of the next chunks. `need` is that of the chunk whose turn it is.
     async fn look_up(&self, need: &mut Need) -> Result<(), ApiError> {
-        let (bucket, id, offsets) = (&self.tiering.bucket, self.replica.id, &self.offsets);
+        let (bucket, id, offsets) = (&self.tiering.bucket, self.id, &self.offsets);
         let capacity = self.tiering.cache_capacity();
         let mut window = self
             .tiering
@@ -320,9 +367,9 @@ impl Reader {
                 .download_rate
         };
         reads.pace.admit(chunk.size() as u64, rate).await;
-        match bucket.chunk(self.replica.id, segment, &chunk).await {
+        match bucket.chunk(self.id, segment, &chunk).await {
             Ok(chunk) => {
-                let (mut state, id) = (reads.state.lock(), self.replica.id);
+                let (mut state, id) = (reads.state.lock(), self.id);
                 state.cache.fill(clock.now(), key, Arc::new(chunk));
                 if need == Need::Now && state.failures.remove(&(id, self.offsets.start)).is_some() {
                     drop(state);
@@ -335,17 +382,17 @@ impl Reader {
                 reads.freed.notify_one();
             }
         }
-        self.replica.wake_readers();
+        self.replica.iter().for_each(|it| it.wake_readers());
     }
 
     /// What fails ahead of a reader is tried again when that arrives.
     fn fail(&self, need: Need, error: ApiError) {
-        let (tiering, id) = (&self.tiering, self.replica.id);
+        let (tiering, id) = (&self.tiering, self.id);
         if need == Need::Now && tiering.is_current(id, &self.tier) {
             tiering.report(Activity::Read, Some(id), &error);
             let (at, now) = ((id, self.offsets.start), tiering.clock.now());
             tiering.reads.state.lock().failures.insert(at, (now, error));
-            self.replica.wake_readers();
+            self.replica.iter().for_each(|it| it.wake_readers());
         }
     }
 }

@@ -1,7 +1,9 @@
 //! `ottla broker`: the brokers and their replicas.
 
 use clap::{Args, Subcommand};
-use ottla_client::v1::{BrokerView, ClusterView, DescribeBrokerResponse, ReplicaView};
+use ottla_client::v1::{
+    BrokerView, ClusterView, DescribeBrokerResponse, OffsetRangeView, ReplicaView,
+};
 use ottla_client::{BrokerTarget, ClientError};
 use ottla_model::NodeId;
 use ottla_model::units::show_bytes_about;
@@ -193,6 +195,34 @@ struct Described {
     version: String,
     log_dirs: Vec<DescribedLogDir>,
     replicas: Vec<DescribedReplica>,
+    corrupt: Vec<DescribedRange>,
+    lost: Vec<DescribedRange>,
+}
+
+#[derive(Debug, Serialize)]
+struct DescribedRange {
+    partition: String,
+    from_offset: i64,
+    /// The offset after the range, if it is known.
+    to_offset: Option<i64>,
+    reason: String,
+    folder: Option<String>,
+    #[serde(skip)]
+    offsets: String,
+}
+
+impl From<OffsetRangeView> for DescribedRange {
+    fn from(range: OffsetRangeView) -> DescribedRange {
+        let (partition, offsets) = ottla_views::text::offset_range(&range);
+        DescribedRange {
+            partition,
+            from_offset: range.from_offset,
+            to_offset: range.to_offset,
+            reason: range.reason,
+            folder: Some(range.folder).filter(|folder| !folder.is_empty()),
+            offsets,
+        }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -259,6 +289,8 @@ impl Described {
             version: broker.version,
             log_dirs: Vec::new(),
             replicas,
+            corrupt: Vec::new(),
+            lost: Vec::new(),
         }
     }
 
@@ -287,6 +319,8 @@ impl Described {
             total_bytes: dir.total_bytes,
         });
         self.log_dirs = log_dirs.collect();
+        self.corrupt = reply.corrupt_ranges.into_iter().map(Into::into).collect();
+        self.lost = reply.lost_ranges.into_iter().map(Into::into).collect();
         self.answers = true;
         self.roles = reply.roles;
         self.pid = Some(reply.pid);
@@ -370,6 +404,16 @@ fn describe_text(broker: &Described) -> String {
             ),
         };
         text.push_str(&format!("{:<10}{} ({state})\n", "log dir", dir.path));
+    }
+    for (name, ranges) in [("corrupt", &broker.corrupt), ("lost", &broker.lost)] {
+        for range in ranges {
+            let (partition, offsets, reason) = (&range.partition, &range.offsets, &range.reason);
+            let folder = range.folder.as_ref().map(|folder| format!(" ({folder})"));
+            let folder = folder.unwrap_or_default();
+            text.push_str(&format!(
+                "{name:<10}{partition}, offsets {offsets}{folder}: {reason}\n"
+            ));
+        }
     }
     let mut table = Table::new(["PARTITION", "ROLE", "EPOCH", "START", "HW", "END", "SIZE"]);
     for replica in &broker.replicas {

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use crate::args::{KeyValue, RequestArgs, at_least_one, key_value};
 use crate::cmd::backup::{self, BackupArgs, ClaimArgs, RestoreArgs};
 use crate::cmd::broker::{self, ListedBroker};
+use crate::cmd::erase::{self, EraseArgs};
 use crate::cmd::topic::refused_in;
 use crate::cmd::upgrade::{self, CanStopArgs, UpgradeArgs};
 use crate::exit::{CommandError, CommandResult, Exit};
@@ -48,6 +49,10 @@ pub enum ClusterCommand {
     ///
     /// Never run this on a clone that has the original's store: the clone would delete its objects
     ClaimStore(ClaimArgs),
+    /// Erase removed records from the files of all brokers now; exits with 3 if some may remain
+    ///
+    /// These are the records that retention, compaction, trims and deletions have removed
+    Erase(EraseArgs),
 }
 
 #[derive(Debug, Args)]
@@ -109,6 +114,7 @@ pub async fn run(command: ClusterCommand) -> CommandResult {
         ClusterCommand::CanStop(args) => upgrade::can_stop(args).await,
         ClusterCommand::Backup(args) => backup::backup(args).await,
         ClusterCommand::ClaimStore(args) => backup::claim_store(args).await,
+        ClusterCommand::Erase(args) => erase::run(args).await,
         ClusterCommand::Restore(args) => backup::restore(args).await,
     }
 }

@@ -1,6 +1,7 @@
-//! `ottla log`: inspects the files of a stopped node, read-only and without a cluster.
+//! `ottla log`: reads a broker's files, and never changes them.
 
 mod committed;
+mod export;
 
 use std::fs::File;
 use std::io::Write as _;
@@ -34,6 +35,11 @@ pub enum LogCommand {
     Dump(DumpArgs),
     /// Check a stopped broker's segments, journal and checkpoint; exits with 3 if one is corrupt
     Verify(VerifyArgs),
+    /// Produce the records of a folder that a broker has set aside; exits with 3 if some are corrupt
+    ///
+    /// Keys, values, headers and timestamps stay as they are. Transactions that the folder does not
+    /// show as committed are left out
+    Export(Box<export::ExportArgs>),
 }
 
 #[derive(Debug, Args)]
@@ -61,10 +67,11 @@ pub struct VerifyArgs {
 }
 
 /// Runs a command under `ottla log`.
-pub fn run(command: &LogCommand) -> CommandResult {
+pub async fn run(command: &LogCommand) -> CommandResult {
     match command {
         LogCommand::Dump(args) => dump(args),
         LogCommand::Verify(args) => verify(args),
+        LogCommand::Export(args) => export::run(args).await,
     }
 }
 

@@ -11,6 +11,7 @@ pub mod completion;
 pub mod consume;
 pub mod dev;
 pub mod drill;
+pub mod erase;
 pub mod explain;
 pub mod group;
 pub mod leave;

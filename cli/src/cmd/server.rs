@@ -310,7 +310,7 @@ fn is_for_brokers_only(key: &str) -> bool {
     one || (key != "broker.beat_interval_ms" && section.iter().any(|it| key.starts_with(it)))
 }
 
-fn log_settings(log: &LogSettings) -> [(&'static str, Value); 10] {
+fn log_settings(log: &LogSettings) -> [(&'static str, Value); 11] {
     let dirs = log.dirs.iter().map(|it| it.display().to_string());
     [
         ("log.dirs", dirs.collect()),
@@ -319,6 +319,7 @@ fn log_settings(log: &LogSettings) -> [(&'static str, Value); 10] {
         ("log.extent_min_bytes", log.extent_min_bytes.into()),
         ("log.tail_cache_bytes", log.tail_cache_bytes.into()),
         ("log.disk_reserve_bytes", log.disk_reserve_bytes.into()),
+        ("log.erasure_deadline_ms", millis(log.erasure_deadline)),
         (
             "log.scrub_bytes_per_second",
             log.scrub_bytes_per_second.into(),

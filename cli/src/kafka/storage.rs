@@ -23,8 +23,16 @@ static SYNTAX: Syntax = Syntax {
         Flag::value("feature", "NAME=LEVEL", UNUSED)
             .formerly(&["f"])
             .repeated(),
-        Flag::switch("ignore-formatted", UNUSED).formerly(&["g"]),
+        Flag::switch(
+            "ignore-formatted",
+            "Succeed if the directory is formatted already",
+        )
+        .formerly(&["g"]),
         Flag::switch("standalone", "This controller founds the cluster alone").formerly(&["s"]),
+        Flag::switch(
+            "new-cluster",
+            "With --standalone: do not wait for the other bootstrap servers",
+        ),
         Flag::switch("no-initial-controllers", "This controller is added later").formerly(&["N"]),
         Flag::value(
             "initial-controllers",
@@ -65,6 +73,9 @@ fn format(given: &Given) -> CommandResult<String> {
         &["initial-controllers", "no-initial-controllers"],
     )?;
     given.excludes("initial-controllers", &["no-initial-controllers"])?;
+    if given.has("new-cluster") && !given.has("standalone") {
+        return Err(CommandError::usage("--new-cluster needs --standalone"));
+    }
     let users = given.texts("add-scram").into_iter().map(ScramUser::parse);
     let format = Format {
         cluster_id: given
@@ -86,23 +97,32 @@ fn format(given: &Given) -> CommandResult<String> {
     let overrides = Overrides {
         data_dir: std::env::var_os("OTTLA_DATA_DIR").map(Into::into),
     };
-    let saved = match file.is_some() || in_image {
-        true => format.save(&sources(file, in_image, &[]), overrides),
-        false => Err("--config is missing".to_owned()),
-    };
-    match saved {
-        Ok((dir, true)) => Ok(format!(
-            "Formatting metadata directory {}.\n",
-            dir.display()
-        )),
-        Ok((dir, false)) => Ok(format!(
-            "Log directory {} is already formatted, and stays as it is.\n",
-            dir.display()
-        )),
-        // A node also starts without its id, and scripts rely on that.
-        Err(reason) if format.users.is_empty() && format.initial_controllers.is_none() => {
-            Ok(format!("WARN: nothing was formatted: {reason}\n"))
-        }
-        Err(reason) => Err(CommandError::usage(reason)),
+    let failure = |reason: String| CommandError::from(anyhow::anyhow!(reason));
+    if file.is_none() && !in_image {
+        return Err(failure("--config is missing".to_owned()));
+    }
+    if !given.has("cluster-id") {
+        return Err(failure("--cluster-id is missing".to_owned()));
+    }
+    let saved = format.save(&sources(file, in_image, &[]), overrides);
+    let (dir, is_new) = saved.map_err(failure)?;
+    let shown = dir.display();
+    if given.has("new-cluster") {
+        Format::declare_new_cluster(&dir).map_err(failure)?;
+    }
+    if is_new {
+        Ok(format!("Formatting metadata directory {shown}.\n"))
+    } else if given.has("new-cluster") {
+        Ok(format!(
+            "The controller of {shown} may bootstrap a cluster.\n"
+        ))
+    } else if given.has("ignore-formatted") {
+        Ok(format!(
+            "Log directory {shown} is already formatted, and stays as it is.\n"
+        ))
+    } else {
+        Err(failure(format!(
+            "log directory {shown} is already formatted; --ignore-formatted accepts that"
+        )))
     }
 }

@@ -260,6 +260,26 @@ impl Admin {
         .await
     }
 
+    /// Erases from a broker's files the records that retention, compaction, trims and deletions
+    /// have removed. There are no retries.
+    ///
+    /// # Errors
+    /// `STORAGE_ERROR` if some remain.
+    pub async fn erase_removed(
+        &self,
+        broker: BrokerTarget,
+        request: v1::EraseRemovedRequest,
+    ) -> Result<v1::EraseRemovedResponse, ClientError> {
+        let endpoint = broker.endpoint(&self.client)?;
+        let call = Call::new(&self.client, "erasing removed records").once_at(endpoint);
+        self.send(
+            call,
+            request,
+            |mut c, r| async move { c.erase_removed(r).await },
+        )
+        .await
+    }
+
     /// Begins to move a broker's replica to another of its log directories. There are no retries.
     /// [`Admin::describe_broker`] shows when it has arrived.
     ///

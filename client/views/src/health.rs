@@ -4,13 +4,14 @@
 mod certificates;
 mod clocks;
 mod internal_topics;
+mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use ottla_model::config::ClusterConfig;
 use ottla_proto::convert::endpoint_text;
-use ottla_proto::v1::{CertificateView, ClusterView, DegradedNode, PartitionView};
+use ottla_proto::v1::{CertificateView, ClusterView, DegradedNode, OffsetRangeView, PartitionView};
 use serde::Serialize;
 
 use crate::text::counted;
@@ -33,6 +34,10 @@ pub struct Observed {
     pub full_brokers: BTreeSet<i32>,
     /// Brokers with a log directory that is offline.
     pub offline_log_dirs: BTreeSet<i32>,
+    /// The segments that each broker has yet to repair.
+    pub corrupt_ranges: BTreeMap<i32, Vec<OffsetRangeView>>,
+    /// The records of which each broker knows that no replica has them any more.
+    pub lost_ranges: BTreeMap<i32, Vec<OffsetRangeView>>,
     /// What is wrong with each broker's tiered storage.
     pub tiered_storage: BTreeMap<i32, Vec<String>>,
     /// The certificates of each broker, and the time of this machine.
@@ -84,6 +89,10 @@ pub enum FindingKind {
     MissingBrokers,
     /// No replica can become leader without losing data.
     Lost,
+    /// Records are gone from all replicas. Their partition is in use.
+    LostRecords,
+    /// A broker has not repaired a segment yet.
+    CorruptSegments,
     Leaderless,
     /// The controllers have chosen a leader, which does not serve clients yet.
     NotLedYet,
@@ -107,6 +116,7 @@ impl FindingKind {
                 | FindingKind::OfflineLogDirs
                 | FindingKind::ClockSkew
                 | FindingKind::Lost
+                | FindingKind::LostRecords
         )
     }
 
@@ -171,6 +181,7 @@ impl Unanswered {
 pub fn verdict(view: &ClusterView, observed: &Observed) -> Verdict {
     let mut findings = Vec::new();
     node_findings(view, observed, &mut findings);
+    findings.extend(records::findings(observed));
     let is_lost = |p: &PartitionView| p.isr.is_empty() && p.elr.is_empty();
     let lost = partitions_where(view, |p| p.leader_id.is_none() && is_lost(p));
     let leaderless = partitions_where(view, |p| p.leader_id.is_none() && !is_lost(p));
@@ -182,12 +193,10 @@ pub fn verdict(view: &ClusterView, observed: &Observed) -> Verdict {
         &mut findings,
         FindingKind::Lost,
         &lost,
-        "no complete replica: on every broker that could lead, the data is corrupt, lost or \
-         older, or the broker was unregistered. To continue with the data of the first of its \
-         brokers that is up, set unclean.leader.election.enable=true on the topic; if that log was \
-         corrupt or lost, the partition restarts empty, from offset 0. Otherwise delete the topic. \
-         Corrupt logs are kept in broker/log/quarantine of the data directory; `ottla log dump \
-         --records` reads them",
+        "no complete replica: every broker that could lead has lost its data, or was \
+         unregistered. To continue with the data that is left, set \
+         unclean.leader.election.enable=true on the topic; a partition without any restarts from \
+         offset 0. Otherwise restore or delete the topic",
     );
     partition_finding(
         &mut findings,

@@ -96,6 +96,12 @@ async fn look_at(
             .iter()
             .map(|(id, it)| (*id, it.tiered_storage_problems.clone()))
             .collect(),
+        corrupt_ranges: (brokers.iter())
+            .map(|(id, broker)| (*id, broker.corrupt_ranges.clone()))
+            .collect(),
+        lost_ranges: (brokers.iter())
+            .map(|(id, broker)| (*id, broker.lost_ranges.clone()))
+            .collect(),
         certificates: (brokers.iter())
             .map(|(id, it)| (*id, it.certificates.clone()))
             .collect(),

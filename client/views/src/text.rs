@@ -93,6 +93,20 @@ impl Table {
     }
 }
 
+/// The partition of a range, and its first and last offset.
+pub fn offset_range(range: &ottla_proto::v1::OffsetRangeView) -> (String, String) {
+    let partition = range.partition.as_ref().map_or_else(
+        || "a hidden partition".to_owned(),
+        |named| format!("{}-{}", named.topic, named.partition),
+    );
+    let from = range.from_offset;
+    let offsets = match range.to_offset {
+        Some(to) => format!("{from} to {}", to - 1),
+        None => format!("from {from}"),
+    };
+    (partition, offsets)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,6 +6,7 @@ use ottla_model::admin::{AdminReply, AdminRequest};
 use ottla_model::error::ApiError;
 use ottla_model::{Instant, NodeId};
 
+use crate::best_log::Surveys;
 use crate::draft::Draft;
 use crate::session::Sessions;
 use crate::{
@@ -18,6 +19,7 @@ use crate::{
 pub(crate) fn decide(
     draft: &mut Draft,
     sessions: &Sessions,
+    surveys: &Surveys,
     now: Instant,
     gone: &BTreeSet<NodeId>,
     random: u128,
@@ -43,7 +45,7 @@ pub(crate) fn decide(
             unregistration::unregister_broker(draft, sessions, now, gone, &it)
         }
         AdminRequest::DrainBroker(it) => draining::drain(draft, &it),
-        AdminRequest::ElectLeaders(it) => election::elect_requested(draft, gone, it),
+        AdminRequest::ElectLeaders(it) => election::elect_requested(draft, gone, surveys, it),
         AdminRequest::Reassign(partitions) => reassignment::reassign(draft, gone, &partitions),
         AdminRequest::AlterAccess(changes) => access::alter(draft, random, changes),
         AdminRequest::Drill(it) => drill::decide(draft, gone, it),

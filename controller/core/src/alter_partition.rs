@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::{Cause, MetadataImage, PartitionImage};
+use ottla_metadata::{
+    Cause, LEVEL_BEST_COPY, LeaderChange, MetadataImage, PartitionChanged, PartitionImage,
+};
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, ErrorCode, NodeId};
 
@@ -43,7 +45,34 @@ fn alter(
     change: &AlterPartition,
 ) -> Result<(), ApiError> {
     let partition = check(draft.image(), broker, change)?;
-    let cause = if change.isr.len() > partition.isr.len() {
+    if let Some(successor) = successor(draft.image(), broker, change) {
+        // The other candidates have followed this leader, and may lack the same records.
+        draft.push(PartitionChanged {
+            isr: Some(vec![successor]),
+            elr: Some(Vec::new()),
+            leader: Some(LeaderChange::To(successor)),
+            ..PartitionChanged::new(change.id, Cause::LeaderLackedRecords)
+        })?;
+    } else {
+        let is_expansion = change.isr.len() > partition.isr.len();
+        change_isr(draft, gone, change, is_expansion)?;
+    }
+    let leader = draft.image().partition(change.id).and_then(|p| p.leader);
+    if leader == Some(broker) {
+        return Ok(());
+    }
+    let place = describe(draft.image(), change);
+    let message = format!("the change of {place} moved its leadership away from broker {broker}");
+    Err(ApiError::new(ErrorCode::NewLeaderElected, message))
+}
+
+fn change_isr(
+    draft: &mut Draft,
+    gone: &BTreeSet<NodeId>,
+    change: &AlterPartition,
+    is_expansion: bool,
+) -> Result<(), ApiError> {
+    let cause = if is_expansion {
         Cause::IsrExpand
     } else {
         Cause::IsrShrink
@@ -58,14 +87,15 @@ fn alter(
     if change.completes_handover {
         handover::complete(draft, gone, change.id)?;
     }
-    complete(draft, gone, change.id)?;
-    let leader = draft.image().partition(change.id).and_then(|p| p.leader);
-    if leader == Some(broker) {
-        return Ok(());
+    complete(draft, gone, change.id)
+}
+
+/// The follower to which a leader yields, because it lacks committed records of that follower.
+fn successor(image: &MetadataImage, leader: NodeId, change: &AlterPartition) -> Option<NodeId> {
+    match change.isr[..] {
+        [(only, _)] if only != leader && image.level() >= LEVEL_BEST_COPY => Some(only),
+        _ => None,
     }
-    let place = describe(draft.image(), change);
-    let message = format!("the change of {place} moved its leadership away from broker {broker}");
-    Err(ApiError::new(ErrorCode::NewLeaderElected, message))
 }
 
 fn check<'a>(
@@ -144,14 +174,15 @@ fn check_members(
             return invalid(format!("the ISR proposed for {place} names {member} twice"));
         }
     }
-    if !change.isr.iter().any(|(member, _)| *member == broker) {
+    let yields = successor(image, broker, change).is_some();
+    if !yields && !change.isr.iter().any(|(member, _)| *member == broker) {
         return invalid(format!(
             "the ISR proposed for {place} lacks its leader {broker}"
         ));
     }
     for (member, epoch) in &change.isr {
         let joins = !partition.isr.contains(member);
-        let is_kept_out = image.is_kept_out_of_isr(*member, change.id);
+        let is_kept_out = !yields && image.is_kept_out_of_isr(*member, change.id);
         let degraded = is_kept_out.then(|| "its disk or link is degraded".to_owned());
         if let Some(reason) = ineligibility(image, *member, *epoch, joins).or(degraded) {
             let message = format!("broker {member} cannot be in the ISR of {place}: {reason}");

@@ -10,7 +10,7 @@ pub enum Mode {
     /// The configured voters found a cluster together.
     #[default]
     Voters,
-    /// It founds a cluster alone, unless a bootstrap server has one or may found one.
+    /// It founds a cluster alone, once it knows that the other bootstrap servers have none.
     Standalone,
     /// It waits until it is added.
     Join,
@@ -53,18 +53,22 @@ impl Bootstrap {
     }
 
     /// Why a standalone controller must not found a cluster now. `answers` are in the order of the
-    /// servers. It waits only for the servers before its own entry, because the later ones may
-    /// start only once the cluster runs.
-    pub fn obstacle(&self, me: NodeId, own: &Endpoint, answers: &[Answer]) -> Option<String> {
+    /// servers. It waits for all servers before its own entry, and for one of the later ones.
+    /// `is_declared_new`: the operator has said that silent servers have no cluster.
+    pub fn obstacle(
+        &self,
+        (me, own): (NodeId, &Endpoint),
+        answers: &[Answer],
+        is_declared_new: bool,
+    ) -> Option<String> {
         let is_own = |(server, answer): (&Endpoint, &Answer)| {
             server == own || matches!(answer, Answer::Controller { node, .. } if *node == me)
         };
         let all = || self.servers.iter().zip(answers);
-        // A single address may be that of a load balancer, which waits for this node.
-        let unlisted = if answers.len() == 1 { 0 } else { answers.len() };
-        let position = all().position(is_own).unwrap_or(unlisted);
-        let mut others = all().enumerate().filter(|(_, it)| !is_own(*it));
-        others.find_map(|(at, (server, answer))| match answer {
+        let position = all().position(is_own).unwrap_or(answers.len());
+        let others = || all().enumerate().filter(|(_, server)| !is_own(*server));
+        let are_all_down = others().all(|(_, (_, answer))| *answer == Answer::Down);
+        others().find_map(|(at, (server, answer))| match answer {
             Answer::Refusal => Some(format!(
                 "waiting for {server}, which may have a cluster: it runs but does not answer this \
                  node; check the credentials of the controller listener"
@@ -82,9 +86,9 @@ impl Bootstrap {
                 "{server} was formatted with --standalone, too; format only one controller so, \
                  and the others with --no-initial-controllers"
             )),
-            Answer::Down if at < position => Some(format!(
-                "waiting for {server}, which may have a cluster: it comes before this node in \
-                 controller.quorum.bootstrap.servers"
+            Answer::Down if !is_declared_new && (at < position || are_all_down) => Some(format!(
+                "waiting for {server}, which may have a cluster. Start it or, if there is no \
+                 cluster yet, say so with `kafka-storage format --standalone --new-cluster`"
             )),
             _ => None,
         })
@@ -119,6 +123,10 @@ mod tests {
     /// Whether the controller at a position founds. Each letter is a server: silent, joining,
     /// refusing, standalone, or with a cluster.
     fn founds(position: usize, states: &str) -> bool {
+        obstacle(position, states, false).is_none()
+    }
+
+    fn obstacle(position: usize, states: &str, is_declared_new: bool) -> Option<String> {
         let servers: Vec<_> = (1..=3).map(|port| Endpoint::new("host", port)).collect();
         let answers = states.chars().zip(0..).map(|(state, id)| match state {
             '-' => Answer::Down,
@@ -134,20 +142,25 @@ mod tests {
             servers,
             ..Bootstrap::default()
         };
-        bootstrap
-            .obstacle(NodeId(position as i32), &own, &Vec::from_iter(answers))
-            .is_none()
+        let me = (NodeId(position as i32), &own);
+        bootstrap.obstacle(me, &Vec::from_iter(answers), is_declared_new)
     }
 
     #[test]
     fn at_most_one_standalone_controller_founds() {
-        assert!(founds(0, "s--") && founds(0, "sss") && founds(1, "js-"));
+        assert!(founds(0, "s-j") && founds(0, "sss") && founds(1, "js-"));
         assert!(!founds(1, "sss") && !founds(1, "-s-") && !founds(2, "j-s"));
     }
 
     #[test]
     fn a_standalone_controller_that_lost_its_disk_founds_no_second_cluster() {
-        assert!(!founds(0, "s-c") && !founds(0, "s-r"));
+        assert!(!founds(0, "s-c") && !founds(0, "s-r") && !founds(0, "s--"));
+    }
+
+    #[test]
+    fn the_operator_speaks_only_for_the_servers_that_are_silent() {
+        assert_eq!(obstacle(0, "s--", true), None);
+        assert!(obstacle(0, "s-c", true).is_some() && obstacle(0, "s-r", true).is_some());
     }
 
     #[test]

@@ -12,6 +12,7 @@ use ottla_model::{BrokerEpoch, ErrorCode, Instant, MetadataOffset, NodeId, Topic
 
 use crate::alter_partition::alter_partitions;
 use crate::beat::{BeatOutcome, BeatState, judge};
+use crate::best_log::{self, LogSurvey, Surveys};
 use crate::config::ControllerConfig;
 use crate::contacts::Contact;
 use crate::damage::report_damage;
@@ -46,6 +47,7 @@ struct Active {
     scratch: Arc<MetadataImage>,
     sessions: Sessions,
     degraded: DegradedNodes,
+    surveys: Surveys,
     /// The time of the next check for leaderless partitions and preferred leaders.
     next_pass: Instant,
     /// The latest time of any input.
@@ -77,6 +79,7 @@ impl ControllerCore {
             scratch: Arc::clone(&image),
             committed: image,
             degraded: DegradedNodes::default(),
+            surveys: Surveys::default(),
             next_pass: now + self.config.preferred_leader_interval,
             latest: now,
             may_give_way: now + 2 * self.config.session_timeout,
@@ -116,7 +119,7 @@ impl ControllerCore {
         let mut draft = Draft::new(Arc::clone(&active.scratch));
         let reply = active.answer(now, random, request, &mut draft)?;
         active.adopt(draft, out);
-        active.after(now, &reply);
+        active.after(now, reply.note);
         Ok(reply.reply)
     }
 
@@ -341,6 +344,7 @@ enum Note {
     Registered(NodeId, BrokerEpoch),
     ShuttingDown(NodeId),
     DrillStep(u64),
+    Surveyed(Vec<LogSurvey>),
 }
 
 impl From<Reply> for Answer {
@@ -423,7 +427,8 @@ impl Active {
                     AdminRequest::Drill(request) => Note::DrillStep(request.drill),
                     _ => Note::Nothing,
                 };
-                let reply = admin::decide(draft, &self.sessions, now, gone, random, request)?;
+                let (sessions, surveys) = (&self.sessions, &self.surveys);
+                let reply = admin::decide(draft, sessions, surveys, now, gone, random, request)?;
                 let reply = Reply::Admin(reply);
                 Ok(Answer { reply, note })
             }
@@ -434,6 +439,10 @@ impl Active {
             }
             Request::AlterPartitions(request) => self.alter_partitions(gone, &request, draft),
             Request::ReportDamage(request) => plain(report_damage(draft, gone, &request)),
+            Request::CompareLogs(surveys) => {
+                let elected = best_log::elect(draft, gone, now, &self.surveys, &surveys);
+                elected.map(|()| Answer::noting(Note::Surveyed(surveys)))
+            }
             Request::ChangeQuorum(change) => plain(quorum::change(draft, change)),
             Request::AllocateProducerIds {
                 broker,
@@ -487,9 +496,10 @@ impl Active {
         }
     }
 
-    fn after(&mut self, now: Instant, answer: &Answer) {
-        match answer.note {
+    fn after(&mut self, now: Instant, note: Note) {
+        match note {
             Note::Nothing => {}
+            Note::Surveyed(surveys) => self.surveys.note(now, &self.scratch, surveys),
             Note::Registered(broker, epoch) => self.sessions.begin(now, broker, epoch),
             Note::ShuttingDown(broker) => {
                 let end = self.scratch.offset;

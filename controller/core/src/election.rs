@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::{Cause, MetadataImage, PartitionChanged, PartitionImage};
+use ottla_metadata::{Cause, LEVEL_BEST_COPY, MetadataImage, PartitionChanged, PartitionImage};
 use ottla_model::admin::{AdminReply, ElectLeaders, Elected, Election};
 use ottla_model::error::ApiError;
 use ottla_model::limits::METADATA_RECORDS_PER_REQUEST_MAX;
 use ottla_model::{ErrorCode, NodeId, TopicIdPartition};
 
+use crate::best_log::Surveys;
 use crate::draft::Draft;
 use crate::handover::push_planned;
 use crate::partition_change::{Surroundings, Wish, decide};
@@ -35,7 +36,15 @@ pub(crate) fn decide_state(
     cause: Cause,
 ) -> Option<PartitionChanged> {
     let topic = image.topic(id.topic)?;
+    let compares_logs = image.level() >= LEVEL_BEST_COPY && partition.replicas.len() > 1;
+    let began_unclean = |node| {
+        image
+            .broker(node)
+            .is_some_and(|broker| broker.began_unclean)
+    };
     let around = Surroundings {
+        compares_logs: compares_logs && !wish.unclean,
+        began_unclean: &began_unclean,
         min_insync_replicas: image.min_insync_replicas(topic, partition),
         unclean_allowed: wish.unclean || topic.config.unclean_leader_election,
         eligible: &|node| !gone.contains(&node) && image.is_eligible(node),
@@ -111,6 +120,7 @@ pub(crate) fn preferred_change(
 pub(crate) fn elect_requested(
     draft: &mut Draft,
     gone: &BTreeSet<NodeId>,
+    surveys: &Surveys,
     request: ElectLeaders,
 ) -> Result<AdminReply, ApiError> {
     let ElectLeaders {
@@ -140,7 +150,7 @@ pub(crate) fn elect_requested(
     let mut elections = Vec::new();
     for id in candidates {
         let result = match count < METADATA_RECORDS_PER_REQUEST_MAX {
-            true => elect_one(draft, gone, id, unclean)?,
+            true => elect_one(draft, gone, surveys, id, unclean)?,
             false => {
                 let message = format!("{count} leaders were elected, the most at once; ask again");
                 Err(ApiError::new(ErrorCode::PolicyViolation, message))
@@ -161,6 +171,7 @@ pub(crate) fn elect_requested(
 fn elect_one(
     draft: &mut Draft,
     gone: &BTreeSet<NodeId>,
+    surveys: &Surveys,
     id: TopicIdPartition,
     unclean: bool,
 ) -> Result<Result<(), ApiError>, ApiError> {
@@ -178,6 +189,7 @@ fn elect_one(
     let wish = Wish {
         preferred: !unclean,
         unclean,
+        best: surveys.best(draft.image(), id),
         ..Wish::default()
     };
     let change = decide_partition(draft.image(), gone, id, &wish, Cause::Requested);

@@ -244,7 +244,7 @@ pub(crate) fn registration(broker: i32, incarnation: u8) -> RegisterBroker {
         static_configs: Default::default(),
         internal_endpoint: Endpoint::new(format!("broker{broker}"), 9093),
         rack: None,
-        version: "0.4.0".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
         previous_broker_epoch: None,
         last_broker_epoch: None,
     }

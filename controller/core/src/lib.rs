@@ -10,6 +10,7 @@ mod alter_partition;
 mod backup;
 pub mod balance;
 mod beat;
+pub mod best_log;
 pub mod bootstrap;
 mod broker;
 mod broker_config;

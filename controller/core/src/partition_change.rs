@@ -14,9 +14,13 @@
 //!   ELR: no record is committed without it from then on. Once the ISR is large enough, the ELR is
 //!   emptied.
 //!
-//! An in-sync replica that crashed may lead again, because a broker syncs records before it
-//! acknowledges them: only a lost directory loses committed records. Each record raises the
-//! partition epoch, and each record with a leader also raises the leader epoch.
+//! A broker syncs records before it acknowledges them, but after an unclean stop its disk may be an
+//! older copy. So it is not elected from the ELR, or as the last in-sync replica, before
+//! `best_log.rs` has compared the logs. An unclean election among several replicas waits for that,
+//! too.
+//!
+//! Each record raises the partition epoch, and each record with a leader also raises the leader
+//! epoch.
 
 use ottla_metadata::{Cause, LeaderChange, PartitionChanged, PartitionImage};
 use ottla_model::{NodeId, TopicIdPartition};
@@ -28,6 +32,9 @@ mod tests;
 pub(crate) struct Surroundings<'a> {
     pub min_insync_replicas: usize,
     pub unclean_allowed: bool,
+    /// Whether an election that is in doubt waits for a comparison of the logs.
+    pub compares_logs: bool,
+    pub began_unclean: &'a dyn Fn(NodeId) -> bool,
     /// Whether a broker may be given a leadership.
     pub eligible: &'a dyn Fn(NodeId) -> bool,
     /// Whether a broker may keep a leadership it has: unfenced, even if shutting down.
@@ -49,6 +56,8 @@ pub(crate) struct Wish {
     pub preferred: bool,
     /// Whether any living replica may lead if none is in sync, whatever the topic's settings say.
     pub unclean: bool,
+    /// The replica with the best log. It leads a partition that has no leader.
+    pub best: Option<NodeId>,
     /// Whether degraded replicas give up the leadership and leave the ISR, as far as they can.
     pub avoids_degraded: bool,
 }
@@ -92,7 +101,20 @@ impl Outcome {
         let usable = |node: NodeId| {
             wish.leaving != Some(node) && wish.lost != Some(node) && (around.eligible)(node)
         };
-        if let Some(leader) = leader_within(partition, around, wish, &isr, &usable) {
+        if let Some(best) = wish
+            .best
+            .filter(|it| partition.leader.is_none() && usable(*it))
+        {
+            return Outcome::of_best(partition, around, wish, best);
+        }
+        let is_trusted =
+            |node: NodeId| usable(node) && !(around.compares_logs && (around.began_unclean)(node));
+        // Under a leader, a replica has had to catch up to be in the ISR.
+        let in_isr: &dyn Fn(NodeId) -> bool = match partition.leader {
+            Some(_) => &usable,
+            None => &is_trusted,
+        };
+        if let Some(leader) = leader_within(partition, around, wish, &isr, in_isr) {
             let leaves = |node: &NodeId| *node != leader && (around.is_degraded)(*node);
             while wish.avoids_degraded
                 && isr.len() > around.min_insync_replicas
@@ -102,20 +124,41 @@ impl Outcome {
             }
             return Outcome::clean(partition, around, wish, isr, Some(leader));
         }
-        let of_elr = |node: &NodeId| partition.elr.contains(node) && usable(*node);
+        let of_elr = |node: &NodeId| partition.elr.contains(node) && is_trusted(*node);
         if let Some(leader) = partition.replicas.iter().copied().find(of_elr) {
             return Outcome::clean(partition, around, wish, vec![leader], Some(leader));
         }
-        let any = |node: &NodeId| around.unclean_allowed && usable(*node);
-        if let Some(leader) = partition.replicas.iter().copied().find(any) {
-            return Outcome {
-                isr: vec![leader],
-                elr: Vec::new(),
-                leader: Some(leader),
-                unclean: true,
-            };
+        let mut any = partition.replicas.iter().copied().filter(|it| usable(*it));
+        match (any.next(), any.next()) {
+            (Some(first), second)
+                if around.unclean_allowed && (second.is_none() || !around.compares_logs) =>
+            {
+                Outcome::of_best(partition, around, wish, first)
+            }
+            _ => Outcome::clean(partition, around, wish, isr, None),
         }
-        Outcome::clean(partition, around, wish, isr, None)
+    }
+
+    /// The election is unclean if no candidate runs whose log the leader's was compared with.
+    fn of_best(
+        partition: &PartitionImage,
+        around: &Surroundings<'_>,
+        wish: &Wish,
+        leader: NodeId,
+    ) -> Outcome {
+        let is_witness = |node: &NodeId| {
+            let is_present = wish.leaving != Some(*node) && wish.lost != Some(*node);
+            partition.is_candidate(*node) && is_present && (around.eligible)(*node)
+        };
+        if partition.replicas.iter().any(is_witness) || !around.unclean_allowed {
+            return Outcome::clean(partition, around, wish, vec![leader], Some(leader));
+        }
+        Outcome {
+            isr: vec![leader],
+            elr: Vec::new(),
+            leader: Some(leader),
+            unclean: true,
+        }
     }
 
     fn clean(

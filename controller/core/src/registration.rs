@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use ottla_metadata::{
     BrokerRegistered, BrokerRegistration, Cause, ClusterCreated, ControllerActivated,
-    ControllerRegistered, ControllerRegistration, Endpoint, MetadataImage, Predecessor,
+    ControllerRegistered, ControllerRegistration, Endpoint, LEVEL_BEST_COPY, MetadataImage,
+    Predecessor,
 };
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, ClusterId, ErrorCode, Instant, NodeId};
@@ -136,6 +137,9 @@ pub(crate) fn register_broker(
         check_successor(sessions, now, existing, &request)?;
         fence(draft, gone, broker, existing.epoch, Cause::Registration)?;
     }
+    let was_clean = |it: &BrokerRegistration| request.previous_broker_epoch == Some(it.epoch);
+    let began_unclean =
+        draft.image().level() >= LEVEL_BEST_COPY && !existing.as_ref().is_none_or(was_clean);
     let same_directory = existing.filter(|existing| existing.directory == request.directory);
     let outdated = match &same_directory {
         Some(existing) => existing.served_since(request.last_broker_epoch),
@@ -149,7 +153,7 @@ pub(crate) fn register_broker(
         forget_all_replicas(draft, gone, broker, cause)?;
     }
     let broker_epoch = BrokerEpoch(draft.image().offset.0);
-    draft.push(record_of(request))?;
+    draft.push(record_of(request, began_unclean))?;
     Ok(admitted(broker_epoch, outdated))
 }
 
@@ -287,12 +291,12 @@ fn amend(
         && existing.rack == request.rack
         && existing.version == request.version;
     if !unchanged {
-        draft.push(record_of(request))?;
+        draft.push(record_of(request, existing.began_unclean))?;
     }
     Ok(existing.epoch)
 }
 
-fn record_of(request: RegisterBroker) -> BrokerRegistered {
+fn record_of(request: RegisterBroker, began_unclean: bool) -> BrokerRegistered {
     BrokerRegistered {
         broker: request.broker,
         incarnation: request.incarnation,
@@ -302,6 +306,7 @@ fn record_of(request: RegisterBroker) -> BrokerRegistered {
         rack: request.rack,
         listeners: request.listeners,
         static_configs: request.static_configs,
+        began_unclean,
         version: request.version,
     }
 }

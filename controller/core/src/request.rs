@@ -10,6 +10,8 @@ use ottla_model::{
     ProducerId, TopicIdPartition,
 };
 
+use crate::best_log::LogSurvey;
+
 /// A request for a decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
@@ -51,6 +53,8 @@ pub enum Request {
     },
     AlterPartitions(AlterPartitions),
     ReportDamage(ReportDamage),
+    /// Elects leaders by what the replicas of partitions without one have answered.
+    CompareLogs(Vec<LogSurvey>),
     /// Adds a controller to the quorum, or removes it. The shell has checked the change with
     /// [`crate::quorum::plan`].
     ChangeQuorum(QuorumChanged),
@@ -92,9 +96,7 @@ pub struct RegisterBroker {
     pub listeners: BTreeMap<String, Endpoint>,
     /// The settings of the cluster that its configuration has.
     pub static_configs: BTreeMap<String, String>,
-    /// The epoch under which the broker last stopped cleanly. Informational: a broker syncs records
-    /// before it acknowledges them, so a crash loses no committed records as long as the directory
-    /// is the same.
+    /// The epoch under which the broker last stopped cleanly, if it found its logs as they were then.
     pub previous_broker_epoch: Option<BrokerEpoch>,
     /// The last epoch that this directory recorded, before anything was done under it. If the
     /// broker was unfenced under a later epoch, the directory is an older copy.
@@ -126,7 +128,8 @@ pub struct AlterPartition {
     pub id: TopicIdPartition,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: PartitionEpoch,
-    /// The replicas to be in sync, each with the broker epoch the leader knows it by.
+    /// The replicas to be in sync, each with the broker epoch the leader knows it by. One other
+    /// replica alone is a follower with committed records that the leader lacks; it is to lead.
     pub isr: Vec<(NodeId, BrokerEpoch)>,
     /// The in-sync replicas have every record that the leader has acknowledged.
     pub completes_handover: bool,

@@ -32,6 +32,8 @@ pub fn is_about_a_broker(cause: Cause) -> bool {
         | Cause::PreferredLeader
         | Cause::UncleanElection
         | Cause::LeaderElection
+        | Cause::BestLog
+        | Cause::LeaderLackedRecords
         | Cause::Requested
         | Cause::Reassignment => false,
     }

@@ -195,7 +195,9 @@ impl Founding {
                         is_standalone: it.is_standalone,
                     }
                 });
-                bootstrap.obstacle(me, &peers.endpoint(me)?, &join_all(answers).await)
+                let (own, answers) = (peers.endpoint(me)?, join_all(answers).await);
+                let is_declared_new = self.member.guard.identity().is_declared_new();
+                bootstrap.obstacle((me, &own), &answers, is_declared_new)
             }
         }
     }

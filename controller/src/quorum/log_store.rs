@@ -47,32 +47,33 @@ impl LogStore {
     ) -> Result<LogStore, LogError> {
         let mut replay = Replay::default();
         let mut places = VecDeque::new();
-        let mut wal = Wal::open_visiting(Arc::clone(&disk), dir, config, &mut |frame| {
-            let corrupt = |error| corrupt(dir, frame.position, &error);
-            let decoded = Frame::decode(&frame.payload).map_err(corrupt)?;
-            let entry = match &decoded {
-                Frame::Entry(entry) => Some(entry.log_id.index),
-                _ => None,
-            };
-            replay.repeat(decoded).map_err(corrupt)?;
-            let log = replay.log();
-            if let Some(index) = entry {
-                places.push_back((index, frame.position));
-            }
-            // What was truncated or purged has no place any more.
-            while places.len() > log.len() {
-                let first_live = log.first_index();
-                let stale_front = places
-                    .front()
-                    .is_some_and(|(index, _)| first_live.is_none_or(|first| *index < first));
-                if stale_front {
-                    places.pop_front();
-                } else {
-                    places.pop_back();
+        let mut wal =
+            Wal::open_visiting(Arc::clone(&disk), dir, config, &|_| Ok(()), &mut |frame| {
+                let corrupt = |error| corrupt(dir, frame.position, &error);
+                let decoded = Frame::decode(&frame.payload).map_err(corrupt)?;
+                let entry = match &decoded {
+                    Frame::Entry(entry) => Some(entry.log_id.index),
+                    _ => None,
+                };
+                replay.repeat(decoded).map_err(corrupt)?;
+                let log = replay.log();
+                if let Some(index) = entry {
+                    places.push_back((index, frame.position));
                 }
-            }
-            Ok(())
-        })?;
+                // What was truncated or purged has no place any more.
+                while places.len() > log.len() {
+                    let first_live = log.first_index();
+                    let stale_front = places
+                        .front()
+                        .is_some_and(|(index, _)| first_live.is_none_or(|first| *index < first));
+                    if stale_front {
+                        places.pop_front();
+                    } else {
+                        places.pop_back();
+                    }
+                }
+                Ok(())
+            })?;
         let cache = replay.finish();
         let cache = cache.map_err(|error| corrupt(dir, wal.end(), &error))?;
         let checkpoint = Checkpoint {

@@ -45,7 +45,7 @@ impl FakeBroker {
             static_configs: Default::default(),
             internal_endpoint: endpoint(internal),
             rack: String::new(),
-            version: "0.4.0".to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
             previous_broker_epoch: None,
             last_broker_epoch: None,
         };

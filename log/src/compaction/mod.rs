@@ -22,7 +22,8 @@
 mod clean;
 mod cleaner;
 mod key_table;
-mod pace;
+mod output;
+pub(crate) mod pace;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -30,12 +31,13 @@ use std::sync::atomic::Ordering;
 use ottla_model::batch::{BatchHeader, next_batch};
 use ottla_model::{Offset, TimestampMs};
 
-use crate::disk::{DiskFile, OpenMode};
+use crate::disk::DiskFile;
 use crate::error::{LogError, ReadError};
 use crate::partition::{Cleanable, PartitionLog};
 use crate::segment::{Segment, log_path, read_batches};
 use crate::shared::Shared;
 pub use cleaner::{Cleaner, Fate, KnownProducers};
+pub(crate) use output::Output;
 
 /// The size of a read, in bytes. A larger batch is read whole.
 const READ_BYTES: usize = 256 * 1024;
@@ -138,6 +140,9 @@ impl Compactor {
         producers: &KnownProducers,
     ) -> Result<Option<Compacted>, LogError> {
         let Some(settings) = log.settings().compaction else {
+            return Ok(None);
+        };
+        let Some(_claim) = log.claim_segments() else {
             return Ok(None);
         };
         let Some(seen) = log.cleanable(now, bound, true)? else {
@@ -254,8 +259,7 @@ impl Compactor {
             id: log.id(),
             source: Box::new(source),
         };
-        let handles = &self.shared.handles;
-        let file = handles.file(segment.serial, &path, OpenMode::Existing)?;
+        let file = log.open_segment(segment).map_err(unreadable)?;
         let (mut position, mut next) = (0, segment.base);
         while position < segment.bytes {
             let (range, all) = (position..segment.bytes, Offset(i64::MAX));

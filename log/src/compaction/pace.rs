@@ -17,7 +17,7 @@ const NAP: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// The store is closed.
-pub(super) fn spend(shared: &Shared, bytes: u64) -> Result<(), LogError> {
+pub(crate) fn spend(shared: &Shared, bytes: u64) -> Result<(), LogError> {
     let scheduler = &shared.config.scheduler;
     let rate = shared.config.compaction_bytes_per_second.max(1);
     let paid_at = (rate < u64::MAX).then(|| {

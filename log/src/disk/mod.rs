@@ -9,6 +9,7 @@
 mod aligned;
 mod patient;
 mod real;
+mod reserve;
 mod sim;
 mod whole;
 
@@ -21,11 +22,12 @@ use std::sync::Arc;
 
 use ottla_model::TimestampMs;
 
-use crate::error::{IoContext as _, LogError};
+use crate::error::{IoContext as _, LogError, is_of_the_file};
 pub(crate) use aligned::{AlignedBuffer, BLOCK_BYTES};
 pub use patient::is_want_of_room;
 pub(crate) use patient::{PatientDisk, Room};
 pub use real::RealDisk;
+pub(crate) use reserve::Reserve;
 #[cfg(test)]
 pub(crate) use sim::Random;
 pub use sim::{Call, Fault, Hold, Observer, Operation, SimDisk};
@@ -150,8 +152,9 @@ pub trait DiskFile: Send + Sync + Debug {
     /// Writes the parts one after the other, starting at `offset`.
     fn write_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// Reserves space up to `len`. A shorter file is extended to `len` with zeros.
-    fn allocate(&self, len: u64) -> io::Result<()>;
+    /// Reserves the space of a range, and extends a shorter file with zeros. A file system that
+    /// cannot reserve space extends the file only for a range that begins at 0.
+    fn allocate(&self, range: Range<u64>) -> io::Result<()>;
     /// Makes the written bytes and the file's length durable.
     fn sync_data(&self) -> io::Result<()>;
     /// Starts the write-back of `bytes` written bytes from `offset`, so that the next sync has less
@@ -194,6 +197,26 @@ pub(crate) fn read_unaligned(
     let read = &blocks[skipped..read.clamp(skipped, end)];
     buffer[..read.len()].copy_from_slice(read);
     Ok(read.len())
+}
+
+/// Reads a range. The blocks that the disk cannot read, and those behind the end, are zeros.
+pub(crate) fn read_readable(file: &dyn DiskFile, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+    let mut buffer = vec![0; bytes];
+    match file.read_at(&mut buffer, offset) {
+        Err(error) if is_of_the_file(&error) => {}
+        read => return read.map(|_| buffer),
+    }
+    let to_boundary = BLOCK_BYTES - offset as usize % BLOCK_BYTES;
+    let (first, rest) = buffer.split_at_mut(to_boundary.min(bytes));
+    let mut at = offset;
+    for block in std::iter::once(first).chain(rest.chunks_mut(BLOCK_BYTES)) {
+        match file.read_at(block, at) {
+            Err(error) if is_of_the_file(&error) => block.fill(0),
+            read => _ = read?,
+        }
+        at += block.len() as u64;
+    }
+    Ok(buffer)
 }
 
 /// Creates a directory and its missing parents, durably.

@@ -1,6 +1,6 @@
 //! A disk that waits for free space. The store cannot refuse a write that it has promised, and a
-//! full file system is not damage. A call that fails for lack of space is repeated until it
-//! succeeds.
+//! full file system is not damage. A call that fails for lack of space gets the store's reserve, and
+//! is repeated until it succeeds.
 //!
 //! A failed sync is never repeated, because its data may be lost (see the contract of [`Disk`]).
 
@@ -13,7 +13,7 @@ use std::time::Duration;
 use ottla_model::TimestampMs;
 use parking_lot::Mutex;
 
-use super::{DirEntry, Disk, DiskFile, FileSystem, OpenMode};
+use super::{DirEntry, Disk, DiskFile, FileSystem, OpenMode, Reserve};
 use crate::unit::{Scheduler, Signal};
 
 /// The pause between two attempts.
@@ -24,6 +24,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct Room {
     state: Mutex<RoomState>,
     scheduler: Arc<dyn Scheduler>,
+    pub reserve: Reserve,
 }
 
 #[derive(Debug, Default)]
@@ -34,8 +35,11 @@ struct RoomState {
 
 impl Room {
     pub fn new(scheduler: Arc<dyn Scheduler>) -> Room {
-        let state = Mutex::default();
-        Room { state, scheduler }
+        Room {
+            state: Mutex::default(),
+            scheduler,
+            reserve: Reserve::default(),
+        }
     }
 
     /// Whether a call is waiting for free space.
@@ -52,7 +56,7 @@ impl Room {
     fn patiently<T>(&self, path: &Path, mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         let mut waited = false;
         let result = loop {
-            let result = call();
+            let result = self.reserve.spend_on(&mut call);
             if !matches!(&result, Err(error) if is_want_of_room(error)) {
                 break result;
             }
@@ -208,8 +212,8 @@ impl DiskFile for PatientFile {
         self.room.patiently(&self.path, set)
     }
 
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        let allocate = || self.file.allocate(len);
+    fn allocate(&self, range: Range<u64>) -> io::Result<()> {
+        let allocate = || self.file.allocate(range.clone());
         self.room.patiently(&self.path, allocate)
     }
 

@@ -249,10 +249,14 @@ impl DiskFile for RealFile {
         self.file.set_len(len)
     }
 
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        // Where space cannot be reserved, setting the length is enough for correctness.
-        if len > 0 && !platform().allocate(&self.file, len)? && self.size()? < len {
-            self.file.set_len(len)?;
+    fn allocate(&self, range: Range<u64>) -> io::Result<()> {
+        if range.is_empty() || platform().allocate(&self.file, range.clone())? {
+            return Ok(());
+        }
+        // Only a file with one writer is allocated from its start. Another writer could extend the
+        // file between these two calls.
+        if range.start == 0 && self.size()? < range.end {
+            self.file.set_len(range.end)?;
         }
         Ok(())
     }

@@ -64,12 +64,12 @@ fn allocated_and_lengthened_files_read_as_zeros() {
     over_both(|disk, root| {
         let file = disk.open(&root.join("a"), OpenMode::Create).unwrap();
         write(&*file, b"abc", 0);
-        file.allocate(6).unwrap();
+        file.allocate(0..6).unwrap();
         assert_eq!(contents(&*file), b"abc\0\0\0");
         file.set_len(2).unwrap();
         file.set_len(4).unwrap();
         assert_eq!(contents(&*file), b"ab\0\0");
-        file.allocate(1).unwrap();
+        file.allocate(0..1).unwrap();
         assert_eq!(file.size().unwrap(), 4);
         file.sync_data().unwrap();
     });
@@ -174,7 +174,7 @@ fn writing_nothing_changes_nothing() {
         let file = disk.open(&root.join("a"), OpenMode::Create).unwrap();
         write(&*file, b"", 100);
         assert_eq!(file.size().unwrap(), 0);
-        file.allocate(0).unwrap();
+        file.allocate(0..0).unwrap();
         assert_eq!(file.size().unwrap(), 0);
         assert_eq!(file.read_at(&mut [], 0).unwrap(), 0);
     });
@@ -625,7 +625,7 @@ fn a_full_disk_refuses_growth_and_takes_it_again_when_there_is_room() {
     assert_eq!(disk.free_space(Path::new("/")).unwrap(), 100);
     for refused in [
         file.write_at(&[IoSlice::new(&[2; 200])], 550),
-        file.allocate(701),
+        file.allocate(0..701),
     ] {
         assert_eq!(refused.unwrap_err().kind(), io::ErrorKind::StorageFull);
     }

@@ -17,6 +17,7 @@ use crate::error::{IoContext as _, LogError, ReadError};
 use crate::segment::{
     BatchMeta, Extent, Floor, Scanner, Segment, SegmentIndex, SparseIndex, log_path,
 };
+use crate::shared::Shared;
 use crate::wal::WalPosition;
 
 /// Batches that one write appends to one segment: their bytes, or their extents.
@@ -39,6 +40,7 @@ impl PartitionLog {
         begun: &BTreeSet<Offset>,
     ) -> Result<Offset, LogError> {
         self.ensure_dir()?;
+        self.leave_missing_file()?;
         let mut active = self.active();
         let mut run = Run::default();
         for batches in appends {
@@ -109,10 +111,55 @@ impl PartitionLog {
         if self.lock().physical.dir_exists {
             return Ok(());
         }
-        let created = self.shared.disk.create_dir_all(&self.dir);
-        created.or_log("create", &self.dir)?;
-        self.shared.mark_dir(&self.shared.dirs.partitions);
+        self.create_dir()
+    }
+
+    /// Fails if the store has vanished, so that nothing is written below its mount point.
+    pub(super) fn create_dir(&self) -> Result<(), LogError> {
+        let Shared { disk, dirs, .. } = &*self.shared;
+        let journal = disk.free_space(&dirs.journal);
+        journal.or_log("find", &dirs.journal)?;
+        disk.create_dir_all(&self.dir).or_log("create", &self.dir)?;
+        self.shared.mark_dir(&dirs.root);
+        self.shared.mark_dir(&dirs.partitions);
         self.lock().physical.dir_exists = true;
+        Ok(())
+    }
+
+    /// Continues in a new segment if the file of the active one is lost.
+    fn leave_missing_file(&self) -> Result<(), LogError> {
+        let last = self.lock().physical.segments.last().map(Segment::outline);
+        let handles = &self.shared.handles;
+        let Some(last) = last.filter(|it| handles.open_segment(it.serial).is_none()) else {
+            return Ok(());
+        };
+        let path = log_path(&self.dir, last.base);
+        match handles.file(last.serial, &path, OpenMode::Existing) {
+            Err(error) if error.is_not_found() => {
+                if last.bytes > 0 {
+                    self.note_corruption(&ReadError::damaged(&path, 0, "the file is missing"));
+                }
+                self.seal_at_end()
+            }
+            opened => opened.map(drop),
+        }
+    }
+
+    /// Seals the active segment, so that its file gets no further write.
+    pub(crate) fn seal_at_end(&self) -> Result<(), LogError> {
+        let end = self.lock().physical.end;
+        self.roll(end)
+    }
+
+    /// Seals the segment at `base` if it is the active one.
+    pub(crate) fn apply_seal(&self, base: Offset, applied: WalPosition) -> Result<(), LogError> {
+        if self
+            .active()
+            .is_some_and(|it| it.base == base && it.bytes > 0)
+        {
+            self.seal_at_end()?;
+        }
+        self.lock().physical.applied = applied;
         Ok(())
     }
 
@@ -154,6 +201,9 @@ impl PartitionLog {
                 physical.epochs.note(meta.epoch, meta.base);
                 physical.end = meta.next;
             }
+            if !run.extents.is_empty() {
+                active.extent_bytes += run.bytes;
+            }
         }
         state.segments_followed();
         drop(state);
@@ -161,15 +211,23 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Seals the active segment, if there is one, and begins the next.
+    /// Seals the active segment, if there is one, and begins the next. An empty one is replaced.
     fn roll(&self, base: Offset) -> Result<(), LogError> {
+        let is_replaced = |last: &mut Segment| last.base == base;
+        self.lock().physical.segments.pop_if(is_replaced);
         self.seal()?;
         let serial = self.shared.next_number();
         let path = log_path(&self.dir, base);
         let handles = &self.shared.handles;
         // A power failure can leave them without their segment.
         self.shared.discard_extents(&self.dir, base)?;
-        handles.file(serial, &path, OpenMode::CreateEmpty)?;
+        match handles.file(serial, &path, OpenMode::CreateEmpty) {
+            Err(error) if error.is_not_found() => {
+                self.create_dir()?;
+                handles.file(serial, &path, OpenMode::CreateEmpty)?
+            }
+            created => created?,
+        };
         self.shared.mark_file(serial, &path);
         self.shared.mark_dir(&self.dir);
         self.lock()
@@ -183,7 +241,11 @@ impl PartitionLog {
         let Some(segment) = self.lock().physical.segments.last().cloned() else {
             return Ok(());
         };
-        self.save_index(&segment)?;
+        match self.save_index(&segment) {
+            // Readers report a lost file.
+            Err(error) if error.is_not_found() => {}
+            saved => saved?,
+        }
         let mut state = self.lock();
         if let Some(last) = state.physical.segments.last_mut() {
             last.index = SegmentIndex::Files;
@@ -205,25 +267,39 @@ impl PartitionLog {
         if to < physical.end {
             let first_gone = physical.segments.partition_point(|s| s.base < to);
             let gone = physical.segments.split_off(first_gone);
-            let mut cut = None;
+            let (mut cut, mut corruption) = (None, None);
             if let Some(last) = physical.segments.last_mut() {
-                cut = self.cut_segment(last, to)?;
+                match self.cut_segment(last.clone(), to) {
+                    Ok(shorter) => cut = Some(std::mem::replace(last, shorter).bytes),
+                    // Its repair removes the truncated batches.
+                    Err(LogError::Read { source, .. }) if source.is_damage() => {
+                        corruption = Some(source);
+                    }
+                    Err(error) => return Err(error),
+                }
             }
             physical.end = to;
             physical.epochs.cut(to);
             physical.generation += 1;
             physical.cleaned_to = physical.cleaned_to.min(to);
-            let active = physical.segments.last().map_or(Offset::ZERO, |s| s.base);
-            {
+            let active = physical.segments.last().map(Segment::outline);
+            let was_sent = {
                 let mut state = self.lock();
                 state.physical = physical;
                 // A segment that is active again differs from what the checkpoint contains.
-                state.checkpointed = state.checkpointed.min(active);
-            }
-            if let Some((serial, base, bytes)) = cut {
-                self.shorten(serial, base, bytes)?;
-            }
+                let base = active.as_ref().map_or(Offset::ZERO, |segment| segment.base);
+                state.checkpointed = state.checkpointed.min(base);
+                to < state.sent_to
+            };
             self.discard_segments(&gone)?;
+            corruption.iter().for_each(|it| self.note_corruption(it));
+            match active.zip(cut) {
+                // Shortening the file would change pages that sockets refer to.
+                Some(_) if was_sent => self.seal_at_end()?,
+                Some((active, before)) if active.bytes < before => self.shorten(&active)?,
+                _ if corruption.is_some() => self.seal_at_end()?,
+                _ => {}
+            }
         }
         let mut state = self.lock();
         state.physical.applied = applied;
@@ -231,16 +307,11 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Truncates `segment` to the batches before `to`. Returns its new length if the file must be
-    /// shortened.
-    fn cut_segment(
-        &self,
-        segment: &mut Segment,
-        to: Offset,
-    ) -> Result<Option<(u64, Offset, u64)>, LogError> {
+    /// The segment without the batches from `to` on. Changes no file.
+    fn cut_segment(&self, mut segment: Segment, to: Offset) -> Result<Segment, LogError> {
         let path = log_path(&self.dir, segment.base);
-        let handles = &self.shared.handles;
-        let file: Arc<dyn DiskFile> = handles.file(segment.serial, &path, OpenMode::Existing)?;
+        let opened = self.open_segment(&segment);
+        let file: Arc<dyn DiskFile> = opened.map_err(|source| self.unreadable(source))?;
         let disk = &*self.shared.disk;
         let unreadable = |source| self.unreadable(source);
         let mut index = match &segment.index {
@@ -266,21 +337,18 @@ impl PartitionLog {
         segment.serial = self.shared.next_number();
         if bytes == segment.bytes {
             segment.index = SegmentIndex::Memory(index);
-            return Ok(None);
+            return Ok(segment);
         }
         let from = index.rewind(bytes);
         index
             .extend(&*file, &path, from, bytes)
             .map_err(|source| self.unreadable(source))?;
-        segment.bytes = bytes;
-        segment.indexed_bytes = 0;
-        segment.last_batch_at = last_batch_at;
-        segment.max_timestamp = index.max_timestamp();
-        segment.index = SegmentIndex::Memory(index);
-        Ok(Some((segment.serial, segment.base, bytes)))
+        segment.cut(bytes, last_batch_at, index);
+        Ok(segment)
     }
 
-    fn shorten(&self, serial: u64, base: Offset, bytes: u64) -> Result<(), LogError> {
+    fn shorten(&self, segment: &Segment) -> Result<(), LogError> {
+        let (serial, base, bytes) = (segment.serial, segment.base, segment.bytes);
         let path = log_path(&self.dir, base);
         let handles = &self.shared.handles;
         let file = handles.file(serial, &path, OpenMode::Existing)?;
@@ -295,6 +363,7 @@ impl PartitionLog {
 
     fn discard_segments(&self, segments: &[Segment]) -> Result<(), LogError> {
         for segment in segments {
+            self.lock().corrupt.remove(&segment.base);
             self.shared.handles.forget(segment.serial);
             self.shared.discard_segment(&self.dir, segment.base)?;
             self.discard_indexes(segment.base)?;
@@ -309,7 +378,7 @@ impl PartitionLog {
         let gone = {
             let mut state = self.lock();
             let gone = std::mem::take(&mut state.physical.segments);
-            state.checkpointed = Offset::ZERO;
+            (state.checkpointed, state.erased_to) = (Offset::ZERO, Offset::ZERO);
             state.physical = Physical {
                 applied: state.physical.applied,
                 generation: state.physical.generation + 1,
@@ -319,6 +388,9 @@ impl PartitionLog {
             gone
         };
         self.discard_segments(&gone)?;
+        if !gone.is_empty() {
+            self.shared.removals.note();
+        }
         let mut state = self.lock();
         state.physical.applied = applied;
         state.cut_arrived();
@@ -331,7 +403,10 @@ impl PartitionLog {
         let gone = {
             let mut state = self.lock();
             let physical = &mut state.physical;
-            physical.log_start = physical.log_start.max(to);
+            if to > physical.log_start {
+                physical.log_start = to;
+                self.shared.removals.note();
+            }
             let start = physical.log_start;
             physical.epochs.trim(start);
             let count = (0..physical.segments.len())
@@ -367,13 +442,14 @@ impl PartitionLog {
         self.shared.discard(&self.dir)?;
         let bytes = self.lock().physical.bytes();
         self.shared.retained.note_released(bytes);
+        self.shared.removals.note();
         Ok(())
     }
 
     /// Makes the log's files durable and moves its directory out of the store. Files may be
     /// missing, which can be the reason for setting the log aside.
     pub(crate) fn apply_set_aside(&self, target: &Path) -> Result<(), LogError> {
-        self.ensure_dir()?;
+        self.create_dir()?;
         let segments = self.lock().physical.segments.clone();
         for segment in &segments {
             let path = log_path(&self.dir, segment.base);

@@ -64,6 +64,8 @@ impl PartitionLog {
         let is_enough = end.at - at >= most / 2 && pieces.iter().all(Piece::is_cached);
         // Only a read tells a gap of compaction from a corrupt header before it.
         (is_enough && first.base_offset <= from && self.is_current(&place).ok()?).then(|| {
+            let mut state = self.lock();
+            state.sent_to = state.sent_to.max(end.offset);
             FileBatches {
                 log: Arc::clone(self),
                 file,

@@ -3,6 +3,7 @@
 //! are read from memory.
 
 mod apply;
+mod corruption;
 mod cut;
 mod epochs;
 mod file_batches;
@@ -11,13 +12,14 @@ mod lookup;
 mod producers;
 mod read;
 mod retention;
+mod rewrite;
 mod scrub;
 mod state;
 mod swap;
 mod tail;
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -30,12 +32,15 @@ use crate::error::LogError;
 use crate::segment::{BatchMeta, split_batches};
 use crate::shared::{Done, Queued, Shared};
 use crate::store::LogSettings;
+pub(crate) use corruption::run_of;
+pub use corruption::{CorruptSegment, IntactRun};
 pub(crate) use epochs::Epochs;
 pub use file_batches::FileBatches;
 pub use producers::{LogMoment, SavedProducers};
 pub use read::ReadOutcome;
+pub use rewrite::SegmentRewrite;
 pub(crate) use state::{Physical, State};
-pub(crate) use swap::Cleanable;
+pub(crate) use swap::{Cleanable, Replacement, SwapReason};
 
 /// One partition's log. All methods may be called from many threads.
 #[derive(Debug)]
@@ -50,6 +55,9 @@ pub struct PartitionLog {
     /// Locked before the state, and held while index files change.
     index_files: Mutex<()>,
     state: Mutex<State>,
+    salvage_cursor: Mutex<corruption::SalvageCursor>,
+    /// See [`PartitionLog::claim_segments`].
+    is_claimed: AtomicBool,
     /// By how many bytes the recent frames exceed the minimum of an extent. Set by the journal.
     pub(crate) extent_surplus: AtomicUsize,
 }
@@ -69,6 +77,8 @@ impl PartitionLog {
             saved_producers: Mutex::default(),
             index_files: Mutex::default(),
             state: Mutex::new(State::new(physical, settings)),
+            salvage_cursor: Mutex::default(),
+            is_claimed: AtomicBool::new(false),
             extent_surplus: AtomicUsize::new(0),
         })
     }
@@ -330,12 +340,16 @@ impl PartitionLog {
 
     /// Returns when all changes so far are durable and in the segments. Blocks.
     pub fn sync(&self) -> Result<(), LogError> {
+        let (to, ticket) = (Offset::ZERO, None);
+        self.carry_out(Op::LogStart { to, ticket })
+    }
+
+    /// Returns when a change is durable and in the segments. Blocks.
+    fn carry_out(&self, op: Op) -> Result<(), LogError> {
         let (done, outcome) = Done::new(&self.shared);
-        {
-            let state = self.lock_present()?;
-            let (to, ticket) = (state.log_start, None);
-            self.enqueue(Op::LogStart { to, ticket }, Some(done))?;
-        }
+        let state = self.lock_present()?;
+        self.enqueue(op, Some(done))?;
+        drop(state);
         outcome.wait()
     }
 

@@ -20,7 +20,7 @@ use super::state::State;
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::{LogError, ReadError};
 use crate::segment::{
-    Floor, Scanner, SegmentFile, SegmentIndex, Source, SparseIndex, log_path, read_batches,
+    Floor, Scanner, Segment, SegmentFile, SegmentIndex, Source, SparseIndex, log_path, read_batches,
 };
 
 /// The number of headers that are read between two checks of the generation.
@@ -45,6 +45,7 @@ pub(super) struct Place {
     pub serial: u64,
     pub base: Offset,
     pub bytes: u64,
+    pub segment: Segment,
     /// The position to begin at, if the index is in memory.
     pub floor: Option<Floor>,
     pub sealed: bool,
@@ -114,7 +115,8 @@ impl PartitionLog {
             (from < limit.min(state.tail_start())).then(|| place(&state, index, from, limit))?
         };
         let handles = &self.shared.handles;
-        let file = handles.open_segment(place.serial)?;
+        let file = handles.open_segment(place.serial);
+        let file = file.filter(|file| file.is_identified())?;
         let of_cached_index = || Some(handles.index(place.serial)?.floor(from));
         let floor = place.floor.or_else(of_cached_index)?;
         Some((place, file, floor))
@@ -232,8 +234,13 @@ impl PartitionLog {
         };
         let range = at..place.bytes;
         let bytes = read_batches(file, path, range, base, place.limit, max_bytes)?;
-        self.check_headers(place, path, at, &bytes)?;
-        Ok(Some((at, bytes)))
+        match self.check_headers(place, path, at, &bytes) {
+            Ok(()) => Ok(Some((at, bytes))),
+            Err(ReadError::Damaged { position, .. }) if position > at => {
+                Ok(Some((at, bytes.slice(..(position - at) as usize))))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Checks the headers of the batches that begin at `at`.
@@ -352,24 +359,34 @@ impl PartitionLog {
         &self,
         place: &Place,
     ) -> Result<(Arc<dyn DiskFile>, PathBuf), ReadError> {
-        let path = log_path(&self.dir, place.base);
-        let opened = self
-            .shared
-            .handles
-            .file(place.serial, &path, OpenMode::Existing);
-        match opened {
-            Ok(file) => Ok((file, path)),
+        let file = self.open_segment(&place.segment)?;
+        Ok((file, log_path(&self.dir, place.base)))
+    }
+
+    /// The file of a segment, unless it is missing or another file has taken its name.
+    pub(crate) fn open_segment(&self, segment: &Segment) -> Result<Arc<SegmentFile>, ReadError> {
+        let path = log_path(&self.dir, segment.base);
+        let handles = &self.shared.handles;
+        let file = match handles.file(segment.serial, &path, OpenMode::Existing) {
+            Ok(file) => file,
             Err(LogError::Io {
                 action,
                 path,
                 source,
-            }) if source.kind() != std::io::ErrorKind::NotFound => Err(ReadError::Io {
-                action,
-                path,
-                source,
-            }),
-            Err(_) => Err(ReadError::damaged(&path, 0, "the file is missing")),
+            }) if source.kind() != std::io::ErrorKind::NotFound => {
+                return Err(ReadError::Io {
+                    action,
+                    path,
+                    source,
+                });
+            }
+            Err(_) => return Err(ReadError::damaged(&path, 0, "the file is missing")),
+        };
+        if !file.is_identified() {
+            segment.check_identity(&*file, &path)?;
+            file.set_identified();
         }
+        Ok(file)
     }
 
     /// A scanner that begins at or before the batch that contains `offset`.
@@ -521,6 +538,7 @@ pub(super) fn place(state: &State, index: usize, from: Offset, limit: Offset) ->
         serial: segment.serial,
         base: segment.base,
         bytes: segment.bytes,
+        segment: segment.outline(),
         floor,
         sealed: matches!(segment.index, SegmentIndex::Files),
         limit: limit.min(state.disk_end),

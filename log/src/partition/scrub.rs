@@ -9,20 +9,18 @@ use ottla_model::batch::{BatchHeader, HEADER_BYTES};
 use super::PartitionLog;
 use crate::disk::{AlignedBuffer, DiskFile as _, OpenMode};
 use crate::error::{IoContext as _, ReadError};
-use crate::segment::{StoredSegment, check_batch, log_path};
+use crate::segment::{Segment, StoredSegment, check_batch, log_path};
 
 /// The size of a read, in bytes: a multiple of any disk's block.
 const BLOCK_BYTES: usize = 256 * 1024;
 
 /// A segment as it was when the scrub began. These bytes do not change: appends come after them,
 /// and a truncated segment gets a new serial.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct Written {
-    serial: u64,
-    base: Offset,
-    pub bytes: u64,
+    pub segment: Segment,
     /// The base of the next segment, or the end of the last batch.
-    end: Offset,
+    pub end: Offset,
 }
 
 impl PartitionLog {
@@ -31,44 +29,58 @@ impl PartitionLog {
         let physical = &state.physical;
         let segments = physical.segments.iter().enumerate();
         let written = segments.map(|(index, segment)| Written {
-            serial: segment.serial,
-            base: segment.base,
-            bytes: segment.bytes,
+            segment: segment.outline(),
             end: physical.end_of(index),
         });
         written.collect()
     }
 
-    /// Verifies one segment as it is on the medium; returns what is wrong with it, if anything.
-    /// `pace` gets the size of each read and returns whether to continue. Blocks.
-    pub(crate) fn scrub(
-        &self,
-        written: &Written,
-        pace: &mut dyn FnMut(usize) -> bool,
-    ) -> Option<String> {
-        self.corruption_in(written, |path| self.verify_written(written, path, pace))
+    /// Verifies the segments with these offsets as they are on the medium, and notes those that are
+    /// corrupt. `pace` gets the size of each read; it may wait, and ends the check by returning
+    /// false. Blocks.
+    pub fn scrub(&self, offsets: Range<Offset>, pace: &mut dyn FnMut(usize) -> bool) {
+        let mut continues = true;
+        for written in self.written() {
+            if continues && written.segment.base < offsets.end && written.end > offsets.start {
+                self.check_segment(&written.segment, |path| {
+                    self.verify_written(&written, path, &mut |bytes| {
+                        continues = pace(bytes);
+                        continues
+                    })
+                });
+            }
+        }
     }
 
-    /// Describes the corruption that `check` finds in the segment's file.
-    pub(crate) fn corruption_in(
+    /// A segment was found to have at least so many bytes in extents.
+    pub(crate) fn note_extent_bytes(&self, serial: u64, bytes: u64) {
+        let segments = &mut self.lock().physical.segments;
+        if let Some(segment) = segments.iter_mut().find(|it| it.serial == serial) {
+            segment.extent_bytes = segment.extent_bytes.max(bytes);
+        }
+    }
+
+    /// Notes the corruption that `check` finds in the segment's file.
+    pub(crate) fn check_segment(
         &self,
-        written: &Written,
+        segment: &Segment,
         check: impl FnOnce(&Path) -> Result<(), ReadError>,
-    ) -> Option<String> {
-        let path = log_path(&self.dir, written.base);
-        let error = check(&path).err()?;
+    ) {
+        let path = log_path(&self.dir, segment.base);
+        let Err(error) = check(&path) else {
+            return;
+        };
         if !error.is_damage() {
-            tracing::warn!(path = %path.display(), %error, "could not verify a segment");
-            return None;
+            return tracing::warn!(path = %path.display(), %error, "could not verify a segment");
         }
         // The result does not matter if the segment was deleted or replaced in the meantime.
-        let state = self.lock();
-        let still = |segment: &crate::segment::Segment| segment.serial == written.serial;
-        let current = !state.gone && state.physical.segments.iter().any(still);
-        current.then(|| error.to_string())
+        let is_same = |other: &Segment| other.serial == segment.serial;
+        if self.lock().physical.segments.iter().any(is_same) {
+            self.note_corruption(&error);
+        }
     }
 
-    pub(crate) fn verify_written(
+    fn verify_written(
         &self,
         written: &Written,
         path: &Path,
@@ -76,16 +88,19 @@ impl PartitionLog {
     ) -> Result<(), ReadError> {
         let file = self.shared.handles.open_anew(path, OpenMode::PastCache);
         let file = file.or_read("open", path)?;
+        let segment = &written.segment;
+        let cached = self.shared.handles.open_anew(path, OpenMode::Existing);
+        segment.check_identity(&cached.or_read("open", path)?, path)?;
         let mut reader = BlockReader::new(file, path);
-        let (mut at, mut next) = (0, written.base);
-        while at < written.bytes {
+        let (mut at, mut next) = (0, segment.base);
+        while at < segment.bytes {
             if !reader.fill(HEADER_BYTES, pace)? {
                 return Ok(());
             }
             let Some(header) = BatchHeader::decode(reader.bytes()) else {
                 return Err(ReadError::damaged(path, at, "no header of a batch"));
             };
-            if header.size < HEADER_BYTES || at + header.size as u64 > written.bytes {
+            if header.size < HEADER_BYTES || at + header.size as u64 > segment.bytes {
                 let what = format!("a batch of {} bytes", header.size);
                 return Err(ReadError::damaged(path, at, what));
             }

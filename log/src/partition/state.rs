@@ -2,6 +2,7 @@
 //! *physical* log contains those that have reached the segments. The physical log lags by the
 //! entries that are on their way through the journal, and only the lane changes it.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_model::batch::BatchHeader;
@@ -9,7 +10,7 @@ use ottla_model::{LeaderEpoch, Offset};
 
 use super::epochs::Epochs;
 use super::tail::Tail;
-use crate::segment::{Segment, SegmentIndex};
+use crate::segment::Segment;
 use crate::store::LogSettings;
 use crate::wal::WalPosition;
 
@@ -44,6 +45,13 @@ pub(crate) struct State {
     /// Segments below this offset were sealed at the last checkpoint, which contains them whole.
     /// Compaction may replace them.
     pub checkpointed: Offset,
+    /// `sendfile` may have given the batches below this offset to sockets, which refer to the
+    /// pages of their files.
+    pub sent_to: Offset,
+    /// The segments that need a repair, by their base, each with the first reason.
+    pub corrupt: BTreeMap<Offset, String>,
+    /// The segments have no record below this offset.
+    pub erased_to: Offset,
     pub physical: Physical,
 }
 
@@ -111,12 +119,8 @@ impl Physical {
 
     /// The part that a checkpoint contains: everything but the indexes.
     pub fn outline(&self) -> Physical {
-        let outline = |segment: &Segment| Segment {
-            index: SegmentIndex::Unknown,
-            ..*segment
-        };
         Physical {
-            segments: self.segments.iter().map(outline).collect(),
+            segments: self.segments.iter().map(Segment::outline).collect(),
             epochs: self.epochs.clone(),
             ..*self
         }
@@ -168,6 +172,9 @@ impl State {
             appended_bytes: 0,
             saved_at: None,
             checkpointed: Offset::ZERO,
+            sent_to: Offset::ZERO,
+            corrupt: BTreeMap::new(),
+            erased_to: Offset::ZERO,
             physical,
         };
         state.follow_physical();

@@ -1,14 +1,16 @@
-//! A log's side of compaction: which segments may be compacted, and the swap of a compacted segment
-//! for others. `compaction/` rewrites them.
+//! Which segments may be compacted, and the swap of a new segment for others. `compaction/` and
+//! `rewrite.rs` write the new segment.
 
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ottla_model::{Offset, TimestampMs};
 
 use super::{PartitionLog, Physical, State};
 use crate::entry::Op;
 use crate::error::{IoContext as _, LogError};
-use crate::segment::{Segment, SegmentIndex, SparseIndex, log_path};
+use crate::segment::{Fingerprint, Segment, SegmentIndex, SparseIndex, log_path};
 use crate::shared::Done;
 use crate::swap::Swap;
 use crate::wal::WalPosition;
@@ -26,6 +28,34 @@ pub(crate) struct Cleanable {
     cuts: u64,
 }
 
+/// What the journal's entry of a swap leaves out.
+#[derive(Debug, Clone)]
+pub(crate) struct Replacement {
+    pub index: SparseIndex,
+    pub fingerprint: Fingerprint,
+    pub reason: SwapReason,
+}
+
+/// Why a segment is replaced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SwapReason {
+    Compaction,
+    /// The new segment lacks only the records below the log start.
+    Erasure,
+    /// The new segment may have records that compaction had removed from the corrupt one.
+    Repair,
+}
+
+/// The right to replace segments of a log, which one rewrite has at a time.
+#[derive(Debug)]
+pub(crate) struct SegmentClaim(Arc<PartitionLog>);
+
+impl Drop for SegmentClaim {
+    fn drop(&mut self) {
+        self.0.is_claimed.store(false, Ordering::Release);
+    }
+}
+
 impl Cleanable {
     /// The offset after the segment at `index`.
     pub fn end_of(&self, index: usize) -> Offset {
@@ -36,6 +66,27 @@ impl Cleanable {
 }
 
 impl PartitionLog {
+    /// `None` while another rewrite has the claim.
+    pub(crate) fn claim_segments(&self) -> Option<SegmentClaim> {
+        let log = self.me.upgrade()?;
+        (!self.is_claimed.swap(true, Ordering::AcqRel)).then(|| SegmentClaim(log))
+    }
+
+    /// The segment at `base`, if the last checkpoint contains it sealed.
+    pub(super) fn checkpointed_segment(&self, base: Offset) -> Option<Cleanable> {
+        let state = self.lock();
+        let index = state.physical.segment_of(base)?;
+        let segment = state.physical.segments[index].outline();
+        let is_ready = segment.base == base && base < state.checkpointed && state.pending_cuts == 0;
+        is_ready.then(|| Cleanable {
+            segments: vec![segment],
+            end: state.physical.end_of(index),
+            dirty_from: compacted_to(&state),
+            log_start: state.log_start,
+            cuts: state.cuts,
+        })
+    }
+
     /// Everything below this offset is compacted or deleted.
     pub fn compacted_to(&self) -> Offset {
         compacted_to(&self.lock())
@@ -92,14 +143,19 @@ impl PartitionLog {
         &self,
         seen: &Cleanable,
         swap: Swap,
-        index: SparseIndex,
+        new: Replacement,
         done: Done,
     ) -> Result<bool, LogError> {
         let state = self.lock_present()?;
-        if !is_unchanged(&state, seen) || swap.range(&state.physical.segments).is_none() {
+        let is_valid = match new.reason {
+            SwapReason::Compaction => is_unchanged(&state, seen),
+            // The log start may move more often than a segment can be copied.
+            _ => state.cuts == seen.cuts && state.log_start < swap.end,
+        };
+        if !is_valid || swap.range(&state.physical.segments).is_none() {
             return Ok(false);
         }
-        self.enqueue(Op::Swap { swap, index }, Some(done))?;
+        self.enqueue(Op::Swap { swap, new }, Some(done))?;
         Ok(true)
     }
 
@@ -122,12 +178,15 @@ impl PartitionLog {
     pub(crate) fn apply_swap(
         &self,
         swap: &Swap,
-        index: &SparseIndex,
+        replacement: &Replacement,
         applied: WalPosition,
     ) -> Result<(), LogError> {
         let compacting = &self.shared.dirs.compacting;
         let source = compacting.join(swap.file_name(self.id));
         let target = log_path(&self.dir, swap.base());
+        if replacement.reason == SwapReason::Repair {
+            self.create_dir()?;
+        }
         self.discard_indexes(swap.base())?;
         // Batches that continued a state saved below this offset may be gone.
         self.keep_saved_producers(swap.end, Offset(i64::MAX))?;
@@ -149,19 +208,30 @@ impl PartitionLog {
             self.shared.mark_dir(compacting);
             self.shared.mark_dir(&self.dir);
             let physical = &mut state.physical;
-            let new = swap.segment(self.shared.next_number());
+            let new = Segment {
+                fingerprint: replacement.fingerprint,
+                ..swap.segment(self.shared.next_number())
+            };
             let gone: Vec<Segment> = match range {
                 Some(range) => physical.segments.splice(range, [new]).collect(),
                 None => Vec::new(),
             };
             physical.generation += 1;
             physical.applied = applied;
+            if replacement.reason == SwapReason::Repair {
+                physical.cleaned_to = physical.cleaned_to.min(swap.base());
+            }
+            state.saved_at = None;
+            (state.corrupt).retain(|base, _| !swap.replaced.contains(base));
             // Removed records must not be read from memory either.
             let (bytes, _) = state.evict(swap.end, u64::MAX);
             self.uncache(bytes);
             gone
         };
-        index.save(&*self.shared.disk, &self.dir)?;
+        if replacement.reason == SwapReason::Compaction {
+            self.shared.removals.note();
+        }
+        replacement.index.save(&*self.shared.disk, &self.dir)?;
         for segment in &gone {
             self.shared.handles.forget(segment.serial);
             if segment.base != swap.base() {

@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_model::batch::{BatchHeader, HEADER_BYTES};
-use ottla_model::{Offset, TopicIdPartition};
+use ottla_model::{LeaderEpoch, Offset, TimestampMs, TopicIdPartition};
 
 use crate::checkpoint::Checkpoint;
-use crate::entry::Entry;
+use crate::entry::{self, Entry};
 use crate::partition::Physical;
-use crate::segment::{BatchMeta, metas_of_headers, split_batches};
+use crate::segment::{BatchMeta, Fingerprint, metas_of_headers, split_batches};
+use crate::store::framing::surplus_after;
 use crate::swap::Swap;
-use crate::wal::WalPosition;
+use crate::wal::{FilePlace, Wal, WalPosition};
 
 /// The batches of one append that follow the checkpointed part.
 #[derive(Debug)]
@@ -25,6 +26,10 @@ pub(crate) struct Piece {
     pub placed: Option<WalPosition>,
     /// The first offset of the append, of which the checkpoint may contain a part.
     pub first: Offset,
+    /// The position of its frame in the journal, and that of the batches in the frame's payload.
+    pub in_journal: Option<(WalPosition, usize)>,
+    /// Where the batches stay, as an extent of their segment.
+    pub retained_at: Option<FilePlace>,
 }
 
 impl Piece {
@@ -61,10 +66,12 @@ pub(crate) struct Folded {
     pub set_aside: Option<String>,
     /// The contradiction between the journal and itself or the checkpoint, if there is one.
     pub damage: Option<String>,
+    /// The first offset of each run of batches that were lost with a part of the journal.
+    pub missing: Vec<Offset>,
 }
 
 impl Folded {
-    fn empty(at: Offset, applied: WalPosition) -> Folded {
+    pub(super) fn empty(at: Offset, applied: WalPosition) -> Folded {
         Folded {
             kept: None,
             keep_end: at,
@@ -78,6 +85,7 @@ impl Folded {
             has_past: false,
             set_aside: None,
             damage: None,
+            missing: Vec::new(),
         }
     }
 
@@ -95,6 +103,7 @@ impl Folded {
             has_past: false,
             set_aside: None,
             damage: None,
+            missing: Vec::new(),
         }
     }
 
@@ -103,7 +112,57 @@ impl Folded {
         self.appends.iter().any(|piece| piece.placed.is_some())
     }
 
-    fn append(&mut self, bytes: Bytes, placed: Option<WalPosition>) {
+    /// The leader epoch at an offset, or at the end of the log; `None` for a log without batches.
+    pub(super) fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        let mut appended = self.appends.iter().flat_map(|piece| &piece.metas).rev();
+        let of_append = appended.find(|meta| meta.base <= offset).map(|it| it.epoch);
+        let kept_offset = offset.min(Offset(self.keep_end.0 - 1));
+        let epoch = of_append.or_else(|| Some(self.kept.as_ref()?.epochs.at(kept_offset)));
+        epoch.filter(|epoch| *epoch != LeaderEpoch::NONE)
+    }
+
+    /// Continues the log at `to`, behind bytes that every reader reports as corrupt.
+    pub(super) fn append_missing(&mut self, to: Offset, epoch: LeaderEpoch) {
+        let meta = BatchMeta {
+            base: self.log_end,
+            next: to,
+            size: HEADER_BYTES,
+            epoch,
+            crc: Fingerprint::UNKNOWN_CRC,
+            max_timestamp: TimestampMs::NONE,
+        };
+        self.appends.push(Piece {
+            bytes: vec![0; HEADER_BYTES].into(),
+            metas: vec![meta],
+            placed: None,
+            first: meta.base,
+            in_journal: None,
+            retained_at: None,
+        });
+        self.missing.push(meta.base);
+        (self.log_end, self.changed) = (to, true);
+    }
+
+    /// Leaves large appends in the journal, as before the crash. Copying them into the segments
+    /// could take more space than the disk has.
+    pub(super) fn choose_extents(&mut self, wal: &Wal, extent_bytes_min: usize) {
+        let mut surplus = 0;
+        for piece in &mut self.appends {
+            let left = surplus_after(surplus, piece.bytes.len(), extent_bytes_min);
+            surplus = left.unwrap_or(0);
+            let in_journal = piece.in_journal.filter(|_| left.is_some());
+            piece.retained_at =
+                in_journal.and_then(|(frame, at)| Some(wal.retained_place(frame)?.plus(at)));
+        }
+    }
+
+    /// `frame` is the position of the entry, if the journal has the batches.
+    pub(super) fn append(
+        &mut self,
+        bytes: Bytes,
+        frame: Option<WalPosition>,
+        placed: Option<WalPosition>,
+    ) {
         if self.damage.is_some() {
             return;
         }
@@ -125,9 +184,12 @@ impl Folded {
             bytes,
             metas,
             placed,
+            in_journal: None,
+            retained_at: None,
         };
         let from = piece.bytes_of(&piece.metas[..contained]);
         piece.bytes = piece.bytes.slice(from..);
+        piece.in_journal = frame.map(|frame| (frame, entry::HEADER_BYTES + from));
         piece.metas.drain(..contained);
         let (Some(first), Some(last)) = (piece.metas.first(), piece.metas.last()) else {
             return;
@@ -140,7 +202,7 @@ impl Folded {
             ));
             return;
         }
-        self.log_end = last.next;
+        (self.log_end, self.changed) = (last.next, true);
         self.appends.push(piece);
     }
 
@@ -149,6 +211,7 @@ impl Folded {
         self.keep_end = self.keep_end.min(to);
         self.cut_to = Some(self.cut_to.map_or(to, |cut| cut.min(to)));
         self.log_end = self.log_end.min(to);
+        self.missing.retain(|base| *base < to);
         while let Some(mut piece) = self.appends.pop() {
             piece.metas.retain(|meta| meta.base < to);
             if piece.metas.is_empty() {
@@ -181,6 +244,8 @@ impl Folded {
         };
         let serial = kept.segments[range.start].serial;
         kept.segments.splice(range, [swap.segment(serial)]);
+        // A repair may have brought back records that compaction had removed.
+        kept.cleaned_to = kept.cleaned_to.min(swap.base());
         self.swaps.push(swap);
     }
 
@@ -216,6 +281,8 @@ pub(crate) struct Fold {
     pub logs: BTreeMap<TopicIdPartition, Folded>,
     /// Ended logs whose directories may still exist, in order.
     pub ended: Vec<(TopicIdPartition, Folded)>,
+    /// Whether files may still have records that were removed from their logs.
+    pub has_remains: bool,
 }
 
 impl Fold {
@@ -229,6 +296,7 @@ impl Fold {
                 .map(|(id, physical)| (id, Folded::from_checkpoint(physical)))
                 .collect(),
             ended: Vec::new(),
+            has_remains: checkpoint.has_remains,
         }
     }
 
@@ -266,6 +334,7 @@ impl Fold {
         // If neither the checkpoint nor the journal has the log's creation, the log ended before
         // the checkpoint was written, and this entry belongs to that time.
         let Some(folded) = self.logs.get_mut(&id) else {
+            self.has_remains |= entry == Entry::Delete;
             return;
         };
         if behind <= folded.applied {
@@ -273,10 +342,18 @@ impl Fold {
         }
         folded.applied = behind;
         folded.changed = true;
+        self.has_remains |= match &entry {
+            Entry::LogStart(to) => *to > folded.log_start,
+            Entry::Restart(_) | Entry::Swap(_) | Entry::Delete => true,
+            _ => false,
+        };
         match entry {
             Entry::Create => {}
-            Entry::Append(bytes) => folded.append(bytes, None),
-            Entry::Placed { headers, .. } => folded.append(headers, Some(behind)),
+            Entry::Append(bytes) => {
+                let frame = Wal::position_before(behind, entry::HEADER_BYTES + bytes.len());
+                folded.append(bytes, Some(frame), None);
+            }
+            Entry::Placed { headers, .. } => folded.append(headers, None, Some(behind)),
             Entry::Truncate(to) => folded.truncate(to),
             Entry::Restart(at) => folded.restart(at),
             Entry::LogStart(to) => folded.log_start = folded.log_start.max(to),

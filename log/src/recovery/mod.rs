@@ -1,10 +1,12 @@
 //! Opens a store: reads the checkpoint, sums up the journal since then, and brings the files of
 //! each log to that state, several logs at a time.
 
+mod aside;
 mod fold;
 mod journal_end;
 mod placed;
 mod rebuild;
+mod salvage;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,15 +18,17 @@ use bytes::Bytes;
 use ottla_model::{Offset, TopicIdPartition};
 use parking_lot::Mutex;
 
-use crate::checkpoint::Checkpoint;
-use crate::disk::{Disk, create_dir_durably};
+use crate::checkpoint::{Checkpoint, Loaded, VERSION_WITH_EXTENTS, VERSION_WITH_FINGERPRINTS};
+use crate::disk::{Disk, create_dir_durably, is_want_of_room};
 use crate::entry::{Op, decode, encode};
 use crate::error::{IoContext as _, LogError};
 use crate::partition::{PartitionLog, Physical};
 use crate::planted::{self, Bug};
-use crate::segment::segments_with_extents;
 use crate::shared::{Dirs, Shared};
-use crate::wal::{Wal, WalConfig, WalFrame, WalPosition, WalReach};
+use crate::store::StoreFormat;
+use crate::store::maintenance::empty_checkpoint;
+use crate::wal::{Wal, WalConfig, WalFrame, WalPosition, WalReach, WalTag};
+use aside::{quarantine, set_store_aside, set_strays_aside, tell_what_is_kept};
 pub(crate) use fold::{Fold, Folded};
 use rebuild::{Rebuild, rebuild};
 
@@ -34,126 +38,191 @@ pub(crate) struct Recovered {
     pub logs: BTreeMap<TopicIdPartition, Arc<PartitionLog>>,
     /// Whether the journal refers to placed batches.
     pub has_placed: bool,
+    /// Where the journal ended before this start.
+    pub found_end: WalPosition,
 }
 
-/// Brings every log to its durable state. Damaged logs are noted and set aside. If the journal or
-/// the checkpoint is damaged, the whole store is set aside, because the contents of its logs are
-/// unknown.
+/// Brings every log to its durable state. Corrupt segments are noted, and a corrupt journal is read
+/// as far as it is intact. Without a checkpoint the contents of the logs are unknown, so the whole
+/// store is set aside.
 pub(crate) fn recover(shared: &Arc<Shared>) -> Result<Recovered, LogError> {
-    let journal_id = Wal::id_path(&shared.dirs.journal);
-    let was_there = shared.disk.exists(&journal_id);
-    let was_there = was_there.or_log("check for", &journal_id)?;
     prepare_directories(shared)?;
     shared.damage.load(shared)?;
     shared.retained.load()?;
-    // A new journal would use the numbers of the retained files again.
-    if (shared.config.must_exist || shared.retained.are_used()) && !was_there {
-        let why = format!("{} is missing", journal_id.display());
-        set_store_aside(shared, &why)?;
-    }
-    match recover_logs(shared) {
+    match recover_logs(shared, shared.config.must_exist) {
         Err(damage @ LogError::Corrupt { .. }) => {
             set_store_aside(shared, &damage.to_string())?;
-            recover_logs(shared)
+            recover_logs(shared, false)
         }
         recovered => recovered,
     }
 }
 
-/// Notes that all logs are lost and moves the whole store to the quarantine, so that recovery finds
-/// an empty one.
-fn set_store_aside(shared: &Shared, why: &str) -> Result<(), LogError> {
-    let dirs = &shared.dirs;
-    shared.damage.note_all(shared, why)?;
-    let target = free_name(shared, &dirs.quarantine, "store")?;
-    create_dir_durably(&*shared.disk, &target)?;
-    tracing::error!(why, kept = %target.display(), "the store is corrupt; all its logs start empty");
-    move_logs_with_extents(shared, &target)?;
-    let checkpoint = Checkpoint::path(&dirs.root);
-    for path in [&checkpoint, &dirs.journal, &dirs.partitions, &dirs.retained] {
-        let name = path.file_name().unwrap_or_default();
-        shared.move_away(path, &target.join(name))?;
+fn recover_logs(shared: &Arc<Shared>, must_exist: bool) -> Result<Recovered, LogError> {
+    let loaded = load_checkpoint(shared)?;
+    let has_checkpoint = loaded.checkpoint.is_some();
+    let checkpoint = loaded.checkpoint.unwrap_or_default();
+    if let Some(fault) = loaded.fault {
+        tracing::warn!(%fault, "one file of the checkpoint is corrupt; the other one is used");
     }
-    for dir in [&target, &dirs.root] {
-        shared.disk.sync_dir(dir).or_log("sync", dir)?;
+    if checkpoint.version >= VERSION_WITH_FINGERPRINTS {
+        shared.allow_format(StoreFormat::Fingerprints);
     }
-    shared.retained.load()?;
-    create_dir_durably(&*shared.disk, &dirs.partitions)
-}
-
-/// Moves the logs that were set aside and have extents to `store`, where their journal files go.
-fn move_logs_with_extents(shared: &Shared, store: &Path) -> Result<(), LogError> {
-    let (disk, from, to) = (&*shared.disk, &shared.dirs, Dirs::new(store));
-    for (from, to) in [(&from.stray, &to.stray), (&from.quarantine, &to.quarantine)] {
-        for log in disk.list(from).or_log("list", from)? {
-            let dir = from.join(&log.name);
-            if !segments_with_extents(disk, &dir)
-                .or_log("list", &dir)?
-                .is_empty()
-            {
-                create_dir_durably(disk, to)?;
-                shared.move_away(&dir, &to.join(&log.name))?;
-                for dir in [to, from] {
-                    disk.sync_dir(dir).or_log("sync", dir)?;
-                }
-            }
-        }
-    }
-    Ok(())
-}
-
-fn recover_logs(shared: &Arc<Shared>) -> Result<Recovered, LogError> {
-    let root = &shared.dirs.root;
-    let load = || Checkpoint::load(&*shared.disk, root, &mut || shared.next_number());
-    let checkpoint = load()?.unwrap_or_default();
-    let position = checkpoint.position;
-    if checkpoint.has_extents || shared.retained.are_used() {
+    if checkpoint.version == VERSION_WITH_EXTENTS
+        || checkpoint.has_extents()
+        || shared.retained.are_used()
+    {
+        shared.allow_format(StoreFormat::Extents);
         shared.retained.begin_use()?;
         shared.retained.suspect_loss();
     }
-    let mut fold = Fold::new(checkpoint);
-    let mut wal = replay_journal(shared, &mut fold)?;
-    if shared.retained.are_used() && !planted::in_disk(&*shared.disk, Bug::RetainedFileRecycled) {
-        // Only the garbage collector finds out which of them hold extents.
-        wal.retain_present_files(&shared.dirs.retained)?;
+    shared
+        .trim_to
+        .store(checkpoint.position.0, Ordering::Release);
+    // A new journal would use the numbers of the retained files again.
+    let needs_journal = has_checkpoint || must_exist || shared.retained.are_used();
+    let replayed = match replay_journal(shared, checkpoint, needs_journal) {
+        Err(damage @ LogError::Corrupt { .. }) if has_checkpoint => {
+            return salvage::recover(shared, &damage);
+        }
+        replayed => replayed?,
+    };
+    if !loaded.are_files_equal {
+        complete_checkpoint(shared)?;
     }
-    let torn = placed::check(&*shared.disk, &shared.dirs, &mut fold)?;
+    let Replayed {
+        mut wal,
+        mut fold,
+        has_placed,
+    } = replayed;
+    if shared.retained.are_used() {
+        let (logs, least) = (fold.logs.values_mut(), shared.extent_bytes_min());
+        logs.for_each(|log| log.choose_extents(&wal, least));
+    }
+    let found_end = wal.end();
+    let (mut logs, damaged) = rebuild_store(shared, fold)?;
+    restart_damaged(&mut wal, &damaged)?;
+    publish(shared, &mut logs, &damaged, wal.end());
+    Ok(Recovered {
+        wal,
+        logs,
+        has_placed,
+        found_end,
+    })
+}
+
+fn load_checkpoint(shared: &Shared) -> Result<Loaded, LogError> {
+    let Shared { disk, dirs, .. } = shared;
+    let journal_id = Wal::stored_id(&**disk, &dirs.journal);
+    Checkpoint::load(&**disk, &dirs.root, journal_id, &mut || {
+        shared.next_number()
+    })
+}
+
+/// Writes both files of the checkpoint, because the store is new or one of them is not current.
+fn complete_checkpoint(shared: &Shared) -> Result<(), LogError> {
+    let checkpoint = load_checkpoint(shared)?.checkpoint;
+    let checkpoint = checkpoint.unwrap_or_else(|| empty_checkpoint(shared));
+    match checkpoint.save(&*shared.impatient_disk, &shared.dirs.root) {
+        // A broker must be able to start on a full disk.
+        Err(LogError::Io { source, .. }) if is_want_of_room(&source) => Ok(()),
+        saved => saved,
+    }
+}
+
+/// An intact journal, and what it says.
+struct Replayed {
+    wal: Wal,
+    fold: Fold,
+    has_placed: bool,
+}
+
+/// Sums up the journal. Changes no log.
+///
+/// # Errors
+/// [`LogError::Corrupt`] if the journal is damaged or lacks entries.
+fn replay_journal(
+    shared: &Shared,
+    checkpoint: Checkpoint,
+    must_exist: bool,
+) -> Result<Replayed, LogError> {
+    let (Shared { disk, dirs, .. }, position) = (shared, checkpoint.position);
+    let stored_id = Wal::stored_id(&**disk, &dirs.journal);
+    let is_foreign = checkpoint
+        .journal_id
+        .is_some_and(|id| Some(id) != stored_id);
+    if is_foreign || must_exist && stored_id.is_none() {
+        let what = "the journal's identity is missing, or is not that of this store";
+        return Err(LogError::corrupt(&Wal::id_path(&dirs.journal), 0, what));
+    }
+    let mut fold = Fold::new(checkpoint);
+    let config = journal_config(shared, shared.config.journal_id_if_new);
+    let check = |reach: &WalReach| check_reach(dirs, position, reach);
+    let visit = &mut |frame| replay(&dirs.journal, &mut fold, &frame);
+    let mut wal = Wal::open_visiting(disk.clone(), &dirs.journal, config, &check, visit)?;
+    set_journal_id(shared, wal.id());
+    if shared.retained.are_used() && !planted::in_disk(&**disk, Bug::RetainedFileRecycled) {
+        // Only the garbage collector finds out which of them hold extents.
+        wal.retain_present_files(&dirs.retained)?;
+    }
+    let torn = placed::check(&**disk, dirs, &mut fold)?;
     let has_placed = !torn.is_empty() || fold.logs.values().any(Folded::has_placed);
     if !torn.is_empty() {
-        let journal = &shared.dirs.journal;
-        fold = Fold::new(load()?.unwrap_or_default()).without(torn);
-        let visit = &mut |frame| replay(journal, &mut fold, &frame);
-        Wal::look(&*shared.disk, journal, visit)?;
+        fold = Fold::new(load_checkpoint(shared)?.checkpoint.unwrap_or_default()).without(torn);
+        let visit = &mut |frame| replay(&dirs.journal, &mut fold, &frame);
+        Wal::look(&**disk, &dirs.journal, visit)?;
     }
-    let durable = fold.placed_durable;
-    open_file_system(shared)?;
-    let reach = wal.reach();
-    shared.retained.set_journal_tag(reach.tag);
-    check_reach(&shared.dirs, position, &reach)?;
-    shared.trim_to.store(position.0, Ordering::Release);
     let threads = shared.recovery_threads();
-    journal_end::check(&*shared.disk, &shared.dirs, &fold.logs, &reach, threads)?;
-    for (id, folded) in std::mem::take(&mut fold.ended) {
-        end_log(shared, id, folded, durable)?;
+    journal_end::check(&**disk, dirs, &fold.logs, &wal.reach(), threads)?;
+    open_file_system(shared)?;
+    Ok(Replayed {
+        wal,
+        fold,
+        has_placed,
+    })
+}
+
+fn journal_config(shared: &Shared, id_if_new: u64) -> WalConfig {
+    WalConfig {
+        file_bytes: shared.config.journal_file_bytes,
+        spare_files: shared.config.journal_spare_files,
+        preparing: shared.config.journal_preparing,
+        ..WalConfig::new(id_if_new)
     }
-    let (logs, damaged) = rebuild_all(shared, std::mem::take(&mut fold.logs), durable)?;
+}
+
+fn set_journal_id(shared: &Shared, id: u64) {
+    shared.journal_id.store(id, Ordering::Release);
+    shared.retained.set_journal_tag(WalTag::of_id(id));
+}
+
+/// Brings the files of all logs to the state that the journal describes.
+fn rebuild_store(shared: &Arc<Shared>, fold: Fold) -> Result<(Logs, Damaged), LogError> {
+    if fold.has_remains {
+        shared.removals.note();
+    }
+    for (id, folded) in fold.ended {
+        end_log(shared, id, folded, fold.placed_durable)?;
+    }
+    let (logs, damaged) = rebuild_all(shared, fold.logs, fold.placed_durable)?;
     quarantine(shared, &damaged)?;
     set_strays_aside(shared, &logs)?;
     tell_what_is_kept(shared)?;
     clear_compacting(shared)?;
-    restart_damaged(&mut wal, &damaged)?;
-    let mut recovered = Recovered {
-        wal,
-        logs,
-        has_placed,
-    };
-    add_empty(shared, &mut recovered, &damaged);
-    let end = recovered.wal.end().0;
-    shared.journal_end.store(end, Ordering::Release);
-    shared.lanes.start_at(WalPosition(end));
-    let catalog = recovered.logs.clone();
-    *shared.catalog.lock() = catalog;
-    Ok(recovered)
+    Ok((logs, damaged))
+}
+
+/// Hands the logs to the store's units, with an empty one in place of each that was set aside.
+fn publish(shared: &Arc<Shared>, logs: &mut Logs, damaged: &Damaged, end: WalPosition) {
+    for (id, _) in damaged {
+        let mut physical = Physical::empty(Offset::ZERO);
+        physical.applied = end;
+        let settings = shared.config.default_settings;
+        logs.insert(*id, PartitionLog::new(shared, *id, physical, settings));
+    }
+    shared.journal_end.store(end.0, Ordering::Release);
+    shared.lanes.start_at(end);
+    *shared.catalog.lock() = logs.clone();
 }
 
 fn prepare_directories(shared: &Shared) -> Result<(), LogError> {
@@ -171,6 +240,15 @@ fn prepare_directories(shared: &Shared) -> Result<(), LogError> {
     for dir in dirs.all() {
         create_dir_durably(&**disk, dir)?;
     }
+    let (path, bytes) = (dirs.root.join("reserve"), shared.config.reserve_bytes);
+    if bytes > 0
+        && let Err(error) = shared
+            .room
+            .reserve
+            .open(&*shared.impatient_disk, &path, bytes)
+    {
+        tracing::warn!(path = %path.display(), %error, "cannot hold space for a full disk");
+    }
     Ok(())
 }
 
@@ -184,18 +262,6 @@ fn open_file_system(shared: &Shared) -> Result<(), LogError> {
         failed => drop(failed.or_log("open", &file)?),
     }
     Ok(())
-}
-
-fn replay_journal(shared: &Shared, fold: &mut Fold) -> Result<Wal, LogError> {
-    let config = WalConfig {
-        file_bytes: shared.config.journal_file_bytes,
-        spare_files: shared.config.journal_spare_files,
-        preparing: shared.config.journal_preparing,
-        ..WalConfig::new(shared.config.journal_id_if_new)
-    };
-    let disk: Arc<dyn Disk> = shared.disk.clone();
-    let dir = &shared.dirs.journal;
-    Wal::open_visiting(disk, dir, config, &mut |frame| replay(dir, fold, &frame))
 }
 
 /// Sums up the journal without opening it for writing. Changes nothing.
@@ -246,7 +312,11 @@ fn check_reach(dirs: &Dirs, checkpoint: WalPosition, journal: &WalReach) -> Resu
             "the checkpoint is missing, but the journal begins at position {}",
             start.0
         );
-        return Err(LogError::corrupt(&Checkpoint::path(&dirs.root), 0, what));
+        return Err(LogError::corrupt(
+            &Checkpoint::paths(&dirs.root)[0],
+            0,
+            what,
+        ));
     }
     if checkpoint < start {
         let what = format!(
@@ -339,25 +409,6 @@ fn clear_compacting(shared: &Shared) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Notes damaged logs, then moves their files aside. Both are durable before new logs take their
-/// place.
-fn quarantine(shared: &Shared, damaged: &Damaged) -> Result<(), LogError> {
-    if damaged.is_empty() {
-        return Ok(());
-    }
-    let dirs = &shared.dirs;
-    for (id, why) in damaged {
-        let target = free_name(shared, &dirs.quarantine, &id.to_string())?;
-        shared.damage.note(shared, *id, why)?;
-        shared.move_away(&dirs.of(*id), &target)?;
-        tracing::error!(%id, why, kept = %target.display(), "a log is corrupt; it starts empty");
-    }
-    for dir in [&dirs.quarantine, &dirs.partitions] {
-        shared.disk.sync_dir(dir).or_log("sync", dir)?;
-    }
-    Ok(())
-}
-
 /// Writes to the journal that damaged logs begin again, before anything is appended to them.
 fn restart_damaged(wal: &mut Wal, damaged: &Damaged) -> Result<(), LogError> {
     for (id, _) in damaged {
@@ -365,60 +416,4 @@ fn restart_damaged(wal: &mut Wal, damaged: &Damaged) -> Result<(), LogError> {
         wal.append(&[&payload])?;
     }
     wal.sync()
-}
-
-/// Replaces each damaged log by an empty one.
-fn add_empty(shared: &Arc<Shared>, recovered: &mut Recovered, damaged: &Damaged) {
-    for (id, _) in damaged {
-        let mut physical = Physical::empty(Offset::ZERO);
-        physical.applied = recovered.wal.end();
-        let settings = shared.config.default_settings;
-        let log = PartitionLog::new(shared, *id, physical, settings);
-        recovered.logs.insert(*id, log);
-    }
-}
-
-/// Sets directories aside that neither the checkpoint nor the journal knows.
-fn set_strays_aside(shared: &Arc<Shared>, logs: &Logs) -> Result<(), LogError> {
-    let dir = &shared.dirs.partitions;
-    let known: std::collections::BTreeSet<String> =
-        logs.keys().map(TopicIdPartition::to_string).collect();
-    for entry in shared.disk.list(dir).or_log("list", dir)? {
-        let name = entry.name.to_string_lossy();
-        if known.contains(&*name) {
-            continue;
-        }
-        let target = free_name(shared, &shared.dirs.stray, &name)?;
-        let path = dir.join(&entry.name);
-        tracing::warn!(path = %path.display(), kept = %target.display(), "a directory belongs to no log of this store; it was moved");
-        shared.move_away(&path, &target)?;
-    }
-    Ok(())
-}
-
-/// Files that were set aside are never removed automatically, so the operator must know of them.
-fn tell_what_is_kept(shared: &Arc<Shared>) -> Result<(), LogError> {
-    for dir in [&shared.dirs.stray, &shared.dirs.quarantine] {
-        let kept = shared.disk.list(dir).or_log("list", dir)?.len();
-        if kept > 0 {
-            tracing::warn!(path = %dir.display(), kept, "this directory holds files that were set aside; remove them when they are no longer needed");
-        }
-    }
-    Ok(())
-}
-
-/// An unused path in `dir` that begins with `name`.
-pub(crate) fn free_name(
-    shared: &Shared,
-    dir: &std::path::Path,
-    name: &str,
-) -> Result<std::path::PathBuf, LogError> {
-    let mut number = 0u64;
-    loop {
-        let path = dir.join(format!("{name}.{number}"));
-        if !shared.disk.exists(&path).or_log("check for", &path)? {
-            return Ok(path);
-        }
-        number += 1;
-    }
 }

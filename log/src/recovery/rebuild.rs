@@ -1,6 +1,6 @@
 //! Brings one log's files to the state that the checkpoint and the journal describe. Bytes after
-//! the checkpointed part are removed, and the journal's batches are written in their place. If a
-//! checkpointed part is missing, the log is damaged.
+//! the checkpointed part are removed, and the journal's batches are written in their place. A segment
+//! that lacks a part is sealed and noted as corrupt, and the log continues behind it.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -10,23 +10,26 @@ use std::sync::Arc;
 use ottla_model::batch::{BatchHeader, HEADER_BYTES};
 use ottla_model::{Offset, TopicIdPartition};
 
-use super::fold::Folded;
+use super::fold::{Folded, Piece};
 use super::placed;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::entry::Batches;
-use crate::error::{IoContext as _, LogError, ReadError, is_of_the_file};
+use crate::error::{IoContext as _, LogError, ReadError, describe, is_of_the_file};
 use crate::partition::{PartitionLog, Physical};
 use crate::segment::{
-    Scanner, Segment, SegmentIndex, SparseIndex, StoredSegment, base_of, check_batch, index_path,
-    log_path, time_index_path,
+    Fingerprint, Scanner, Segment, SegmentIndex, SparseIndex, StoredSegment, base_of, check_batch,
+    index_path, log_path, time_index_path,
 };
 use crate::shared::Shared;
 use crate::swap::Swap;
 use crate::wal::WalPosition;
 
+/// The bases of corrupt segments, each with the reason.
+type CorruptSegments = Vec<(Offset, String)>;
+
 /// Why a log could not be rebuilt.
 pub(super) enum Rebuild {
-    /// Its files lack records that they must contain. Other logs are not affected.
+    /// What is known of it contradicts itself. Other logs are not affected.
     Damaged(String),
     /// The disk fails.
     Failed(LogError),
@@ -55,16 +58,6 @@ impl From<LogError> for Rebuild {
     }
 }
 
-fn describe(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(inner) = source {
-        text = format!("{text}: {inner}");
-        source = inner.source();
-    }
-    text
-}
-
 /// The log in the state that the journal describes.
 pub(super) fn rebuild(
     shared: &Arc<Shared>,
@@ -82,30 +75,15 @@ pub(super) fn rebuild(
     };
     placed::adopt(shared, &dir, &mut folded, &begun, placed_durable)?;
     let has_files = folded.kept.is_some();
-    let mut physical = match folded.kept {
+    let mut corrupt = Vec::new();
+    let mut physical = match folded.kept.take() {
         None => {
             shared.discard(&dir)?;
             Physical::empty(folded.keep_end)
         }
-        Some(mut physical) => {
+        Some(kept) => {
             finish_swaps(shared, id, &dir, &folded.swaps)?;
-            let is_cut = folded.keep_end < physical.end;
-            physical.end = folded.keep_end;
-            if is_cut {
-                // The last epoch of an empty log begins at its end, and stays.
-                physical.epochs.cut(folded.keep_end);
-            }
-            physical.cleaned_to = physical.cleaned_to.min(folded.keep_end);
-            physical.segments = kept_segments(shared, &dir, &physical, folded.log_start, is_cut)?;
-            if folded.changed {
-                discard_unknown(shared, &dir, &begun, &physical)?;
-                // The active segment's index may cover batches that were truncated later.
-                if is_cut && let Some(active) = physical.segments.last_mut() {
-                    active.indexed_bytes = 0;
-                    discard_indexes(shared, &dir, active.base)?;
-                }
-            }
-            physical
+            kept_part(shared, &dir, kept, &folded, &begun, &mut corrupt)?
         }
     };
     physical.applied = folded.applied;
@@ -132,9 +110,16 @@ pub(super) fn rebuild(
     if has_files {
         log.find_saved_producers(saved_from, saved_to)?;
     }
+    let last = log.lock().physical.segments.last().map(|last| last.base);
+    if corrupt.iter().any(|(base, _)| Some(*base) == last) {
+        log.seal_at_end()?;
+    }
     if !folded.appends.is_empty() {
-        let appends = folded.appends.into_iter();
-        let appends: Vec<_> = appends.map(|it| Batches::new(it.bytes, it.metas)).collect();
+        let batches = |piece: Piece| Batches {
+            retained_at: piece.retained_at,
+            ..Batches::new(piece.bytes, piece.metas)
+        };
+        let appends: Vec<_> = folded.appends.into_iter().map(batches).collect();
         log.apply_appends(&appends, folded.applied, &begun)?;
     }
     log.apply_log_start(folded.log_start, folded.applied)?;
@@ -144,8 +129,44 @@ pub(super) fn rebuild(
     state.checkpointed = checkpointed;
     state.follow_physical();
     state.recovering = false;
+    for offset in folded.missing {
+        let segment = state.physical.segment_of(offset);
+        let why = format!("the batches from offset {offset} were lost with a part of the journal");
+        corrupt.extend(segment.map(|index| (state.physical.segments[index].base, why)));
+    }
     drop(state);
+    for (base, why) in corrupt {
+        log.note_corrupt_segment(base, why);
+    }
     Ok(log)
+}
+
+/// The part of the checkpointed log that is still needed. Removes the files of the rest.
+fn kept_part(
+    shared: &Shared,
+    dir: &Path,
+    mut physical: Physical,
+    folded: &Folded,
+    begun: &BTreeSet<Offset>,
+    corrupt: &mut CorruptSegments,
+) -> Result<Physical, LogError> {
+    let is_cut = folded.keep_end < physical.end;
+    physical.end = folded.keep_end;
+    if is_cut {
+        // The last epoch of an empty log begins at its end, and stays.
+        physical.epochs.cut(folded.keep_end);
+    }
+    physical.cleaned_to = physical.cleaned_to.min(folded.keep_end);
+    physical.segments = kept_segments(shared, dir, &physical, folded.log_start, is_cut, corrupt)?;
+    if folded.changed {
+        discard_unknown(shared, dir, begun, &physical)?;
+        // The active segment's index may cover batches that were truncated later.
+        if is_cut && let Some(active) = physical.segments.last_mut() {
+            active.indexed_bytes = 0;
+            discard_indexes(shared, dir, active.base)?;
+        }
+    }
+    Ok(physical)
 }
 
 /// Moves compacted segments to their places where the store ended before it could.
@@ -183,7 +204,8 @@ fn kept_segments(
     physical: &Physical,
     log_start: Offset,
     is_cut: bool,
-) -> Result<Vec<Segment>, Rebuild> {
+    corrupt: &mut CorruptSegments,
+) -> Result<Vec<Segment>, LogError> {
     let mut kept = Vec::new();
     let count = physical.segments.len();
     let last = physical
@@ -197,13 +219,21 @@ fn kept_segments(
         let mut segment = segment.clone();
         // Only the last batch shows whether a segment ends at the right offset.
         let is_last = index + 1 == last;
-        if is_last {
-            cut_behind(shared, dir, &mut segment, end, is_cut)?;
+        let mut check = || {
+            if is_last {
+                cut_behind(shared, dir, &mut segment, end, is_cut)?;
+            }
+            if is_last || shared.config.verify_all_on_open {
+                check_segment(shared, dir, &segment, end)?;
+            }
+            Ok(())
+        };
+        match check() {
+            Ok(()) => {}
+            Err(Rebuild::Damaged(why)) => corrupt.push((segment.base, why)),
+            Err(Rebuild::Failed(error)) => return Err(error),
         }
         let was_last = index + 1 == count;
-        if is_last || shared.config.verify_all_on_open {
-            check_segment(shared, dir, &segment, end)?;
-        }
         if is_last && !was_last && !matches!(segment.index, SegmentIndex::Memory(_)) {
             segment.index = SegmentIndex::Unknown;
         }
@@ -225,6 +255,12 @@ fn cut_behind(
     let path = log_path(dir, segment.base);
     let file = open(shared, &path)?;
     let size = file.size().or_read("get the size of", &path)?;
+    let mut uncut = segment.outline();
+    if is_cut {
+        // Later batches may be in the place of the last one.
+        uncut.fingerprint.last_crc = Fingerprint::UNKNOWN_CRC;
+    }
+    uncut.check_identity(&file, &path)?;
     let header = read_header(&file, &path, segment.last_batch_at)?;
     // A segment without batches may stand for a gap.
     let untouched = segment.bytes == 0
@@ -246,11 +282,7 @@ fn cut_behind(
         let (bytes, last_batch_at) = cut_point(&file, &path, segment.base, known, end)?;
         discard_indexes(shared, dir, segment.base)?;
         let index = SparseIndex::of_segment(&path, segment.base, &file, bytes)?;
-        segment.bytes = bytes;
-        segment.indexed_bytes = 0;
-        segment.last_batch_at = last_batch_at;
-        segment.max_timestamp = index.max_timestamp();
-        segment.index = SegmentIndex::Memory(index);
+        segment.cut(bytes, last_batch_at, index);
     }
     if file.reaches_beyond(segment.bytes).or_read("read", &path)? {
         file.set_len(segment.bytes).or_log("truncate", &path)?;

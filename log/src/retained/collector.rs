@@ -1,56 +1,102 @@
 //! The garbage collector of retained files. It counts the extents in each file, copies those of the
 //! emptiest files into their segments, syncs the segments, and removes the files.
 //!
-//! It stores nothing, and knows only the extents files on the disk. That is safe for three reasons.
-//! A file in `retained/` gets no new extents. An extents file is removed or truncated only after
-//! the journal has made that durable. A copy stays hidden until its retained file is gone.
+//! It counts by the extents files on the disk. That is safe for three reasons. A file in
+//! `retained/` gets no new extents. An extents file is removed or truncated only after the journal
+//! has made that durable. A copy stays hidden until its retained file is gone.
+//!
+//! A list that lacks extents marks its segment as corrupt, and every file with batches of a corrupt
+//! segment stays until the repair.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, IoSlice};
-use std::ops::{Range, RangeInclusive};
-use std::path::Path;
+use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use ottla_model::batch::next_batch;
+use ottla_model::{Offset, TopicIdPartition};
+use parking_lot::Mutex;
 
+use super::contents::Contents;
+use super::losses::find_lost_extents;
 use super::victims::{self, FileUse, SinceCount};
-use crate::disk::{DirEntry, DiskFile as _, OpenMode};
-use crate::error::{IoContext as _, LogError, is_of_the_file};
+use crate::disk::{DirEntry, OpenMode};
+use crate::error::{IoContext as _, LogError, ReadError};
+use crate::partition::PartitionLog;
 use crate::planted::{self, Bug};
-use crate::segment::{Extent, StoredSegment, check_batch, segments_with_extents};
+use crate::segment::{Segment, log_path};
 use crate::shared::Shared;
-use crate::unit::{Next, Signal, Unit};
+use crate::unit::{Next, Unit};
 use crate::wal::{file_numbers, file_path};
 
-/// The most bytes in one read and one write of a copy, unless one extent has more.
-const COPY_BYTES: u64 = 4 * 1024 * 1024;
 /// After a count, the next one waits this many times as long as it took.
 const PAUSE_PER_COUNT: u32 = 10;
-/// How long the collector waits for the truncation of a segment, before it looks again.
-const TRUNCATION_PAUSE: Duration = Duration::from_millis(1);
 
-/// The unit that removes the garbage of one store.
+/// Removes the garbage of one store.
+#[derive(Debug)]
 pub(crate) struct Collector {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
     /// The sizes of the retained files, by number.
     sizes: BTreeMap<u64, u64>,
     /// The highest file number that the last count saw.
     counted_to: u64,
-    /// The logs that were set aside at the last count. An operator may remove them.
+    /// The garbage that the last count has left, and that could be collected.
+    garbage_bytes: u64,
+    /// What kept files at the last count. An operator may remove the logs that were set aside.
     set_aside: Vec<DirEntry>,
+    awaited_repairs: Vec<(TopicIdPartition, Range<Offset>)>,
     not_before: Instant,
     has_warned: bool,
 }
 
-/// Extents of a segment. They hold while the store's count of truncations stays the same.
-struct FoundExtents {
-    extents: Vec<Extent>,
-    truncations: u64,
+/// The collector of a store, which its unit and the eraser use in turn.
+#[derive(Debug, Clone)]
+pub(crate) struct SharedCollector(Arc<Mutex<Collector>>);
+
+impl SharedCollector {
+    pub fn new(collector: Collector) -> SharedCollector {
+        SharedCollector(Arc::new(Mutex::new(collector)))
+    }
+
+    /// Waits for the collector as the store's scheduler allows, and runs `work` with it.
+    pub fn run<T>(
+        &self,
+        shared: &Shared,
+        work: impl FnOnce(&mut Collector) -> Result<T, LogError>,
+    ) -> Result<T, LogError> {
+        loop {
+            if let Some(mut collector) = self.0.try_lock() {
+                return work(&mut collector);
+            }
+            shared.wait_until(|| Ok(!self.0.is_locked()))?;
+        }
+    }
 }
 
-impl Unit for Collector {
+impl Unit for SharedCollector {
+    fn step(&mut self) -> Next {
+        match self.0.try_lock() {
+            Some(mut collector) => collector.step(),
+            None => Next::OnSignal(Some(std::time::Duration::from_secs(1))),
+        }
+    }
+}
+
+impl Collector {
+    pub fn new(shared: Arc<Shared>) -> Collector {
+        Collector {
+            not_before: shared.config.scheduler.now(),
+            shared,
+            sizes: BTreeMap::new(),
+            counted_to: 0,
+            garbage_bytes: 0,
+            set_aside: Vec::new(),
+            awaited_repairs: Vec::new(),
+            has_warned: false,
+        }
+    }
+
     fn step(&mut self) -> Next {
         let config = &self.shared.config;
         let (now, interval) = (config.scheduler.now(), config.collect_interval);
@@ -70,25 +116,19 @@ impl Unit for Collector {
         }
         Next::OnSignal(interval)
     }
-}
 
-impl Collector {
-    pub fn new(shared: Arc<Shared>) -> Collector {
-        Collector {
-            not_before: shared.config.scheduler.now(),
-            shared,
-            sizes: BTreeMap::new(),
-            counted_to: 0,
-            set_aside: Vec::new(),
-            has_warned: false,
-        }
+    /// Counts and removes garbage, however little has changed. Blocks.
+    pub fn collect_now(&mut self) -> Result<(), LogError> {
+        self.counted_to = 0;
+        self.collect()
     }
 
     /// Removes garbage, if enough has changed since the last call. Blocks.
     ///
     /// # Errors
     /// Only a failed sync is a failure of the store. After other errors, no extent is lost.
-    pub fn collect(&mut self) -> Result<(), LogError> {
+    fn collect(&mut self) -> Result<(), LogError> {
+        self.shared.room.reserve.refill(self.free_bytes()?);
         if !self.shared.retained.are_used() {
             return Ok(());
         }
@@ -99,24 +139,66 @@ impl Collector {
             retained_bytes: self.sizes.values().sum(),
             new_bytes: self.sizes.range(self.counted_to + 1..).map(|it| it.1).sum(),
             released_bytes: released.load(Ordering::Relaxed),
-            free_bytes: self.free_bytes()?,
+            garbage_bytes: self.garbage_bytes,
+            free_bytes: self.spare_bytes()?,
         };
-        let totals = &self.shared.counters;
-        (totals.retained_bytes).store(since.retained_bytes, Ordering::Relaxed);
         let dirs = &self.shared.dirs;
         let set_aside = [self.list(&dirs.stray)?, self.list(&dirs.quarantine)?].concat();
-        if !since.is_count_due() && set_aside == self.set_aside {
+        let are_holds_equal =
+            set_aside == self.set_aside && self.awaited_repairs() == self.awaited_repairs;
+        if !since.is_count_due() && are_holds_equal {
             return Ok(());
         }
         let began = self.shared.config.scheduler.now();
         let counted = self.count();
         let now = self.shared.config.scheduler.now();
         self.not_before = now + (now - began) * PAUSE_PER_COUNT;
-        self.remove_garbage(counted?)?;
+        let files = counted?;
+        let logs: Vec<_> = self.shared.catalog.lock().values().cloned().collect();
+        let log_bytes = logs.into_iter().map(|it| it.size_bytes()).sum();
+        let chosen = victims::choose(files.clone(), log_bytes, self.spare_bytes()?);
+        let collectable =
+            |files: &[FileUse]| files.iter().map(FileUse::collectable_bytes).sum::<u64>();
+        self.garbage_bytes = collectable(&files) - collectable(&chosen);
+        self.remove_all(chosen)?;
         released.fetch_sub(since.released_bytes, Ordering::Relaxed);
         self.counted_to = self.sizes.keys().last().map_or(self.counted_to, |it| *it);
         self.set_aside = set_aside;
         Ok(())
+    }
+
+    /// Removes the files that are due and have records that their logs have removed. Returns the
+    /// files that still have such records. Blocks.
+    pub fn erase(&mut self, is_due: &dyn Fn(u64) -> bool) -> Result<BTreeSet<u64>, LogError> {
+        let mut tainted = BTreeSet::new();
+        if !self.shared.retained.are_used() {
+            return Ok(tainted);
+        }
+        self.list_files()?;
+        let logs = self.shared.catalog.lock().clone();
+        let kept_from = |(id, log): (_, Arc<PartitionLog>)| (id, log.compacted_to());
+        let kept_from: BTreeMap<_, _> = logs.into_iter().map(kept_from).collect();
+        let is_removed = |(id, offsets): (&TopicIdPartition, &Range<Offset>)| {
+            kept_from.get(id).is_none_or(|from| offsets.start < *from)
+        };
+        for &number in self.sizes.keys() {
+            self.check_open()?;
+            if Contents::of(&self.shared, number)?
+                .logs
+                .iter()
+                .any(is_removed)
+            {
+                tainted.insert(number);
+            }
+        }
+        if tainted.iter().any(|number| is_due(*number)) {
+            let mut files = self.count()?;
+            files.retain(|file| tainted.contains(&file.number) && is_due(file.number));
+            files.sort_by_key(|file| file.live_bytes);
+            self.remove_all(files)?;
+        }
+        tainted.retain(|number| self.sizes.contains_key(number));
+        Ok(tainted)
     }
 
     /// A file that has vanished, since the last listing or during this listing, may be lost.
@@ -140,7 +222,17 @@ impl Collector {
         if expected.any(|it| !sizes.contains_key(it)) {
             self.shared.retained.suspect_loss();
         }
+        let retained = &self.shared.retained;
+        let last = numbers.last().copied().unwrap_or(0);
+        let unsaved = &retained.unsaved_contents;
+        let released: Vec<_> = unsaved.lock().extract_if(..=last, |_, _| true).collect();
+        for (number, contents) in released.iter().filter(|it| sizes.contains_key(&it.0)) {
+            contents.save(&self.shared, *number);
+        }
+        let total = &self.shared.counters.retained_bytes;
+        total.store(sizes.values().sum(), Ordering::Relaxed);
         self.sizes = sizes;
+        find_lost_extents(&self.shared);
         Ok(())
     }
 
@@ -150,56 +242,40 @@ impl Collector {
         free.or_log("get the free space of", &dirs.root)
     }
 
-    /// The names in a directory; none if it was moved or removed.
-    fn list(&self, dir: &Path) -> Result<Vec<DirEntry>, LogError> {
-        match self.shared.disk.list(dir).or_log("list", dir) {
-            Err(error) if error.is_not_found() => Ok(Vec::new()),
-            listed => listed,
-        }
+    /// The free space that appends may still take.
+    fn spare_bytes(&self) -> Result<u64, LogError> {
+        Ok((self.free_bytes()?).saturating_sub(self.shared.config.free_bytes_min))
     }
 
-    /// Calls `visit` with every segment that has extents. Logs that are set aside come last, so a
-    /// log that moves there meanwhile is not missed.
-    fn each_segment(
-        &self,
-        visit: &mut dyn FnMut(&Path, &StoredSegment) -> Result<(), LogError>,
-    ) -> Result<(), LogError> {
-        let shared = &*self.shared;
-        let dirs = &shared.dirs;
-        for parent in [&dirs.partitions, &dirs.stray, &dirs.quarantine] {
-            for log in self.list(parent)? {
-                let dir = parent.join(&log.name);
-                for path in segments_with_extents(&*shared.disk, &dir).or_log("list", &dir)? {
-                    self.check_open()?;
-                    let (disk, mode) = (&shared.impatient_disk, OpenMode::Existing);
-                    match StoredSegment::open(disk, &shared.retained, &path, mode) {
-                        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                        opened => {
-                            let action = "open the segment or the .extents file of";
-                            visit(&path, &opened.or_log(action, &path)?)?;
-                        }
-                    }
-                }
+    /// The use of each file. Notes the segments whose lists lack extents.
+    fn count(&self) -> Result<Vec<FileUse>, LogError> {
+        let mut segments: BTreeMap<PathBuf, (Arc<PartitionLog>, Segment, u64)> = BTreeMap::new();
+        let logs: Vec<_> = self.shared.catalog.lock().values().cloned().collect();
+        for log in logs {
+            for segment in log.written().into_iter().map(|written| written.segment) {
+                let path = log_path(log.dir(), segment.base);
+                segments.insert(path, (Arc::clone(&log), segment, 0));
             }
         }
-        Ok(())
-    }
-
-    fn check_open(&self) -> Result<(), LogError> {
-        match self.shared.journal.is_closed() {
-            true => Err(self.shared.why_closed()),
-            false => Ok(()),
-        }
-    }
-
-    fn count(&self) -> Result<Vec<FileUse>, LogError> {
         let mut live: BTreeMap<u64, u64> = BTreeMap::new();
-        self.each_segment(&mut |path, segment| {
-            for extent in self.extents_in(path, segment, 0..=u64::MAX)?.extents {
+        self.each_segment(&mut |path, stored| {
+            let extents = self.extents_in(path, stored, 0..=u64::MAX)?.extents;
+            for extent in &extents {
                 *live.entry(extent.place.file).or_default() += u64::from(extent.bytes);
+            }
+            if let Some((_, segment, listed)) = segments.get_mut(path) {
+                let within = extents.iter().filter(|it| it.position < segment.bytes);
+                *listed = within
+                    .map(|it| it.end().min(segment.bytes) - it.position)
+                    .sum();
             }
             Ok(())
         })?;
+        if !planted::in_disk(&*self.shared.disk, Bug::LostExtentsAreGarbage) {
+            for (log, segment, listed) in segments.values() {
+                check_list(log, segment, *listed);
+            }
+        }
         let use_of = |(number, bytes): (&u64, &u64)| FileUse {
             number: *number,
             bytes: *bytes,
@@ -208,11 +284,50 @@ impl Collector {
         Ok(self.sizes.iter().map(use_of).collect())
     }
 
-    fn remove_garbage(&mut self, files: Vec<FileUse>) -> Result<(), LogError> {
-        let logs: Vec<_> = self.shared.catalog.lock().values().cloned().collect();
-        let log_bytes = logs.into_iter().map(|it| it.size_bytes()).sum();
-        let chosen = victims::choose(files, log_bytes, self.free_bytes()?);
-        let (empty, rest): (Vec<_>, Vec<_>) = chosen.into_iter().partition(|it| it.live_bytes == 0);
+    /// The offsets for which journal files may be the last copy.
+    fn awaited_repairs(&self) -> Vec<(TopicIdPartition, Range<Offset>)> {
+        let mut awaited = Vec::new();
+        for log in self.shared.corrupt_logs() {
+            let segments = log.corrupt_segments().into_iter();
+            awaited.extend(segments.map(|segment| (log.id(), segment.offsets)));
+        }
+        let unreported = self.shared.damage.current().logs.into_keys();
+        awaited.extend(unreported.map(|id| (id, Offset::ZERO..Offset(i64::MAX))));
+        awaited
+    }
+
+    /// Leaves out the files that a repair may need.
+    fn dispensable(&mut self, files: &[FileUse]) -> Result<Vec<FileUse>, LogError> {
+        let retained = &self.shared.retained;
+        for file in files {
+            let path = file_path(&self.shared.dirs.retained, file.number);
+            if retained.is_misplaced(file.number).or_log("read", &path)? {
+                retained.suspect_loss();
+            }
+        }
+        find_lost_extents(&self.shared);
+        self.check_open()?;
+        self.awaited_repairs = self.awaited_repairs();
+        if self.awaited_repairs.is_empty()
+            || planted::in_disk(&*self.shared.disk, Bug::LostExtentsAreGarbage)
+        {
+            return Ok(files.to_vec());
+        }
+        let mut dispensable = Vec::new();
+        for file in files {
+            let contents = Contents::of(&self.shared, file.number)?;
+            let mut awaited = self.awaited_repairs.iter();
+            if !awaited.any(|(id, offsets)| contents.overlaps(*id, offsets)) {
+                dispensable.push(*file);
+            }
+        }
+        Ok(dispensable)
+    }
+
+    /// Removes files in this order, after their extents are copied.
+    fn remove_all(&mut self, files: Vec<FileUse>) -> Result<(), LogError> {
+        let files = self.dispensable(&files)?;
+        let (empty, rest): (Vec<_>, Vec<_>) = files.into_iter().partition(|it| it.live_bytes == 0);
         empty.iter().try_for_each(|it| self.remove(it.number))?;
         if !empty.is_empty() {
             tracing::info!(
@@ -222,16 +337,22 @@ impl Collector {
         }
         let mut rest = &rest[..];
         while !rest.is_empty() {
-            let (round, later) = rest.split_at(victims::round_len(rest, self.free_bytes()?));
+            let room = self.free_bytes()? + self.shared.room.reserve.held_bytes();
+            let (round, later) = rest.split_at(victims::round_len(rest, room));
             let mut victims: BTreeSet<u64> = round.iter().map(|it| it.number).collect();
             self.each_segment(&mut |path, segment| self.copy_out(path, segment, &mut victims))?;
             tracing::info!(
                 files = victims.len(),
                 "copied the extents of retained journal files"
             );
-            victims.into_iter().try_for_each(|it| self.remove(it))?;
+            for file in self.dispensable(round)? {
+                if victims.contains(&file.number) {
+                    self.remove(file.number)?;
+                }
+            }
             rest = later;
         }
+        self.shared.room.reserve.refill(self.free_bytes()?);
         Ok(())
     }
 
@@ -244,145 +365,19 @@ impl Collector {
         });
         Ok(())
     }
-
-    /// Makes a segment independent of these files. A file that cannot be read leaves the set.
-    fn copy_out(
-        &self,
-        path: &Path,
-        segment: &StoredSegment,
-        victims: &mut BTreeSet<u64>,
-    ) -> Result<(), LogError> {
-        let mut has_written = false;
-        let copied = loop {
-            match self.try_to_copy(path, segment, victims, &mut has_written) {
-                Ok(false) => {}
-                copied => break copied.map(drop),
-            }
-        };
-        // Also after an error: this handle may be the only one that learns of a failed write-back.
-        if has_written && !planted::in_file(segment, Bug::CopyNotSynced) {
-            let synced = self.shared.syncs.run(path, || segment.sync_data());
-            synced.inspect_err(|error| self.shared.fail(error.clone()))?;
-        }
-        copied
-    }
-
-    /// Returns false if a truncation may have changed the extents meanwhile.
-    fn try_to_copy(
-        &self,
-        path: &Path,
-        segment: &StoredSegment,
-        victims: &mut BTreeSet<u64>,
-        has_written: &mut bool,
-    ) -> Result<bool, LogError> {
-        let (Some(first), Some(last)) = (victims.first(), victims.last()) else {
-            return Ok(true);
-        };
-        let mut found = self.extents_in(path, segment, *first..=*last)?;
-        found.extents.retain(|it| victims.contains(&it.place.file));
-        for (range, files) in runs(&found.extents) {
-            self.check_open()?;
-            let read = self.read(segment, &range);
-            // Corrupt batches are copied too, so that their journal file can be removed.
-            if !read.as_ref().is_ok_and(|it| are_intact(path, &range, it)) {
-                let suspects = &self.shared.retained.suspect_segments;
-                suspects.lock().insert(path.to_owned());
-            }
-            let bytes = match read {
-                Err(error) if is_of_the_file(&error) => {
-                    tracing::warn!(path = %path.display(), %error, "could not read extents of a segment; their journal files stay");
-                    victims.retain(|it| !files.contains(it));
-                    continue;
-                }
-                read => read.or_log("read", path)?,
-            };
-            let truncations = self.shared.retained.truncations.try_lock();
-            let Some(_unchanged) = truncations.filter(|it| **it == found.truncations) else {
-                return Ok(false);
-            };
-            *has_written = true;
-            let written = segment.write_at(&[IoSlice::new(&bytes)], range.start);
-            written.or_log("write", path)?;
-            let copied = &self.shared.counters.collector_copied_bytes;
-            copied.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-        }
-        Ok(true)
-    }
-
-    /// At least the extents of a segment in these files, read while no segment was truncated.
-    fn extents_in(
-        &self,
-        path: &Path,
-        segment: &StoredSegment,
-        files: RangeInclusive<u64>,
-    ) -> Result<FoundExtents, LogError> {
-        let truncations = || self.shared.retained.truncations.try_lock().map(|it| *it);
-        loop {
-            self.check_open()?;
-            let before = truncations();
-            let extents = segment.with_extents(|list| {
-                let index = list.count_before(|it| it.place.file < *files.start())?;
-                list.read_from(index, |it| it.place.file > *files.end())
-            });
-            let extents = extents.or_log("read the extents of", path)?;
-            if let Some(truncations) = truncations().filter(|it| Some(*it) == before) {
-                return Ok(FoundExtents {
-                    extents: extents.unwrap_or_default(),
-                    truncations,
-                });
-            }
-            self.pause(TRUNCATION_PAUSE);
-        }
-    }
-
-    /// Reads, and then leaves the disk to the journal as a consumer would.
-    fn read(&self, segment: &StoredSegment, range: &Range<u64>) -> io::Result<Vec<u8>> {
-        let shared = &*self.shared;
-        let began = shared.config.scheduler.now();
-        shared.disk_reads.begun.fetch_add(1, Ordering::AcqRel);
-        let read = segment.read_to_vec(range.start, (range.end - range.start) as usize);
-        shared.disk_reads.ended.fetch_add(1, Ordering::AcqRel);
-        let now = shared.config.scheduler.now();
-        let pause = shared
-            .commit_times
-            .lock()
-            .pause_after_read(now - began, now);
-        self.pause(pause);
-        read
-    }
-
-    fn pause(&self, pause: Duration) {
-        if !pause.is_zero() {
-            let scheduler = &self.shared.config.scheduler;
-            scheduler.wait(&Signal::default(), Some(pause));
-        }
-    }
 }
 
-/// Whether the bytes fill this range of the segment with batches whose checksums are right.
-fn are_intact(path: &Path, range: &Range<u64>, mut bytes: &[u8]) -> bool {
-    let mut at = range.start;
-    while let Ok((_, batch, rest)) = next_batch(bytes)
-        && check_batch(path, at, batch).is_ok()
-    {
-        (at, bytes) = (at + batch.len() as u64, rest);
+/// Compares the size of the extents that a segment's list has with what the log knows.
+fn check_list(log: &PartitionLog, segment: &Segment, listed_bytes: u64) {
+    if listed_bytes > segment.extent_bytes {
+        log.note_extent_bytes(segment.serial, listed_bytes);
     }
-    at == range.end
-}
-
-/// The ranges of the segment that one write copies, each with the numbers of its files.
-fn runs(extents: &[Extent]) -> Vec<(Range<u64>, Range<u64>)> {
-    let mut runs: Vec<(Range<u64>, Range<u64>)> = Vec::new();
-    for extent in extents {
-        let file = extent.place.file;
-        match runs.last_mut() {
-            Some((range, files))
-                if range.end == extent.position && extent.end() - range.start <= COPY_BYTES =>
-            {
-                (range.end, files.end) = (extent.end(), file + 1);
-            }
-            _ => runs.push((extent.position..extent.end(), file..file + 1)),
+    log.check_segment(segment, |path| {
+        let lost = segment.extent_bytes.saturating_sub(listed_bytes);
+        if lost == 0 {
+            return Ok(());
         }
-    }
-    runs
+        let what = format!("its .extents file is missing, or lacks {lost} bytes of batches");
+        Err(ReadError::damaged(path, 0, what))
+    });
 }

@@ -3,14 +3,12 @@
 //!
 //! The garbage collector removes files, too. Their extents are in the segments, so one intact
 //! extent tells a collected file from a lost file.
-//!
-//! The same search verifies the segments in which the collector has met corruption.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
-use ottla_model::{Offset, TopicIdPartition};
+use ottla_model::Offset;
 
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::{IoContext as _, ReadError};
@@ -26,33 +24,18 @@ enum FileState {
     Collected,
 }
 
-/// See [`LogStore::find_lost_extents`](crate::LogStore::find_lost_extents).
-pub(crate) fn find_lost_extents(
-    shared: &Shared,
-    continues: &dyn Fn() -> bool,
-    found: &mut dyn FnMut(TopicIdPartition, String),
-) {
-    let may_be_lost = shared.retained.may_be_lost.swap(false, Ordering::AcqRel);
-    let suspects = std::mem::take(&mut *shared.retained.suspect_segments.lock());
-    if !may_be_lost && suspects.is_empty() {
+/// Notes the corrupt segments, if a file may have been lost since the last call. Blocks.
+pub(super) fn find_lost_extents(shared: &Shared) {
+    if !shared.retained.may_be_lost.swap(false, Ordering::AcqRel) {
         return;
     }
     let logs: Vec<_> = shared.catalog.lock().values().cloned().collect();
     let mut files = BTreeMap::new();
-    for log in logs.iter().take_while(|_| continues()) {
-        let corruption = log.written().iter().find_map(|segment| {
-            log.corruption_in(segment, |path| {
-                if may_be_lost {
-                    check_segment(shared, path, segment.bytes, &mut files)?;
-                }
-                if suspects.contains(path) {
-                    log.verify_written(segment, path, &mut |_| continues())?;
-                }
-                Ok(())
-            })
-        });
-        if let Some(what) = corruption {
-            found(log.id(), what);
+    for log in logs.iter().take_while(|_| !shared.journal.is_closed()) {
+        for segment in log.written().iter().map(|written| &written.segment) {
+            log.check_segment(segment, |path| {
+                check_segment(shared, path, segment.bytes, &mut files)
+            });
         }
     }
 }
@@ -97,7 +80,7 @@ fn check_segment(
             FileState::Missing => {
                 let (range, source) = (extent.position..extent.end(), &segment as &dyn DiskFile);
                 match read_batches(source, path, range, Offset::ZERO, Offset(i64::MAX), 0) {
-                    Err(ReadError::Damaged { .. }) => "is missing, or from another log directory",
+                    Err(ReadError::Damaged { .. }) => "is missing, or another file has its name",
                     read => {
                         read?;
                         files.insert(number, FileState::Collected);

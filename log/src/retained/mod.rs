@@ -3,10 +3,13 @@
 //! under the same number, and stays until the garbage collector removes it.
 
 mod collector;
+mod contents;
+mod copies;
+mod copying;
 mod losses;
 mod victims;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,8 +25,10 @@ use crate::segment::Source;
 use crate::shared::Dirs;
 use crate::unit::Signal;
 use crate::wal::{FilePlace, WalTag, file_path};
-pub(crate) use collector::Collector;
-pub(crate) use losses::find_lost_extents;
+pub(crate) use collector::{Collector, SharedCollector};
+pub(crate) use contents::ContentsRecorder;
+use contents::{Contents, contents_path, is_misplaced};
+pub(crate) use copies::JournalCopies;
 
 /// The retained files of one store.
 #[derive(Debug)]
@@ -37,8 +42,8 @@ pub(crate) struct RetainedFiles {
     are_used: AtomicBool,
     /// Whether a file may have been lost since the last check: at a start, or when a file vanished.
     may_be_lost: AtomicBool,
-    /// The segments in which the collector has met corruption since the last check.
-    suspect_segments: Mutex<BTreeSet<PathBuf>>,
+    /// Of the files that the journal has filled, until the collector saves them.
+    unsaved_contents: Mutex<BTreeMap<u64, Contents>>,
     /// By number; `None` for a file that is gone.
     open: Mutex<Bounded<Option<Arc<RetainedFile>>>>,
     extent_changes: AtomicU64,
@@ -77,7 +82,7 @@ impl RetainedFiles {
             dir: dirs.retained.clone(),
             are_used: AtomicBool::new(false),
             may_be_lost: AtomicBool::new(false),
-            suspect_segments: Mutex::default(),
+            unsaved_contents: Mutex::default(),
             open: Mutex::new(Bounded::new(open_files_max.max(1))),
             extent_changes: AtomicU64::new(0),
             truncations: Mutex::new(0),
@@ -109,6 +114,9 @@ impl RetainedFiles {
 
     /// Makes the directory durable, which must precede the first extent.
     pub fn begin_use(&self) -> Result<(), LogError> {
+        // The store may have vanished, and nothing must be written below its mount point then.
+        let root = self.dir.parent().unwrap_or(&self.dir);
+        self.disk.list(root).or_log("list", root)?;
         create_dir_durably(&*self.disk, &self.dir)?;
         self.are_used.store(true, Ordering::Release);
         Ok(())
@@ -174,6 +182,10 @@ impl RetainedFiles {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 opened => opened?,
             };
+            if dir == &self.dir && self.is_misplaced(number)? {
+                self.suspect_loss();
+                return Ok(None);
+            }
             // What follows an extent belongs to other partitions.
             file.no_read_ahead();
             let modified = file.modified()?;
@@ -182,12 +194,21 @@ impl RetainedFiles {
         Ok(None)
     }
 
+    /// Whether another file of a journal has taken the name of this retained file.
+    fn is_misplaced(&self, number: u64) -> io::Result<bool> {
+        match (self.disk).open(&file_path(&self.dir, number), OpenMode::Existing) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            file => is_misplaced(&*self.disk, &self.dir, number, &*file?),
+        }
+    }
+
     /// Removes a file whose extents are gone, or durable in their segments.
     fn remove(&self, number: u64) -> Result<(), LogError> {
-        let path = file_path(&self.dir, number);
-        match self.disk.unlink(&path).or_log("remove", &path) {
-            Err(error) if !error.is_not_found() => return Err(error),
-            _ => {}
+        for path in [file_path, contents_path].map(|path| path(&self.dir, number)) {
+            match self.disk.unlink(&path).or_log("remove", &path) {
+                Err(error) if !error.is_not_found() => return Err(error),
+                _ => {}
+            }
         }
         let closed = self.open.lock().put(number, None, 1);
         drop(closed);
@@ -232,7 +253,7 @@ impl RetainedFiles {
         self.released_since_checkpoint.store(0, Ordering::Relaxed);
     }
 
-    /// Makes the next [`find_lost_extents`] check all logs.
+    /// Makes the collector check the extents of all logs before it removes another file.
     pub fn suspect_loss(&self) {
         self.may_be_lost.store(true, Ordering::Release);
     }

@@ -23,6 +23,12 @@ impl FileUse {
     fn garbage_bytes(&self) -> u64 {
         self.bytes.saturating_sub(self.live_bytes)
     }
+
+    /// Its garbage, if that is worth a copy of the rest.
+    pub fn collectable_bytes(&self) -> u64 {
+        let is_worth_it = self.garbage_bytes() >= self.bytes / GARBAGE_PER_FILE_MIN;
+        u64::from(is_worth_it) * self.garbage_bytes()
+    }
 }
 
 /// The sizes that decide whether to count.
@@ -32,6 +38,8 @@ pub(super) struct SinceCount {
     /// Of the files that the last count did not see.
     pub new_bytes: u64,
     pub released_bytes: u64,
+    /// What the last count has tolerated, and could be collected.
+    pub garbage_bytes: u64,
     pub free_bytes: u64,
 }
 
@@ -39,7 +47,8 @@ impl SinceCount {
     pub fn is_count_due(&self) -> bool {
         let changed = self.new_bytes.saturating_add(self.released_bytes);
         let bearable = (self.retained_bytes / CHANGED_PER_COUNT).min(self.free_bytes / 8);
-        self.retained_bytes > 0 && changed > bearable
+        let is_in_the_way = self.garbage_bytes > self.free_bytes / GARBAGE_PER_FREE_BYTES;
+        self.retained_bytes > 0 && (changed > bearable || is_in_the_way)
     }
 }
 
@@ -53,7 +62,7 @@ pub(super) fn is_worth_a_checkpoint(
     released_bytes >= file_bytes.max(retained_bytes / GARBAGE_PER_LOG_BYTES)
 }
 
-/// The files to remove, ascending: all without extents, and those with the most garbage until the
+/// The files to remove, the emptiest first: all without extents, and those with the most garbage until the
 /// rest is tolerable.
 pub(super) fn choose(mut files: Vec<FileUse>, log_bytes: u64, free_bytes: u64) -> Vec<FileUse> {
     let tolerated = (log_bytes / GARBAGE_PER_LOG_BYTES).min(free_bytes / GARBAGE_PER_FREE_BYTES);
@@ -65,12 +74,10 @@ pub(super) fn choose(mut files: Vec<FileUse>, log_bytes: u64, free_bytes: u64) -
         )
     });
     files.retain(|it| {
-        let is_worth_it = it.garbage_bytes() >= it.bytes / GARBAGE_PER_FILE_MIN;
-        let is_chosen = it.live_bytes == 0 || garbage > tolerated && is_worth_it;
+        let is_chosen = it.live_bytes == 0 || garbage > tolerated && it.collectable_bytes() > 0;
         garbage -= if is_chosen { it.garbage_bytes() } else { 0 };
         is_chosen
     });
-    files.sort_by_key(|it| it.number);
     files
 }
 

@@ -5,6 +5,7 @@
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_model::TimestampMs;
 use parking_lot::Mutex;
@@ -20,6 +21,7 @@ const PAGE_BYTES_MAX: u64 = 64 * 1024;
 pub(crate) struct SegmentFile {
     file: StoredSegment,
     known: Mutex<Known>,
+    is_identified: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -34,6 +36,7 @@ impl SegmentFile {
         SegmentFile {
             file,
             known: Mutex::default(),
+            is_identified: AtomicBool::new(false),
         }
     }
 
@@ -64,9 +67,20 @@ impl SegmentFile {
         (modified == self.file.modified().ok()).then_some(end)
     }
 
-    /// Where the bytes of a range are. `None` if finding that out would block.
+    /// Where `sendfile` finds the bytes of a range. `None` if finding that out would block, if they
+    /// are in many files, or if they may have left the file in which they were verified.
     pub fn pieces(&self, range: Range<u64>) -> Option<Vec<Piece>> {
-        self.file.pieces(range, false).ok()
+        let pieces = self.file.pieces(range.clone(), false).ok()?;
+        (pieces.end == range.end && !pieces.has_copies).then_some(pieces.list)
+    }
+
+    /// Whether this file is known to be the segment's, and not one that has taken its name.
+    pub fn is_identified(&self) -> bool {
+        self.is_identified.load(Ordering::Relaxed)
+    }
+
+    pub fn set_identified(&self) {
+        self.is_identified.store(true, Ordering::Relaxed);
     }
 
     /// See [`StoredSegment::append_extents`].
@@ -157,8 +171,8 @@ impl DiskFile for SegmentFile {
         self.file.is_cached(range)
     }
 
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        self.file.allocate(len)
+    fn allocate(&self, range: Range<u64>) -> io::Result<()> {
+        self.file.allocate(range)
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -4,7 +4,9 @@
 
 mod extents;
 mod file;
+mod fingerprint;
 mod index;
+mod salvage;
 mod scan;
 mod stored;
 mod verified;
@@ -16,7 +18,9 @@ use ottla_model::{LeaderEpoch, Offset, TimestampMs};
 
 pub(crate) use extents::{Extent, extents_path, last_extent, segments_with_extents};
 pub(crate) use file::SegmentFile;
+pub(crate) use fingerprint::Fingerprint;
 pub(crate) use index::{Floor, SparseIndex, TimeFloor};
+pub(crate) use salvage::Salvager;
 pub(crate) use scan::{Scanner, Source, check_batch, read_batches};
 pub(crate) use stored::{Piece, StoredSegment};
 pub(crate) use verified::Boundary;
@@ -28,6 +32,7 @@ pub(crate) struct BatchMeta {
     pub next: Offset,
     pub size: usize,
     pub epoch: LeaderEpoch,
+    pub crc: u32,
     /// `NONE` for a batch without records, whatever its header contains: no record is found by it.
     pub max_timestamp: TimestampMs,
 }
@@ -39,6 +44,7 @@ impl BatchMeta {
             next: header.next_offset(),
             size: header.size,
             epoch: header.leader_epoch,
+            crc: header.crc,
             max_timestamp: match header.record_count {
                 0 => TimestampMs::NONE,
                 _ => header.max_timestamp,
@@ -127,6 +133,9 @@ pub(crate) struct Segment {
     /// The approximate size of the segment that the index files cover. Only decides whether it is
     /// worth updating them.
     pub indexed_bytes: u64,
+    pub fingerprint: Fingerprint,
+    /// Its extents have at least this size together. A list with fewer bytes is corrupt.
+    pub extent_bytes: u64,
 }
 
 impl Segment {
@@ -140,6 +149,8 @@ impl Segment {
             max_timestamp: TimestampMs::NONE,
             index: SegmentIndex::Memory(SparseIndex::new(base)),
             indexed_bytes: 0,
+            fingerprint: Fingerprint::default(),
+            extent_bytes: 0,
         }
     }
 
@@ -152,8 +163,31 @@ impl Segment {
             index.push(meta, self.bytes);
         }
         self.max_timestamp = self.max_timestamp.max(meta.max_timestamp);
+        if self.bytes == 0 {
+            self.fingerprint.first_crc = meta.crc;
+        }
+        self.fingerprint.last_crc = meta.crc;
         self.last_batch_at = self.bytes;
         self.bytes += meta.size as u64;
+    }
+
+    /// Removes the batches from the position `bytes` on. `index` covers those before.
+    pub fn cut(&mut self, bytes: u64, last_batch_at: u64, index: SparseIndex) {
+        self.bytes = bytes;
+        self.indexed_bytes = 0;
+        self.last_batch_at = last_batch_at;
+        self.fingerprint.last_crc = Fingerprint::UNKNOWN_CRC;
+        self.extent_bytes = 0;
+        self.max_timestamp = index.max_timestamp();
+        self.index = SegmentIndex::Memory(index);
+    }
+
+    /// The part that a checkpoint contains: everything but the index.
+    pub fn outline(&self) -> Segment {
+        Segment {
+            index: SegmentIndex::Unknown,
+            ..*self
+        }
     }
 }
 

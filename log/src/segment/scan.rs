@@ -173,7 +173,7 @@ pub(crate) fn check_batch(path: &Path, at: u64, batch: &[u8]) -> Result<BatchHea
 
 /// Reads whole batches from the one at `position` on, which begins at `lowest` or above. Returns
 /// `max_bytes` at most, but at least one batch. No batch starts at or above `limit` or lies beyond
-/// `end`. Every checksum is verified.
+/// `end`. Every checksum is verified. Fails only if no intact batch precedes the corruption.
 pub(crate) fn read_batches<'a>(
     file: impl Into<Source<'a>>,
     path: &Path,
@@ -198,26 +198,37 @@ pub(crate) fn read_batches<'a>(
         let what = "the file ends within a batch";
         return Err(ReadError::damaged(path, position, what));
     }
-    let mut whole = 0;
+    // A batch with a wrong offset overlaps the next one, so the next header has to confirm it.
+    let (mut confirmed, mut whole) = (0, 0);
     let mut lowest = first.base_offset;
-    // The last batch may be incomplete, because the read asked for a number of bytes.
-    while let Ok((header, batch, _)) = next_batch(&bytes[whole..]) {
-        if header.base_offset >= limit && whole > 0 {
-            break;
+    let mut verify = || {
+        // The last batch may be incomplete, because the read asked for a number of bytes.
+        while let Ok((header, batch, _)) = next_batch(&bytes[whole..]) {
+            let at = position + whole as u64;
+            check_order(path, at, lowest, &header)?;
+            if header.base_offset >= limit && whole > 0 {
+                break;
+            }
+            if header.base_offset == lowest {
+                confirmed = whole;
+            }
+            if !planted::in_file(file.file, Bug::ChecksumSkipped) {
+                check_batch(path, at, batch)?;
+            }
+            lowest = header.next_offset();
+            whole += batch.len();
         }
-        if !planted::in_file(file.file, Bug::ChecksumSkipped) {
-            check_batch(path, position + whole as u64, batch)?;
+        if whole == 0 {
+            return Err(ReadError::damaged(path, position, "no batch"));
         }
-        check_order(path, position + whole as u64, lowest, &header)?;
-        lowest = header.next_offset();
-        whole += batch.len();
+        Scanner::new(file, path, position + whole as u64, end, lowest).next()?;
+        confirmed = whole;
+        Ok(())
+    };
+    match verify() {
+        Err(error) if confirmed == 0 => return Err(error),
+        _ => bytes.truncate(confirmed),
     }
-    if whole == 0 {
-        return Err(ReadError::damaged(path, position, "no batch"));
-    }
-    // A batch with a wrong offset overlaps the next one.
-    Scanner::new(file, path, position + whole as u64, end, lowest).next()?;
-    bytes.truncate(whole);
     Ok(Bytes::from(bytes))
 }
 
@@ -285,7 +296,7 @@ mod tests {
             Err(io::ErrorKind::Unsupported.into())
         }
 
-        fn allocate(&self, _: u64) -> io::Result<()> {
+        fn allocate(&self, _: Range<u64>) -> io::Result<()> {
             Err(io::ErrorKind::Unsupported.into())
         }
 

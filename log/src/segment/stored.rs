@@ -18,6 +18,8 @@ use crate::retained::{RetainedFile, RetainedFiles};
 
 /// The most extents that an open segment keeps in memory.
 const WINDOW_EXTENTS_MAX: usize = 256;
+/// The most retained files that one read keeps open at once.
+const OPEN_FILES_MAX: usize = 4;
 
 /// An open segment. A segment may be open several times at once.
 #[derive(Debug)]
@@ -47,6 +49,17 @@ pub(crate) struct Piece {
     /// Where they are in that file.
     pub range: Range<u64>,
     retained: Option<Arc<RetainedFile>>,
+}
+
+/// The pieces of a range, from its start.
+#[derive(Debug)]
+pub(crate) struct Pieces {
+    pub list: Vec<Piece>,
+    /// Before the end of the range, if the rest is in further retained files.
+    pub end: u64,
+    /// Whether an extent is taken from the own file, because its journal file is gone. The own file
+    /// has a hole there unless the collector has copied the extent.
+    pub has_copies: bool,
 }
 
 impl Piece {
@@ -118,6 +131,8 @@ impl StoredSegment {
         if self.with_extents(|list| list.append(extents))?.is_some() {
             return Ok(false);
         }
+        // XFS gives back the space that it has reserved behind the end of the file.
+        self.own.set_len(self.own.size()?)?;
         let file = self.disk.open(&self.extents_path, OpenMode::CreateEmpty)?;
         ExtentList::of(&*file, true)?.append(extents)?;
         self.known.lock().file = Some(file);
@@ -159,27 +174,36 @@ impl StoredSegment {
         Ok(found)
     }
 
-    /// Where the bytes of a range are, in their order.
-    pub fn pieces(&self, range: Range<u64>, may_block: bool) -> io::Result<Vec<Piece>> {
+    /// Where the first bytes of a range are, in their order.
+    pub fn pieces(&self, range: Range<u64>, may_block: bool) -> io::Result<Pieces> {
         let own = |range| Piece {
             file: Arc::clone(&self.own),
             range,
             retained: None,
         };
-        let (mut pieces, mut done) = (Vec::new(), range.start);
+        let (mut list, mut has_copies, mut open_files) = (Vec::new(), false, 0);
+        let (mut done, mut end) = (range.start, range.end);
         let mut last: Option<(_, Option<Arc<RetainedFile>>)> = None;
         for extent in self.extents_in(&range, may_block)? {
             let key = (extent.place.wal, extent.place.file);
+            let (from, to) = (extent.position.max(done), extent.end().min(range.end));
             let retained = match last.take() {
                 Some((before, file)) if before == key => file,
-                _ if self.is_past_cache => self.retained.file_past_cache(extent.place)?,
-                _ => self.retained.file(extent.place, may_block)?,
+                _ if open_files == OPEN_FILES_MAX && from > range.start => {
+                    end = from;
+                    break;
+                }
+                _ => {
+                    let file = self.retained_file(&extent, may_block)?;
+                    open_files += usize::from(file.is_some());
+                    file
+                }
             };
-            let (from, to) = (extent.position.max(done), extent.end().min(range.end));
+            has_copies |= retained.is_none();
             if let Some(retained) = retained.as_ref().filter(|_| from < to) {
-                pieces.extend((done < from).then(|| own(done..from)));
+                list.extend((done < from).then(|| own(done..from)));
                 let at = extent.place.at + (from - extent.position);
-                pieces.push(Piece {
+                list.push(Piece {
                     file: Arc::clone(&retained.file),
                     range: at..at + (to - from),
                     retained: Some(Arc::clone(retained)),
@@ -188,8 +212,48 @@ impl StoredSegment {
             }
             last = Some((key, retained));
         }
-        pieces.extend((done < range.end).then(|| own(done..range.end)));
-        Ok(pieces)
+        list.extend((done < end).then(|| own(done..end)));
+        Ok(Pieces {
+            list,
+            end,
+            has_copies,
+        })
+    }
+
+    fn retained_file(
+        &self,
+        extent: &Extent,
+        may_block: bool,
+    ) -> io::Result<Option<Arc<RetainedFile>>> {
+        if self.is_past_cache {
+            return self.retained.file_past_cache(extent.place);
+        }
+        self.retained.file(extent.place, may_block)
+    }
+
+    /// Calls `visit` with all pieces of a range, a few files at a time, and with their position.
+    fn visit_pieces(
+        &self,
+        mut range: Range<u64>,
+        may_block: bool,
+        mut visit: impl FnMut(u64, &[Piece]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        while !range.is_empty() {
+            let pieces = self.pieces(range.clone(), may_block)?;
+            visit(range.start, &pieces.list)?;
+            range.start = pieces.end;
+        }
+        Ok(())
+    }
+
+    fn read_range(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        let (range, mut read) = (offset..offset + buffer.len() as u64, 0);
+        self.visit_pieces(range, true, |position, pieces| {
+            let at = (position - offset) as usize;
+            read = at + self.read_pieces(pieces, &mut buffer[at..])?;
+            Ok(())
+        })?;
+        Ok(read)
     }
 
     /// Reads each piece into its part of `buffer`. Returns the number of bytes up to the last that
@@ -250,48 +314,58 @@ impl DiskFile for StoredSegment {
         if self.extents_file(true)?.is_none() {
             return self.own.read_at(buffer, offset);
         }
-        let pieces = self.pieces(offset..offset + buffer.len() as u64, true)?;
-        self.read_pieces(&pieces, buffer)
+        self.read_range(buffer, offset)
     }
 
     fn read_to_vec(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
         let pieces = self.pieces(offset..offset + bytes as u64, true)?;
-        if let [only] = &pieces[..]
+        if let [only] = &pieces.list[..]
+            && only.bytes() == bytes as u64
             && !self.is_past_cache
         {
             return only.file.read_to_vec(only.range.start, bytes);
         }
+        drop(pieces);
         let mut buffer = vec![0; bytes];
-        let read = self.read_pieces(&pieces, &mut buffer)?;
+        let read = self.read_range(&mut buffer, offset)?;
         buffer.truncate(read);
         Ok(buffer)
     }
 
     fn read_cached(&self, offset: u64, bytes: usize, out: &mut Vec<u8>) -> io::Result<()> {
-        let pieces = self.pieces(offset..offset + bytes as u64, false)?;
         out.reserve_exact(bytes);
-        for piece in pieces {
-            let bytes = piece.bytes() as usize;
-            piece.file.read_cached(piece.range.start, bytes, out)?;
-        }
-        Ok(())
+        self.visit_pieces(offset..offset + bytes as u64, false, |_, pieces| {
+            pieces.iter().try_for_each(|piece| {
+                (piece.file).read_cached(piece.range.start, piece.bytes() as usize, out)
+            })
+        })
     }
 
     fn is_cached(&self, range: Range<u64>) -> bool {
-        let pieces = self.pieces(range, false);
-        pieces.is_ok_and(|it| it.iter().all(Piece::is_cached))
+        let mut is_cached = true;
+        let visited = self.visit_pieces(range, false, |_, pieces| {
+            is_cached = is_cached && pieces.iter().all(Piece::is_cached);
+            Ok(())
+        });
+        visited.is_ok() && is_cached
     }
 
     fn read_ahead(&self, offset: u64, bytes: u64) {
-        read_ahead(
-            &self
-                .pieces(offset..offset + bytes, true)
-                .unwrap_or_default(),
-        );
+        // The read that follows reports an error.
+        let _ = self.visit_pieces(offset..offset + bytes, true, |_, pieces| {
+            read_ahead(pieces);
+            Ok(())
+        });
     }
 
     /// Writes to the own file. An extent at this position hides the bytes.
     fn write_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
+        if self.known.lock().file.is_some() {
+            // XFS reserves space behind a write that extends a file, and keeps that space if a hole
+            // follows.
+            let bytes: usize = parts.iter().map(|part| part.len()).sum();
+            self.own.allocate(offset..offset + bytes as u64)?;
+        }
         self.own.write_at(parts, offset)
     }
 
@@ -307,8 +381,8 @@ impl DiskFile for StoredSegment {
         })
     }
 
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        self.own.allocate(len)
+    fn allocate(&self, range: Range<u64>) -> io::Result<()> {
+        self.own.allocate(range)
     }
 
     fn sync_data(&self) -> io::Result<()> {

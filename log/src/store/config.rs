@@ -7,13 +7,15 @@ use std::time::Duration;
 use ottla_model::TopicIdPartition;
 
 use crate::unit::{Scheduler, Threads};
-use crate::wal::Preparing;
+use crate::wal::{Preparing, WalPosition};
 
 /// The settings of a store: one per data directory.
 #[derive(Debug, Clone)]
 pub struct StoreConfig {
     /// Runs the store's background work.
     pub scheduler: Arc<dyn Scheduler>,
+    /// The newest format that the store writes until it is allowed more, or finds more.
+    pub format: StoreFormat,
     /// The size of one journal file, in bytes. A larger append gets a larger file.
     pub journal_file_bytes: u64,
     /// The maximum number of spare journal files. If a checkpoint releases more than this, the
@@ -32,6 +34,10 @@ pub struct StoreConfig {
     /// How often the garbage collector looks at the retained journal files. With `None`, it runs
     /// only in [`LogStore::collect_garbage`](super::LogStore::collect_garbage).
     pub collect_interval: Option<Duration>,
+    /// The space that the store holds for its own writes on a full disk, in bytes.
+    pub reserve_bytes: u64,
+    /// The owner refuses appends below this free space, so garbage must be gone by then.
+    pub free_bytes_min: u64,
     /// The number of threads that write segments.
     pub lanes: usize,
     /// How long appends that the journal has may wait for their segments, so that one write takes
@@ -68,8 +74,21 @@ pub struct StoreConfig {
     pub verify_all_on_open: bool,
     /// The directory was in use before, so a missing store counts as damage.
     pub must_exist: bool,
+    /// [`LogStore::journal_end`](super::LogStore::journal_end) after the last shutdown, if the store
+    /// was not opened since. Nothing can be lost behind it.
+    pub closed_at: Option<WalPosition>,
     /// The settings of a recovered log until it gets its own.
     pub default_settings: LogSettings,
+}
+
+/// What a store may write. Earlier versions do not open a store of a later format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StoreFormat {
+    Plain,
+    /// Since version 0.4.
+    Extents,
+    /// Since version 0.5: checkpoints can tell a segment's files from wrong ones.
+    Fingerprints,
 }
 
 /// The number of journal bytes per file to sync that makes a checkpoint worthwhile.
@@ -118,6 +137,7 @@ impl Default for StoreConfig {
     fn default() -> StoreConfig {
         StoreConfig {
             scheduler: Arc::new(Threads),
+            format: StoreFormat::Fingerprints,
             journal_file_bytes: 32 * 1024 * 1024,
             journal_spare_files: 3,
             journal_preparing: Preparing::InBackground,
@@ -125,6 +145,8 @@ impl Default for StoreConfig {
             group_bytes_max: 8 * 1024 * 1024,
             extent_bytes_min: usize::MAX,
             collect_interval: Some(Duration::from_secs(5)),
+            reserve_bytes: 0,
+            free_bytes_min: 0,
             lanes: 1,
             linger: Duration::ZERO,
             checkpoint_bytes: 64 * 1024 * 1024,
@@ -140,6 +162,7 @@ impl Default for StoreConfig {
             recovery_threads: 4,
             verify_all_on_open: false,
             must_exist: false,
+            closed_at: None,
             default_settings: LogSettings::default(),
         }
     }

@@ -80,7 +80,11 @@ pub(super) fn frames(group: &mut [Queued], extent_bytes_min: usize, file_bytes: 
 
 /// The surplus of a log after a frame of this size. `None` if the frame is small, because the
 /// log's recent extents would then fall below the minimum on average.
-fn surplus_after(surplus: usize, bytes: usize, extent_bytes_min: usize) -> Option<usize> {
+pub(crate) fn surplus_after(
+    surplus: usize,
+    bytes: usize,
+    extent_bytes_min: usize,
+) -> Option<usize> {
     let left = (surplus + bytes).checked_sub(extent_bytes_min)?;
     Some(left.min(extent_bytes_min.saturating_mul(SURPLUS_EXTENTS_MAX)))
 }

@@ -20,6 +20,7 @@ use crate::entry::{self, Op, encode, encoded_bytes};
 use crate::error::LogError;
 use crate::planted::{self, Bug};
 use crate::queue::Taken;
+use crate::retained::ContentsRecorder;
 use crate::shared::{Group, Queued, Shared};
 use crate::unit::{Next, Unit};
 use crate::wal::{Wal, WalPosition};
@@ -40,6 +41,7 @@ pub(super) struct Journal {
     /// Whether the unit will step again without a signal.
     has_timer: bool,
     mix: AppendMix,
+    contents: ContentsRecorder,
 }
 
 /// What the next step does.
@@ -134,6 +136,7 @@ impl Journal {
             phase: Phase::Write(shared.config.scheduler.now()),
             has_timer: false,
             mix: AppendMix::default(),
+            contents: ContentsRecorder::default(),
             shared,
             wal,
             bell,
@@ -204,7 +207,10 @@ impl Journal {
         mut items: Vec<Queued>,
         began: Instant,
     ) -> Result<Next, LogError> {
-        let least = self.shared.extent_bytes_min.load(Ordering::Relaxed);
+        if self.shared.renews_journal.swap(false, Ordering::AcqRel) {
+            self.noted(wal.renew())?;
+        }
+        let least = self.shared.extent_bytes_min();
         let frames = framing::frames(&mut items, least, self.shared.config.journal_file_bytes);
         let encode = |frame: &Frame| self.encode(&items[frame.changes.clone()]);
         let payloads: Vec<_> = frames.iter().map(encode).collect();
@@ -215,12 +221,15 @@ impl Journal {
         let mut ops = Vec::with_capacity(items.len());
         let (mut items, mut batch_bytes) = (items.into_iter(), 0);
         for (frame, payload) in frames.iter().zip(&payloads) {
-            let place = frame.large_bytes.and_then(|_| wal.retained_place(position));
+            let place = wal.retained_place(position);
+            (self.contents).begin_frame(&self.shared.retained, position, place);
+            let place = frame.large_bytes.and(place);
             let mut place = place.map(|it| it.plus(entry::HEADER_BYTES));
             position = Wal::position_after(position, payload.iter().map(Bytes::len).sum());
             for mut item in items.by_ref().take(frame.changes.len()) {
                 if let Op::Append { batches, .. } = &mut item.op {
                     batch_bytes += batches.bytes.len() as u64;
+                    self.contents.add(item.log.id(), &batches.metas);
                     batches.retained_at = place;
                     place = place.map(|it| it.plus(batches.bytes.len()));
                 }

@@ -181,7 +181,8 @@ impl Lane {
             }
             Op::Restart(at) => log.apply_restart(at, position)?,
             Op::LogStart { to, .. } => log.apply_log_start(to, position)?,
-            Op::Swap { swap, index } => log.apply_swap(&swap, &index, position)?,
+            Op::Swap { swap, new } => log.apply_swap(&swap, &new, position)?,
+            Op::Seal(base) => log.apply_seal(base, position)?,
             Op::Skip(to) => log.apply_skip(to, position),
             Op::Delete => {
                 self.forget(log);

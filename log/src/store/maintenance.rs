@@ -9,7 +9,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::checkpoint::Checkpoint;
+use super::StoreFormat;
+use crate::checkpoint::{
+    Checkpoint, VERSION_PLAIN, VERSION_WITH_EXTENTS, VERSION_WITH_FINGERPRINTS,
+};
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::{IoContext as _, LogError};
 use crate::partition::PartitionLog;
@@ -24,7 +27,7 @@ const SYNCED_TOGETHER: usize = 64;
 
 /// Wakes [`Maintenance`].
 #[derive(Debug, Default)]
-pub(super) struct Bell {
+pub(crate) struct Bell {
     state: Mutex<Rung>,
     pub signal: Arc<Signal>,
 }
@@ -128,8 +131,25 @@ impl Unit for Maintenance {
 }
 
 /// Makes a checkpoint if anything has changed since the last one.
-pub(super) fn checkpoint(shared: &Shared) -> Result<(), LogError> {
+pub(crate) fn checkpoint(shared: &Shared) -> Result<(), LogError> {
     Begun::begin(shared).map_or(Ok(()), |begun| begun.complete(shared))
+}
+
+/// The checkpoint of this store, without its logs.
+pub(crate) fn empty_checkpoint(shared: &Shared) -> Checkpoint {
+    let version = if shared.allows(StoreFormat::Fingerprints) {
+        VERSION_WITH_FINGERPRINTS
+    } else if shared.retained.are_used() {
+        VERSION_WITH_EXTENTS
+    } else {
+        VERSION_PLAIN
+    };
+    Checkpoint {
+        version,
+        journal_id: Some(shared.journal_id.load(Ordering::Acquire)),
+        has_remains: shared.removals.are_pending(),
+        ..Checkpoint::default()
+    }
 }
 
 /// A checkpoint whose content is fixed, and not durable yet. The logs go on changing meanwhile.
@@ -157,7 +177,7 @@ impl Begun {
         let checkpoint = Checkpoint {
             position: WalPosition(position),
             logs: outlines,
-            has_extents: shared.retained.are_used(),
+            ..empty_checkpoint(shared)
         };
         Some(Begun {
             checkpoint,

@@ -8,11 +8,11 @@
 
 mod config;
 mod eviction;
-mod framing;
+pub(crate) mod framing;
 pub mod inline;
 mod journal;
 mod lane;
-mod maintenance;
+pub(crate) mod maintenance;
 mod observers;
 
 use std::collections::HashMap;
@@ -30,18 +30,20 @@ use crate::compaction::Compactor;
 use crate::damage::Damage;
 use crate::disk::Disk;
 use crate::entry::Op;
+use crate::erasure::Eraser;
 use crate::error::{IoContext as _, LogError};
 use crate::partition::{PartitionLog, Physical};
 use crate::recovery::{self, Recovered};
-use crate::retained::{Collector, find_lost_extents};
+use crate::retained::{Collector, SharedCollector};
+use crate::set_aside::{self, Loss, SetAside};
 use crate::shared::{CommitObserver, Done, Outcome, Shared};
 use crate::unit::{Next, Signal, Started, Unit};
 use crate::wal::WalPosition;
-pub use config::{CompactionSettings, Flushed, LogSettings, StoreConfig, StoreStats};
+pub use config::{CompactionSettings, Flushed, LogSettings, StoreConfig, StoreFormat, StoreStats};
 use eviction::Eviction;
 use journal::{Journal, SharedWal};
 use lane::Lane;
-use maintenance::{Bell, Maintenance};
+use maintenance::Maintenance;
 use observers::Observers;
 use ottla_model::Offset;
 
@@ -55,7 +57,9 @@ pub type FatalObserver = Arc<dyn Fn(LogError) + Send + Sync>;
 pub struct LogStore {
     shared: Arc<Shared>,
     logs: RwLock<HashMap<TopicIdPartition, Arc<PartitionLog>>>,
-    bell: Arc<Bell>,
+    collector: SharedCollector,
+    /// See [`LogStore::is_as_closed`].
+    is_as_closed: bool,
     units: Mutex<Option<Units>>,
 }
 
@@ -95,9 +99,8 @@ impl LogStore {
     /// state. Everything that a log contains afterwards is durable.
     ///
     /// # Errors
-    /// [`LogError::Newer`] if a later version wrote the files. Damage is not an error. A damaged
-    /// log is set aside; if the journal or the checkpoint is damaged, all logs are. See
-    /// [`LogStore::damage`].
+    /// [`LogError::Newer`] if a later version wrote the files. Damage is not an error: see
+    /// [`LogStore::corrupt_logs`] and [`LogStore::damage`].
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -110,6 +113,7 @@ impl LogStore {
             mut wal,
             logs,
             has_placed,
+            found_end,
         } = recovery::recover(&shared)?;
         if has_placed {
             // Placed batches that are in memory only become durable, and the journal no longer
@@ -118,7 +122,7 @@ impl LogStore {
         }
         wal.prepare_ahead(shared.impatient_disk.clone(), &shared.config.scheduler)?;
         let wal = Arc::new(Mutex::new(wal));
-        let bell = Arc::new(Bell::default());
+        let bell = Arc::clone(&shared.bell);
         let observers = Arc::new(Observers::new(flushed, fatal));
         let journal = Journal::new(shared.clone(), wal.clone(), bell.clone(), observers.clone());
         let journal = inline::SharedJournal::new(&shared, journal);
@@ -137,21 +141,23 @@ impl LogStore {
         let lanes = lanes.collect::<Result<_, _>>()?;
         let maintenance = Maintenance::new(shared.clone(), bell.clone());
         let to_journal = &shared.journal.consumer;
-        let collector = shared.config.collect_interval.map(|_| {
-            let (unit, signal) = (Collector::new(shared.clone()), &shared.retained.released);
-            start(&shared, "log-collector", signal, unit, None)
+        let collector = SharedCollector::new(Collector::new(shared.clone()));
+        let collecting = shared.config.collect_interval.map(|_| {
+            let signal = &shared.retained.released;
+            start(&shared, "log-collector", signal, collector.clone(), None)
         });
         let units = Units {
-            collector: collector.transpose()?,
+            collector: collecting.transpose()?,
             wal,
             journal: start(&shared, "log-journal", to_journal, journal, Some(observers))?,
             lanes,
             maintenance: start(&shared, "log-checkpoint", &bell.signal, maintenance, None)?,
         };
         Ok(LogStore {
+            is_as_closed: shared.config.closed_at == Some(found_end),
             shared,
             logs: RwLock::new(logs.into_iter().collect()),
-            bell,
+            collector,
             units: Mutex::new(Some(units)),
         })
     }
@@ -168,8 +174,39 @@ impl LogStore {
         self.logs.read().len()
     }
 
-    /// The damage that was found now or in an earlier run and is not yet acknowledged. The files
-    /// were moved to `quarantine`, and the logs began empty.
+    /// Whether the store was found as [`StoreConfig::closed_at`] says: neither a crash nor an older
+    /// copy of its files can have taken records.
+    pub fn is_as_closed(&self) -> bool {
+        self.is_as_closed
+    }
+
+    /// The position behind the last durable change.
+    pub fn journal_end(&self) -> WalPosition {
+        WalPosition(self.shared.journal_end.load(Ordering::Acquire))
+    }
+
+    /// The logs with [corrupt segments](PartitionLog::corrupt_segments).
+    pub fn corrupt_logs(&self) -> Vec<Arc<PartitionLog>> {
+        self.shared.corrupt_logs()
+    }
+
+    /// The folders that were set aside. Blocks.
+    pub fn folders_set_aside(&self) -> Result<Vec<SetAside>, LogError> {
+        set_aside::list(&self.shared)
+    }
+
+    /// Deletes a folder that was set aside. Blocks.
+    pub fn give_up(&self, folder: &SetAside) -> Result<(), LogError> {
+        set_aside::remove(&self.shared, &folder.path)
+    }
+
+    /// Records durably that a partition has lost records. Blocks.
+    pub fn note_loss(&self, id: TopicIdPartition, loss: &Loss) -> Result<(), LogError> {
+        set_aside::note_loss(&self.shared, id, loss).map(drop)
+    }
+
+    /// The damage beyond repair that was found now or in an earlier run, and is not yet
+    /// acknowledged.
     pub fn damage(&self) -> Damage {
         self.shared.damage.current()
     }
@@ -232,8 +269,20 @@ impl LogStore {
         self.keep_in(&self.shared.dirs.quarantine, id)
     }
 
+    /// Like [`LogStore::quarantine`], for a log that has records which its partition has lost.
+    pub fn quarantine_with_loss(
+        &self,
+        id: TopicIdPartition,
+        loss: &Loss,
+    ) -> Result<PathBuf, LogError> {
+        let log = self.get(id).ok_or(LogError::Gone { id })?;
+        // It moves with the folder, so no crash leaves the records there unannounced.
+        loss.write(&*self.shared.disk, log.dir())?;
+        self.quarantine(id, &loss.why)
+    }
+
     fn keep_in(&self, dir: &Path, id: TopicIdPartition) -> Result<PathBuf, LogError> {
-        let path = recovery::free_name(&self.shared, dir, &id.to_string())?;
+        let path = set_aside::free_name(&self.shared, dir, &id.to_string())?;
         let bytes = self.get(id).ok_or(LogError::Gone { id })?.size_bytes();
         let root = &self.shared.dirs.root;
         let kept = path.strip_prefix(root).unwrap_or(&path).to_string_lossy();
@@ -254,61 +303,35 @@ impl LogStore {
         Ok(PendingDeletion(outcome))
     }
 
-    /// Verifies every segment of a log on disk once, and describes the first corruption. `pace`
-    /// gets the size of each read; it may wait, and ends the check by returning false. The reads
-    /// bypass the page cache. Blocks.
-    pub fn scrub(
-        &self,
-        id: TopicIdPartition,
-        pace: &mut dyn FnMut(usize) -> bool,
-    ) -> Option<String> {
-        let log = self.get(id)?;
-        let mut going = true;
-        for written in log.written() {
-            let found = log.scrub(&written, &mut |bytes| {
-                going = pace(bytes);
-                going
-            });
-            if found.is_some() || !going {
-                return found;
-            }
-        }
-        None
-    }
-
-    /// Calls `found` with each log that has extents in a lost or truncated retained file, until
-    /// `continues` returns false. Blocks, but reads only in the first call and after the garbage
-    /// collector has missed a file or met a corrupt extent.
-    pub fn find_lost_extents(
-        &self,
-        continues: &dyn Fn() -> bool,
-        found: &mut dyn FnMut(TopicIdPartition, String),
-    ) {
-        find_lost_extents(&self.shared, continues, found);
-    }
-
     /// The free space of the store's file system, in bytes.
     ///
     /// # Errors
     /// One that [`LogError::is_not_found`] if the store was removed.
     pub fn free_space(&self) -> Result<u64, LogError> {
         let Shared { disk, dirs, .. } = &*self.shared;
-        let of = |dir| disk.free_space(dir).or_log("get the free space of", dir);
-        // A new log creates the path of the root again, but nothing that of the journal.
-        of(&dirs.journal)?;
-        of(&dirs.root)
+        let free = disk.free_space(&dirs.journal);
+        free.or_log("get the free space of", &dirs.journal)
     }
 
-    /// Changes [`StoreConfig::extent_bytes_min`]. Versions before 0.4 do not open a store with
-    /// extents.
-    pub fn allow_extents(&self, bytes_min: usize) {
-        let least = &self.shared.extent_bytes_min;
-        least.store(bytes_min, Ordering::Relaxed);
+    /// Raises [`StoreConfig::format`].
+    pub fn allow_format(&self, format: StoreFormat) {
+        self.shared.allow_format(format);
     }
 
-    /// Removes the garbage in retained journal files now. Blocks.
+    /// Removes the garbage in retained journal files now, and notes the segments that have lost
+    /// extents. Blocks.
     pub fn collect_garbage(&self) -> Result<(), LogError> {
-        Collector::new(self.shared.clone()).collect()
+        self.collector.run(&self.shared, Collector::collect_now)
+    }
+
+    /// Has the garbage collector look soon, because the disk is filling up.
+    pub fn request_collection(&self) {
+        self.shared.retained.released.set();
+    }
+
+    /// An eraser of the records that were removed from this store's logs.
+    pub fn eraser(&self) -> Eraser {
+        Eraser::new(self.shared.clone(), self.collector.clone())
     }
 
     /// A compactor of this store's logs. Several may run at once, on different logs.
@@ -343,7 +366,7 @@ impl LogStore {
 
     /// Requests a checkpoint without waiting for it.
     pub fn request_checkpoint(&self) {
-        self.bell.request();
+        self.shared.bell.request();
     }
 
     pub fn stats(&self) -> StoreStats {
@@ -384,7 +407,7 @@ impl LogStore {
         units.journal.join();
         self.shared.lanes.close();
         units.lanes.into_iter().for_each(Started::join);
-        self.bell.stop();
+        self.shared.bell.stop();
         units.maintenance.join();
         if self.shared.failure().is_some() {
             return Err(self.shared.why_closed());
@@ -410,7 +433,7 @@ impl Drop for LogStore {
             units.journal.join();
             self.shared.lanes.abort();
             units.lanes.into_iter().for_each(Started::join);
-            self.bell.stop();
+            self.shared.bell.stop();
             units.maintenance.join();
         }
         // Breaks the reference cycle between the catalog and the logs.

@@ -71,7 +71,7 @@ impl WalFile {
     fn reopen(&mut self, disk: &dyn Disk) -> Result<(), LogError> {
         let mode = match self.kind {
             FileKind::Retained(_) => OpenMode::Existing,
-            FileKind::Recycled | FileKind::Unfilled => OpenMode::WritePastCache,
+            _ => OpenMode::WritePastCache,
         };
         self.file = disk.open(&self.path, mode).or_log("open", &self.path)?;
         Ok(())
@@ -94,7 +94,7 @@ impl WalFile {
         if self.size < size {
             let path = &self.path;
             self.file
-                .allocate(size)
+                .allocate(0..size)
                 .or_log("allocate space for", path)?;
             self.file.sync_data().or_log("sync", path)?;
             self.size = self.file.size().or_log("get the size of", path)?;
@@ -152,18 +152,21 @@ pub(super) fn load_or_create_id(
     if let Some(id) = load_id(&**disk, dir, has_files)? {
         return Ok(id);
     }
+    save_id(disk, dir, id_if_new).map(|()| id_if_new)
+}
+
+pub(super) fn save_id(disk: &Arc<dyn Disk>, dir: &Path, id: u64) -> Result<(), LogError> {
     let path = id_path(dir);
     let temporary = dir.join("id.tmp");
     let file = disk
         .open(&temporary, OpenMode::CreateEmpty)
         .or_log("create", &temporary)?;
-    file.write_at(&[IoSlice::new(&encode_id(id_if_new))], 0)
+    file.write_at(&[IoSlice::new(&encode_id(id))], 0)
         .or_log("write", &temporary)?;
     file.sync_data().or_log("sync", &temporary)?;
     disk.rename(&temporary, &path)
         .or_log("rename", &temporary)?;
-    disk.sync_dir(dir).or_log("sync", dir)?;
-    Ok(id_if_new)
+    disk.sync_dir(dir).or_log("sync", dir)
 }
 
 fn encode_id(id: u64) -> [u8; ID_BYTES] {

@@ -11,6 +11,7 @@ mod frame;
 mod mark;
 mod open;
 mod place;
+pub(crate) mod salvage;
 mod spares;
 
 use std::iter;
@@ -33,6 +34,9 @@ use spares::Spares;
 
 /// The maximum size of a payload, in bytes.
 pub(crate) const PAYLOAD_BYTES_MAX: u64 = 256 * 1024 * 1024;
+
+/// A retained file gives back its unused end, if that is at least this fraction of it.
+const UNUSED_PER_FILE_MIN: u64 = 64;
 
 /// A position in a write-ahead log: the number of bytes since its creation. It only rises.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -127,6 +131,8 @@ enum FileKind {
     Recycled,
     /// It was prepared to be retained, without zeros. Its syncs are slower, so it is removed.
     Unfilled,
+    /// It is removed, so that its frames are erased.
+    Obsolete,
     /// It moves to this directory.
     Retained(PathBuf),
 }
@@ -159,6 +165,15 @@ impl Wal {
         files::id_path(dir)
     }
 
+    /// The identity of the log in `dir`, if that file is intact.
+    pub(crate) fn stored_id(disk: &dyn Disk, dir: &Path) -> Option<u64> {
+        files::load_id(disk, dir, false).ok().flatten()
+    }
+
+    pub(crate) fn id(&self) -> u64 {
+        self.id
+    }
+
     /// Opens or creates the log in `dir` and returns its frames in order.
     ///
     /// A torn tail is truncated: bytes after the last valid frame that no sync can have covered.
@@ -171,19 +186,22 @@ impl Wal {
         config: WalConfig,
     ) -> Result<(Wal, Vec<WalFrame>), LogError> {
         let mut frames = Vec::new();
-        let wal = Wal::open_visiting(disk, dir, config, &mut |frame| {
+        let visit = &mut |frame| {
             frames.push(frame);
             Ok(())
-        })?;
+        };
+        let wal = Wal::open_visiting(disk, dir, config, &|_| Ok(()), visit)?;
         Ok((wal, frames))
     }
 
     /// Like [`Wal::open`], but calls `visit` with each frame and reads one file at a time. A
-    /// payload is a slice of the file's content and keeps all of it in memory.
+    /// payload is a slice of the file's content and keeps all of it in memory. `check` may refuse
+    /// the log before any of its files is changed.
     pub fn open_visiting(
         disk: Arc<dyn Disk>,
         dir: &Path,
         config: WalConfig,
+        check: &dyn Fn(&WalReach) -> Result<(), LogError>,
         visit: &mut dyn FnMut(WalFrame) -> Result<(), LogError>,
     ) -> Result<Wal, LogError> {
         assert!(
@@ -196,7 +214,7 @@ impl Wal {
             file_bytes,
             ..config
         };
-        open::open(disk, dir, config, visit)
+        open::open(disk, dir, config, visit, check)
     }
 
     /// Reads the frames of the log in `dir` while another process may have it open. Changes
@@ -260,6 +278,23 @@ impl Wal {
             at: frame.0 - file.base + FRAME_HEADER_BYTES as u64,
             wal: WalTag::of_id(self.id),
         })
+    }
+
+    /// Continues in a new file. None of the present files is used again, and the spares are removed.
+    pub(crate) fn renew(&mut self) -> Result<(), LogError> {
+        self.check_usable()?;
+        for file in &mut self.files {
+            if !matches!(file.kind, FileKind::Retained(_)) {
+                file.kind = FileKind::Obsolete;
+            }
+        }
+        let renewed = self.spares.remove_all().and_then(|()| self.roll());
+        renewed.map_err(|error| self.fail(error))
+    }
+
+    /// The position of the frame with a payload of this size that ends before `behind`.
+    pub(crate) fn position_before(behind: WalPosition, payload_bytes: usize) -> WalPosition {
+        WalPosition(behind.0 - frame_bytes(payload_bytes))
     }
 
     /// The position after a frame at `position` with a payload of this size.
@@ -472,15 +507,33 @@ impl Wal {
         Ok(())
     }
 
+    /// Removes the current file if it has no frame. A retained one gives back a large unused end,
+    /// which would count as garbage.
+    fn release_unused(&mut self) -> Result<(), LogError> {
+        let WalFile {
+            path, file, size, ..
+        } = self.current();
+        let used = (self.end - self.current().base).next_multiple_of(BLOCK_BYTES as u64);
+        if used == 0 {
+            self.disk.unlink(path).or_log("remove", path)?;
+            self.files.pop();
+        } else if matches!(self.current().kind, FileKind::Retained(_))
+            && size.saturating_sub(used) >= size / UNUSED_PER_FILE_MIN
+        {
+            file.set_len(used).or_log("truncate", path)?;
+        }
+        Ok(())
+    }
+
     /// Continues in the next file. The current one is synced first, so only the last file can have
     /// a torn tail.
     fn roll(&mut self) -> Result<(), LogError> {
         let current = self.current();
-        assert!(self.end > current.base, "the current file is empty");
         if self.synced < self.end {
             current.file.sync_data().or_log("sync", &current.path)?;
             self.synced = self.end;
         }
+        self.release_unused()?;
         let mut file = match self.spares.take()? {
             Ok(file) => file,
             Err(number) => {

@@ -24,7 +24,7 @@ use super::frame::{ALIGNMENT, FRAME_HEADER_BYTES, FrameHeader, frame_bytes};
 use super::mark::{self, Mark};
 use super::spares::Spares;
 use super::{Wal, WalConfig, WalFile, WalFrame, WalPosition, WalReach, WalTag};
-use crate::disk::{Disk, OpenMode, create_dir_durably};
+use crate::disk::{BLOCK_BYTES, Disk, OpenMode, create_dir_durably};
 use crate::error::{IoContext as _, LogError};
 use crate::planted::{self, Bug};
 
@@ -50,11 +50,13 @@ pub(super) fn open(
     dir: &Path,
     config: WalConfig,
     visit: &mut dyn FnMut(WalFrame) -> Result<(), LogError>,
+    check: &dyn Fn(&WalReach) -> Result<(), LogError>,
 ) -> Result<Wal, LogError> {
     create_dir_durably(&*disk, dir)?;
     let numbers = files::list(&*disk, dir)?;
     let id = files::load_or_create_id(&disk, dir, config.id_if_new, !numbers.is_empty())?;
     let reader = Reader::read(&*disk, dir, id, &numbers, visit)?;
+    check(&reader.reach())?;
     let mark = match config.notes_synced {
         true => {
             reader.check_end(mark::read(&*disk, dir, id)?)?;
@@ -110,16 +112,51 @@ pub(super) fn look(
     let Some(id) = files::load_id(disk, dir, !numbers.is_empty())? else {
         return Ok(WalReach::none(dir));
     };
-    let reader = Reader::read(disk, dir, id, &numbers, visit)?;
-    let start = reader.live.first().map_or(reader.end, |file| file.base);
-    let (end_file, end_byte) = reader.place_of_end();
-    Ok(WalReach {
-        positions: WalPosition(start)..WalPosition(reader.end),
-        end_file,
-        end_number: reader.live.last().map_or(0, |file| file.number),
-        end_byte,
-        tag: WalTag::of_id(id),
-    })
+    Ok(Reader::read(disk, dir, id, &numbers, visit)?.reach())
+}
+
+impl Wal {
+    /// Continues the log with this identity at `position`, in a directory that has none of its
+    /// files. `number` must be above those of all earlier files.
+    pub(crate) fn restart(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        config: WalConfig,
+        number: u64,
+        position: WalPosition,
+    ) -> Result<Wal, LogError> {
+        let file_bytes = config.file_bytes.next_multiple_of(BLOCK_BYTES as u64);
+        let config = WalConfig {
+            file_bytes,
+            ..config
+        };
+        create_dir_durably(&*disk, dir)?;
+        files::save_id(&disk, dir, config.id_if_new)?;
+        let mut first = files::create(&disk, dir, number, config.file_bytes)?;
+        first.base = position.0;
+        Ok(Wal {
+            spares: Spares::new(
+                disk.clone(),
+                dir.to_owned(),
+                config,
+                VecDeque::new(),
+                number,
+            ),
+            asked_for_next: false,
+            retain_in: None,
+            disk,
+            dir: dir.to_owned(),
+            config,
+            id: config.id_if_new,
+            files: vec![first],
+            end: position.0,
+            synced: position.0,
+            last_crc: 0,
+            writer: BlockWriter::behind(&[]),
+            mark: Mark::none(),
+            failed: None,
+        })
+    }
 }
 
 /// Removes spares that exceed the configured number or have another size.
@@ -174,6 +211,18 @@ impl Reader {
             }
         }
         Ok(reader)
+    }
+
+    fn reach(&self) -> WalReach {
+        let start = self.live.first().map_or(self.end, |file| file.base);
+        let (end_file, end_byte) = self.place_of_end();
+        WalReach {
+            positions: WalPosition(start)..WalPosition(self.end),
+            end_file,
+            end_number: self.live.last().map_or(0, |file| file.number),
+            end_byte,
+            tag: WalTag::of_id(self.wal_id),
+        }
     }
 
     /// Reads the frames of the next file, if the log continues there.

@@ -11,6 +11,11 @@ pub(crate) struct FilePlace {
 }
 
 impl FilePlace {
+    /// Whether this is the payload of the file's first frame.
+    pub fn begins_file(self) -> bool {
+        self.at == FRAME_HEADER_BYTES as u64
+    }
+
     pub fn plus(self, bytes: usize) -> FilePlace {
         let at = self.at + bytes as u64;
         FilePlace { at, ..self }
@@ -27,7 +32,7 @@ impl WalTag {
     /// The number of bytes that [`WalTag::matches_file`] needs of a header.
     pub const HEADER_BYTES: usize = FRAME_HEADER_BYTES;
 
-    pub(super) fn of_id(id: u64) -> WalTag {
+    pub fn of_id(id: u64) -> WalTag {
         WalTag(id as u32)
     }
 

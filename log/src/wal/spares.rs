@@ -195,6 +195,28 @@ impl Spares {
         state.no_room = false;
     }
 
+    /// Removes the spares and the files that would become spares, because they have old frames.
+    pub fn remove_all(&self) -> Result<(), LogError> {
+        let inner = &*self.inner;
+        let mut state = inner.state.lock();
+        while state.busy && state.failed.is_none() {
+            state.awaited = true;
+            inner.requested.set();
+            MutexGuard::unlocked(&mut state, || inner.scheduler.wait(&inner.job_done, None));
+            state.awaited = false;
+        }
+        let retired = state.retired.iter_mut();
+        for file in retired.filter(|file| file.kind == FileKind::Recycled) {
+            file.kind = FileKind::Obsolete;
+        }
+        let ready = std::mem::take(&mut state.ready);
+        drop(state);
+        for WalFile { path, .. } in ready {
+            inner.disk.unlink(&path).or_log("remove", &path)?;
+        }
+        Ok(())
+    }
+
     pub fn has_one(&self) -> bool {
         !self.inner.state.lock().ready.is_empty()
     }
@@ -395,7 +417,7 @@ impl Inner {
 
     fn create_filled(&self, number: u64) -> Result<Option<WalFile>, LogError> {
         let mut file = files::open(&*self.disk, &self.dir, number, OpenMode::CreateEmpty)?;
-        let allocated = file.file.allocate(self.file_bytes);
+        let allocated = file.file.allocate(0..self.file_bytes);
         allocated.or_log("allocate space for", &file.path)?;
         file = file.past_cache(&self.disk)?;
         let path = &file.path;

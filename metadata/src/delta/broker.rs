@@ -41,6 +41,7 @@ impl MetadataDelta {
             version: record.version.clone(),
             listeners: record.listeners.clone().into(),
             static_configs: record.static_configs.clone().into(),
+            began_unclean: record.began_unclean,
             fenced: amended.is_none_or(|old| old.fenced),
             in_controlled_shutdown: amended.is_some_and(|old| old.in_controlled_shutdown),
             draining: known.is_some_and(|old| old.draining),

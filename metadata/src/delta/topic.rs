@@ -82,6 +82,7 @@ impl MetadataDelta {
             leader: Some(record.leader),
             handover: None,
             is_pinned: record.is_pinned,
+            unclean_epoch: None,
             leader_epoch,
             partition_epoch: PartitionEpoch(0),
         };
@@ -114,6 +115,9 @@ impl MetadataDelta {
             state.leader = change.leader();
             state.leader_epoch = state.leader_epoch.next();
             state.handover = None;
+        }
+        if record.cause == crate::Cause::UncleanElection {
+            state.unclean_epoch = Some(state.leader_epoch);
         }
         if let Some(begins) = record.handover {
             state.handover = begins.then_some(record.cause);

@@ -23,6 +23,9 @@ pub struct BrokerRegistration {
     pub listeners: Arc<BTreeMap<String, Endpoint>>,
     /// The settings of the cluster that its configuration has.
     pub static_configs: Arc<BTreeMap<String, String>>,
+    /// This run did not find the logs as a clean shutdown had left them. A crash loses no committed
+    /// record, but a disk that returns from a snapshot looks the same.
+    pub began_unclean: bool,
     /// A fenced broker leads nothing and is in no ISR with another member.
     pub fenced: bool,
     pub in_controlled_shutdown: bool,

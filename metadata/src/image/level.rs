@@ -17,6 +17,9 @@ pub const LEVEL_OLDEST: u16 = LEVELS[0].number;
 /// The newest level that this version knows. A feature names the level that brought it instead.
 pub const LEVEL_NEWEST: u16 = LEVELS[LEVELS.len() - 1].number;
 
+/// Elections compare logs, and replicas repair each other.
+pub const LEVEL_BEST_COPY: u16 = 5;
+
 /// What comes with a level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Level {
@@ -28,11 +31,22 @@ pub struct Level {
 }
 
 /// The levels at which this version runs, in order.
-pub const LEVELS: &[Level] = &[Level {
-    number: 4,
-    since: (0, 4),
-    gains: &[],
-}];
+pub const LEVELS: &[Level] = &[
+    Level {
+        number: 4,
+        since: (0, 4),
+        gains: &[],
+    },
+    Level {
+        number: LEVEL_BEST_COPY,
+        since: (0, 5),
+        gains: &[
+            "elections that compare logs after a crash",
+            "the repair of corrupt segments from other replicas",
+            "checkpoints that detect lost and exchanged files",
+        ],
+    },
+];
 
 /// Why this version cannot join the running nodes of a cluster below [`LEVEL_OLDEST`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -29,7 +29,9 @@ use ottla_model::{TopicId, TopicIdPartition};
 pub use activations::{Activation, Activations};
 pub use broker::{BrokerRegistration, ControllerRegistration, release};
 pub(crate) use index::PartitionIndexes;
-pub use level::{LEVEL_FEATURE, LEVEL_NEWEST, LEVEL_OLDEST, LEVELS, Level, LevelTooOld};
+pub use level::{
+    LEVEL_BEST_COPY, LEVEL_FEATURE, LEVEL_NEWEST, LEVEL_OLDEST, LEVELS, Level, LevelTooOld,
+};
 pub use mirror::MirrorImage;
 pub use partition::PartitionImage;
 pub use topic::TopicImage;

@@ -28,6 +28,9 @@ pub struct PartitionImage {
     pub handover: Option<Cause>,
     /// Whether the replicas were assigned by hand, so that the balancer leaves them alone.
     pub is_pinned: bool,
+    /// The leader epoch that the last unclean election began. It gave up committed records of
+    /// earlier epochs.
+    pub unclean_epoch: Option<LeaderEpoch>,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: PartitionEpoch,
 }
@@ -36,6 +39,11 @@ impl PartitionImage {
     /// Whether another replica than this one has all committed records.
     pub fn is_complete_without(&self, replica: NodeId) -> bool {
         self.isr.iter().chain(&self.elr).any(|it| *it != replica)
+    }
+
+    /// Whether this replica is in the ISR or the ELR, and so should have all committed records.
+    pub fn is_candidate(&self, replica: NodeId) -> bool {
+        self.isr.contains(&replica) || self.elr.contains(&replica)
     }
 
     /// The preferred leader: the first replica.

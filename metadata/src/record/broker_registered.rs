@@ -27,6 +27,8 @@ pub struct BrokerRegistered {
     pub listeners: BTreeMap<String, Endpoint>,
     /// The settings of the cluster that its configuration has.
     pub static_configs: BTreeMap<String, String>,
+    /// See [`crate::BrokerRegistration::began_unclean`].
+    pub began_unclean: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -49,6 +51,8 @@ pub(crate) struct Wire {
     listeners: BTreeMap<String, EndpointWire>,
     #[prost(btree_map = "string, string", tag = "9")]
     static_configs: BTreeMap<String, String>,
+    #[prost(bool, tag = "10")]
+    began_unclean: bool,
 }
 
 impl WireRecord for BrokerRegistered {
@@ -69,6 +73,7 @@ impl WireRecord for BrokerRegistered {
                 .filter_map(|(name, it)| Some((name.clone(), EndpointWire::of(it)?)))
                 .collect(),
             static_configs: self.static_configs.clone(),
+            began_unclean: self.began_unclean,
         }
     }
 
@@ -99,6 +104,7 @@ impl WireRecord for BrokerRegistered {
                 .map(|(name, it)| Ok((name, EndpointWire::open(Some(it), Self::ID, "listeners")?)))
                 .collect::<Result<_, RecordError>>()?,
             static_configs: wire.static_configs,
+            began_unclean: wire.began_unclean,
         })
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 macro_rules! causes {
     ($($(#[$doc:meta])* $name:ident = $number:literal, $text:literal;)*) => {
-        /// Why a broker or a partition changed. Only the end of a handover depends on it.
+        /// Why a broker or a partition changed. Only handovers and unclean elections depend on it.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         #[repr(i32)]
         pub enum Cause {
@@ -72,6 +72,8 @@ causes! {
     /// The broker served under a later epoch than the last one recorded in its directory.
     DirectoryOutdated = 15, "the broker's data directory was replaced by an older copy";
     Degraded = 16, "the broker's disk or link was degraded";
+    BestLog = 17, "its log was the best after an unclean stop";
+    LeaderLackedRecords = 18, "the leader lacked committed records that this replica had";
 }
 
 impl fmt::Display for Cause {

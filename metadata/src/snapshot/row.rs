@@ -184,6 +184,8 @@ struct PartitionRow {
     handover: Option<i32>,
     #[prost(bool, tag = "11")]
     is_pinned: bool,
+    #[prost(int32, optional, tag = "12")]
+    unclean_epoch: Option<i32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -299,6 +301,7 @@ fn broker_row(image: &MetadataImage, broker: &BrokerRegistration) -> BrokerRow {
         version: broker.version.clone(),
         listeners: (*broker.listeners).clone(),
         static_configs: (*broker.static_configs).clone(),
+        began_unclean: broker.began_unclean,
     };
     let configs = image.broker_configs.get(&broker.broker);
     BrokerRow {
@@ -344,6 +347,7 @@ fn partition_row(partition: &PartitionImage) -> Kind {
         leader: partition.leader.map(|leader| leader.0),
         handover: partition.handover.map(Cause::number),
         is_pinned: partition.is_pinned,
+        unclean_epoch: partition.unclean_epoch.map(|epoch| epoch.0),
         leader_epoch: partition.leader_epoch.0,
         partition_epoch: partition.partition_epoch.0,
         catching_up: (partition.catching_up.iter())
@@ -469,6 +473,7 @@ impl Restore {
             version: registered.version,
             listeners: registered.listeners.into(),
             static_configs: registered.static_configs.into(),
+            began_unclean: registered.began_unclean,
             fenced: row.fenced,
             in_controlled_shutdown: row.in_controlled_shutdown,
             draining: row.draining,
@@ -572,6 +577,7 @@ impl Restore {
             leader: row.leader.map(NodeId),
             handover: row.handover.map(Cause::from_number),
             is_pinned: row.is_pinned,
+            unclean_epoch: row.unclean_epoch.map(LeaderEpoch),
             leader_epoch: LeaderEpoch(row.leader_epoch),
             partition_epoch: PartitionEpoch(row.partition_epoch),
         };

@@ -418,6 +418,12 @@ fn log(file: &ConfigFile, machine: Machine) -> Result<LogSettings, Problem> {
             0,
             1_024 * GIB,
         )?,
+        erasure_deadline: time(
+            "log.erasure_deadline_ms",
+            given.erasure_deadline_ms,
+            3_000,
+            365 * 86_400_000,
+        )?,
         scrub_bytes_per_second: within(
             "log.scrub_bytes_per_second",
             given.scrub_bytes_per_second,

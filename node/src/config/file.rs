@@ -218,6 +218,9 @@ pub struct LogSection {
     /// that retention, deletion and metadata still work. Should be at least two journal files and
     /// 128 MiB.
     pub disk_reserve_bytes: u64,
+    /// Records that retention, compaction, a trim or a deletion has removed are in no file after
+    /// this time, in milliseconds. A shorter time makes the broker copy more of the other records.
+    pub erasure_deadline_ms: u64,
     /// How many bytes per second the scrubber reads to find damaged data.
     pub scrub_bytes_per_second: u64,
     /// How often the scrubber starts to read all data, in milliseconds. A pass that takes longer is
@@ -241,6 +244,7 @@ impl Default for LogSection {
             extent_min_bytes: 4 << 10,
             tail_cache_bytes: None,
             disk_reserve_bytes: 512 << 20,
+            erasure_deadline_ms: 3_600_000,
             scrub_bytes_per_second: 4 << 20,
             scrub_interval_ms: 86_400_000,
             compaction_bytes_per_second: None,

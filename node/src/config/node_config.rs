@@ -126,6 +126,7 @@ pub struct LogSettings {
     pub extent_min_bytes: u64,
     pub tail_cache_bytes: u64,
     pub disk_reserve_bytes: u64,
+    pub erasure_deadline: Duration,
     pub scrub_bytes_per_second: u64,
     pub scrub_interval: Duration,
     pub compaction_bytes_per_second: u64,

@@ -51,7 +51,7 @@ pub trait Platform: Sync {
     /// Makes further IO of such a file go through the page cache.
     fn end_direct(&self, file: &File) -> io::Result<()>;
     /// Reserves space, and extends the file. `false` if the file system cannot do that.
-    fn allocate(&self, file: &File, len: u64) -> io::Result<bool>;
+    fn allocate(&self, file: &File, range: Range<u64>) -> io::Result<bool>;
     /// Starts to write a range to the disk. Only a hint.
     fn start_write_back(&self, file: &File, offset: u64, bytes: u64) -> io::Result<()>;
     /// Waits for what was started so. Makes nothing durable.

@@ -33,8 +33,9 @@ impl Platform for Linux {
         Ok(rustix::fs::fcntl_setfl(file, flags - OFlags::DIRECT)?)
     }
 
-    fn allocate(&self, file: &File, len: u64) -> io::Result<bool> {
-        match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, len) {
+    fn allocate(&self, file: &File, range: Range<u64>) -> io::Result<bool> {
+        let bytes = range.end - range.start;
+        match rustix::fs::fallocate(file, FallocateFlags::empty(), range.start, bytes) {
             Ok(()) => Ok(true),
             Err(rustix::io::Errno::OPNOTSUPP) => Ok(false),
             Err(error) => Err(error.into()),

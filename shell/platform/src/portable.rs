@@ -51,7 +51,7 @@ impl Platform for Portable {
         Ok(())
     }
 
-    fn allocate(&self, _: &File, _: u64) -> io::Result<bool> {
+    fn allocate(&self, _: &File, _: std::ops::Range<u64>) -> io::Result<bool> {
         Ok(false)
     }
 

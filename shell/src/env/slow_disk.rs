@@ -164,8 +164,8 @@ impl DiskFile for SlowDisk<dyn DiskFile> {
         self.inner.set_len(len)
     }
 
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        self.inner.allocate(len)
+    fn allocate(&self, range: Range<u64>) -> io::Result<()> {
+        self.inner.allocate(range)
     }
 
     fn start_write_back(&self, offset: u64, bytes: u64) -> io::Result<()> {

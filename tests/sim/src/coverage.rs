@@ -5,7 +5,7 @@ use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 110] = [
+const RARE_PATHS: [&str; 115] = [
     "publisher: repeated",
     "publisher: other content refused",
     "idle producer: continued on Plain",
@@ -105,9 +105,14 @@ const RARE_PATHS: [&str; 110] = [
     "log: the journal is full",
     "log: removed retained journal files",
     "log: copied the extents",
-    "retained file deleted",
-    "retained file overwritten",
-    "retained file truncated",
+    "file deleted: retained",
+    "file overwritten: retained",
+    "file truncated: retained",
+    "file exchanged: log",
+    "file deleted: extents",
+    "file deleted: checkpoint",
+    "batch corrupted",
+    "log: repaired a segment",
     "log: a replica is corrupt",
     "log: the store is corrupt",
     "log: a log directory is offline",

@@ -1,17 +1,18 @@
 //! The faults. Each begins at a random time, may overlap with others, and ends by itself.
 
-use std::io::IoSlice;
+mod storage;
+
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use ottla_log::disk::{self, Call, Disk, OpenMode};
+use ottla_log::disk::{self, Call};
 use tokio::task::spawn_local;
 
-use crate::plan::{CLIENT_HOSTS, DATA_DIR, LOG_DIRS};
+use crate::plan::{CLIENT_HOSTS, LOG_DIRS};
 use crate::run::Run;
 use crate::world::dice::{self, Delay, pick};
 use crate::world::net::{Host, Impairment};
-use crate::world::{files, os, sleep_ms, trace};
+use crate::world::{os, sleep_ms, trace};
 
 const DAY_MS: i64 = 86_400_000;
 /// All absences together stay below the longest expiration that can be set.
@@ -23,13 +24,19 @@ pub const SKEW_MS_MAX: i64 = 1_800_000;
 pub enum Fault {
     Kill,
     Restart,
+    RestartOfAll,
     PowerLoss,
     PowerLossOfAll,
     LostDisk,
     CorruptDisk,
-    /// A retained journal file is deleted, truncated, or overwritten with that of another node.
-    /// That corrupts many replicas at once.
-    LostRetainedFile,
+    /// A broker's file of any kind is deleted, truncated, overwritten with that of another node, or
+    /// exchanged with one of its kind.
+    LostFile,
+    /// The broker's files go back to a snapshot, often during a power failure of all machines.
+    RolledBackDisk,
+    /// A batch on any machine. No two machines lose the same batch.
+    CorruptBatch,
+    FullDisk,
     FailedSync,
     /// One of three disks fails, and is back after a restart.
     FailedLogDir,
@@ -44,14 +51,18 @@ pub enum Fault {
 }
 
 impl Fault {
-    pub const ALL: [Fault; 17] = [
+    pub const ALL: [Fault; 21] = [
         Fault::Kill,
         Fault::Restart,
+        Fault::RestartOfAll,
         Fault::PowerLoss,
         Fault::PowerLossOfAll,
         Fault::LostDisk,
         Fault::CorruptDisk,
-        Fault::LostRetainedFile,
+        Fault::LostFile,
+        Fault::RolledBackDisk,
+        Fault::CorruptBatch,
+        Fault::FullDisk,
         Fault::FailedSync,
         Fault::FailedLogDir,
         Fault::SlowDisk,
@@ -67,7 +78,11 @@ impl Fault {
     pub fn loses_data(self) -> bool {
         matches!(
             self,
-            Fault::LostDisk | Fault::CorruptDisk | Fault::LostRetainedFile | Fault::FailedLogDir
+            Fault::LostDisk
+                | Fault::CorruptDisk
+                | Fault::LostFile
+                | Fault::RolledBackDisk
+                | Fault::FailedLogDir
         )
     }
 }
@@ -82,7 +97,7 @@ pub async fn inject(run: Rc<Run>) {
         }
         let fault = pick(&run.plan.faults);
         // A partition with fewer replicas may have its only copy on that disk.
-        if run.is_replicated.get() || !fault.loses_data() {
+        if run.is_replicated.get() || !(fault.loses_data() || fault == Fault::CorruptBatch) {
             begun.push(spawn_local(one(Rc::clone(&run), fault)));
         }
     }
@@ -115,14 +130,18 @@ async fn one(run: Rc<Run>, fault: Fault) {
             keep_down(&run, host, lasts);
             machine().process.iter().for_each(|it| it.terminate());
         }
+        Fault::RestartOfAll => restart_all(&run, lasts).await,
         Fault::PowerLoss => lose_power(&run, &[host], lasts).await,
         Fault::PowerLossOfAll => lose_power(&run, &run.plan.machines(), lasts).await,
         Fault::LostDisk => {
             keep_down(&run, host, lasts);
             machine().replace_disk();
         }
-        Fault::CorruptDisk => corrupt(&run, host),
-        Fault::LostRetainedFile => lose_retained_file(&run, host),
+        Fault::CorruptDisk => storage::flip_any_bit(&run, host),
+        Fault::CorruptBatch => storage::corrupt_batches(&run),
+        Fault::LostFile => storage::lose_file(&run, host),
+        Fault::RolledBackDisk => return storage::roll_back(&run, host, lasts).await,
+        Fault::FullDisk => return storage::fill(&run, host, lasts).await,
         Fault::FailedSync | Fault::FailedLogDir => {
             return fail_disk(&run, fault, host, lasts).await;
         }
@@ -211,52 +230,18 @@ pub async fn lose_power_during<T>(
     result
 }
 
-fn corrupt(run: &Run, host: Host) {
-    let mut machine = run.world.machine(host);
-    let all = files(&machine.disk, DATA_DIR.as_ref());
-    let Some(path) = (!all.is_empty()).then(|| pick(&all)) else {
-        return;
-    };
-    let size = machine
-        .disk
-        .open(&path, OpenMode::Existing)
-        .and_then(|it| it.size());
-    let bit = dice::range(0..size.unwrap_or_default().max(1) * 8);
-    trace::note(format_args!("bit {bit} of {} flips", path.display()));
-    machine.has_corruption |= machine.disk.flip_bit(&path, bit).is_ok();
-}
-
-fn lose_retained_file(run: &Run, host: Host) {
-    let mut machine = run.world.machine(host);
-    let mut all = files(&machine.disk, DATA_DIR.as_ref());
-    all.retain(|it| it.parent().is_some_and(|dir| dir.ends_with("retained")));
-    let Some(path) = (!all.is_empty()).then(|| pick(&all)) else {
-        return;
-    };
-    let mut others = run.plan.machines().into_iter().filter(|it| *it != host);
-    // A fork has none of the disk's faults.
-    let foreign =
-        others.find_map(|it| <dyn Disk>::read(&run.world.machine(it).disk.fork(), &path).ok());
-    let (how, lost) = if let Some(bytes) = foreign.filter(|_| dice::percent(50)) {
-        let file = machine.disk.open(&path, OpenMode::Existing);
-        let written = file.and_then(|it| {
-            it.write_at(&[IoSlice::new(&bytes)], 0)?;
-            it.sync_data()
-        });
-        // The write may have succeeded without the sync.
-        machine.has_corruption = true;
-        ("overwritten", written)
-    } else if dice::percent(50) {
-        ("deleted", machine.disk.unlink(&path))
-    } else {
-        let file = machine.disk.open(&path, OpenMode::Existing);
-        let truncated = file.and_then(|it| it.set_len(dice::range(0..=it.size()? / 2)));
-        ("truncated", truncated)
-    };
-    if lost.is_ok() {
-        trace::count(&format!("retained file {how}"));
-        trace::note(format_args!("{} is {how}", path.display()));
-        machine.has_corruption = true;
+/// The nodes stop, and start again, in any order.
+async fn restart_all(run: &Run, down_ms: u64) {
+    let mut hosts = run.plan.machines();
+    while !hosts.is_empty() {
+        let host = hosts.swap_remove(dice::range(0..hosts.len()));
+        keep_down(run, host, dice::range(0..=down_ms));
+        if dice::percent(30) {
+            run.world.machine(host).kill();
+        } else if let Some(process) = &run.world.machine(host).process {
+            process.terminate();
+        }
+        sleep_ms(pick(&[0, 100, 1_000])).await;
     }
 }
 

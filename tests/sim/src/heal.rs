@@ -93,6 +93,7 @@ pub async fn check(run: &Rc<Run>) {
         }
     }
     run.records.borrow().check_gaps();
+    check_nothing_set_aside(run);
     for it in partitions.iter().filter(|it| it.kind == TopicKind::Plain) {
         until("I11", async || tiering::has_at_most(*it, 1, ".manifest")).await;
     }
@@ -382,6 +383,23 @@ async fn has_offset(client: &mut Client, group: &'static str, partition: Partiti
     fetched.map_err(|failure| {
         format!("the offset of {group} for {partition:?} cannot be fetched: {failure:?}")
     })
+}
+
+/// Only a machine that has lost data may have set a log aside, or report lost records.
+fn check_nothing_set_aside(run: &Run) {
+    if run.plan.faults.contains(&faults::Fault::CorruptBatch) {
+        // A record that was not committed may have had a single copy.
+        return;
+    }
+    for host in run.plan.machines() {
+        let quarantine = format!("{DATA_DIR}/broker/log/quarantine");
+        let files = crate::world::files(&run.world.machine(host).disk, quarantine.as_ref());
+        require!(
+            "I1",
+            files.is_empty() || run.plan.may_lose_data(host),
+            "node {host} has set aside {files:?}"
+        );
+    }
 }
 
 /// The clients are gone, and so are their topics.

@@ -140,6 +140,7 @@ pub struct Settings {
     journal_file_bytes: u64,
     checkpoint_bytes: u64,
     tail_cache_bytes: u64,
+    erasure_deadline_ms: u64,
     /// Decides how many streams, lanes and compactors there are.
     cores: usize,
     snapshot_entries: u64,
@@ -183,6 +184,12 @@ impl Plan {
         faults.retain(|_| percent(share));
         faults
             .retain(|it| !(it.loses_data() && changes_quorum && controllers.contains(&unreliable)));
+        // The machine that loses data may have the only other copy of the batch.
+        if faults.contains(&Fault::CorruptBatch) && dice::percent(50) {
+            faults.retain(|fault| !fault.loses_data() && *fault != Fault::FailedSync);
+        } else {
+            faults.retain(|fault| *fault != Fault::CorruptBatch);
+        }
         let first_free = last + 1 + Host::from(changes_quorum);
         let mirror_nodes = 3 * Host::from(workloads.contains(&Workload::Mirror));
         let settings = Settings::draw(&workloads);
@@ -366,6 +373,7 @@ impl Settings {
             journal_file_bytes,
             checkpoint_bytes: journal_file_bytes * pick(&[1, 4]),
             tail_cache_bytes: pick(&[0, 8 << 10, 1 << 20]),
+            erasure_deadline_ms: pick(&[3_000, 15_000, 3_600_000]),
             cores: pick(&[1, 1, 8, 16]),
             snapshot_entries: pick(&[5, 30, 10_000]),
             session_timeout_ms: pick(&[1_200, 3_000, 6_000]),
@@ -400,6 +408,8 @@ impl Settings {
         config.log.checkpoint_bytes = self.checkpoint_bytes;
         config.log.extent_min_bytes = self.journal_file_bytes / 256;
         config.log.tail_cache_bytes = self.tail_cache_bytes;
+        config.log.disk_reserve_bytes = 4 * self.journal_file_bytes;
+        config.log.erasure_deadline = ms(self.erasure_deadline_ms);
         config.log.scrub_interval = ms(10_000);
         config.log.compaction_memory_bytes = 64 << 10;
         config.controller.log_file_bytes = self.journal_file_bytes;

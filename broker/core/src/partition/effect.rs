@@ -5,7 +5,7 @@ use ottla_model::{
     BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionEpoch, ProducerId, TimestampMs,
 };
 
-use super::input::ReplyId;
+use super::input::{CommittedEnd, ReplyId};
 use crate::producers::SequenceError;
 
 /// One thing to do.
@@ -21,6 +21,9 @@ pub enum Effect {
     },
     /// Remove the records at and above this offset.
     Truncate { to: Offset },
+    /// The leader has other records at these offsets, although some of them are committed. Keep the
+    /// log's files, report the loss, and start an empty replica. The core must get no further input.
+    SetAside { from: Offset, to: Offset },
     /// Delete the whole log, and continue with an empty one at this offset.
     RestartAt { offset: Offset },
     /// Delete the records below this offset, and pass [`super::Input::Flushed`] once that is
@@ -88,6 +91,7 @@ pub struct FollowerPosition {
     pub durable_end: Offset,
     pub last_epoch: LeaderEpoch,
     pub log_start: Offset,
+    pub committed: Option<CommittedEnd>,
 }
 
 /// What a leader writes into an accepted batch's header (`ottla_model::batch::stamp`).

@@ -109,7 +109,7 @@ impl Partition {
     }
 
     fn state_position(&mut self, phase: Phase, effects: &mut Vec<Effect>) {
-        let leader_epoch = self.leader_epoch();
+        let (leader_epoch, committed) = (self.leader_epoch(), self.committed_end());
         if let State::Following(following) = &mut self.state {
             following.phase = phase;
             effects.push(Effect::SendState {
@@ -120,6 +120,7 @@ impl Partition {
                     durable_end: self.log.durable_end(),
                     last_epoch: self.log.last_epoch(),
                     log_start: self.log.durable_start(),
+                    committed,
                 },
             });
         }
@@ -225,7 +226,7 @@ impl Partition {
     /// Empties the log, and continues at the leader's log start or the batch that contains it.
     pub(super) fn restart_log_at(&mut self, offset: Offset, effects: &mut Vec<Effect>) {
         self.log.restart_at(offset, effects);
-        self.high_watermark = offset;
+        (self.high_watermark, self.earlier_high_watermark) = (offset, offset);
         let ticket = self.log.confirm_start();
         effects.push(Effect::AdvanceLogStart { ticket, to: offset });
     }
@@ -305,6 +306,9 @@ impl Partition {
             return;
         }
         if epoch == LeaderEpoch::NONE && end_offset > self.log.start() {
+            if self.refuses_truncation(end_offset, effects) {
+                return;
+            }
             // The offsets below the leader's log start were committed. This replica may be elected,
             // so its log must not end below them.
             self.restart_log_at(end_offset, effects);
@@ -318,7 +322,11 @@ impl Partition {
             Some((_, own_end)) => own_end,
             None => end_offset,
         };
+        if self.refuses_truncation(to, effects) {
+            return;
+        }
         self.log.truncate(to, effects);
+        self.earlier_high_watermark = self.earlier_high_watermark.min(self.log.end());
         self.high_watermark = self.high_watermark.clamp(self.log.start(), self.log.end());
         if (self.log.last_epoch(), self.log.end()) == before {
             // Nothing was truncated, so the same question at once would get the same answer.

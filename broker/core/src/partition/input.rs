@@ -128,6 +128,9 @@ pub struct Assignment {
     pub writes: Writes,
     /// What the object store has of the partition.
     pub tier: Option<Arc<Tier>>,
+    /// Committed records of earlier leader epochs may be truncated: an unclean election has given
+    /// them up.
+    pub accepts_loss_before: LeaderEpoch,
     /// The metadata is from before this broker restarted, and may be older than what the broker
     /// knew then. The partition may have another leader and a larger ISR by now.
     pub is_from_earlier_run: bool,
@@ -235,6 +238,14 @@ pub struct FollowerState {
     pub last_epoch: LeaderEpoch,
     /// Where its log starts, durably.
     pub log_start: Offset,
+    pub committed: Option<CommittedEnd>,
+}
+
+/// A high watermark, and the leader epoch of the record before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CommittedEnd {
+    pub epoch: LeaderEpoch,
+    pub offset: Offset,
 }
 
 /// How far a follower has synced its log.

@@ -29,6 +29,8 @@ pub(super) struct Leading {
     pub(super) trims: Vec<WaitingTrim>,
     pub(super) endings: Endings,
     pub(super) held: HeldProducers,
+    /// The follower to which this leader yields. Nothing is appended or committed meanwhile.
+    pub(super) successor: Option<NodeId>,
 }
 
 impl Partition {
@@ -58,6 +60,7 @@ impl Partition {
             trims: Vec::new(),
             endings: Endings::default(),
             held: HeldProducers::default(),
+            successor: None,
         });
         self.advance(now, effects);
     }
@@ -125,6 +128,7 @@ impl Partition {
         let current = self.leader_epoch();
         let refuse = |error| Effect::RefuseFollower { follower, error };
         let may_be_superseded = (self.assignment.as_ref()).is_some_and(|it| it.is_from_earlier_run);
+        let must_yield = !may_be_superseded && self.must_yield_to(stated);
         let State::Leading(leading) = &mut self.state else {
             return effects.push(refuse(ErrorCode::NotLeaderOrFollower));
         };
@@ -143,7 +147,15 @@ impl Partition {
         if stated.durable_end > stated.log_end {
             return effects.push(refuse(ErrorCode::InvalidRequest));
         }
+        leading
+            .successor
+            .take_if(|it| *it == follower && leading.isr.proposed().is_none());
         match compare_logs(&self.log, stated) {
+            Comparison::Parts { .. } if must_yield => {
+                progress.parted(stated.broker_epoch);
+                leading.successor.get_or_insert(follower);
+                effects.push(refuse(ErrorCode::NotLeaderOrFollower));
+            }
             Comparison::Matches { from } => {
                 let leader_end = self.log.end();
                 progress.matched(now, stated.broker_epoch, stated.durable_end, leader_end);
@@ -273,6 +285,9 @@ impl Partition {
     /// Draws the conclusions after anything changed: the high watermark, the writes that waited
     /// for it, and the ISR.
     pub(super) fn advance(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        if self.maybe_yield(now, effects) {
+            return;
+        }
         let (State::Leading(leading), Some(assignment)) = (&self.state, &self.assignment) else {
             return;
         };

@@ -19,7 +19,9 @@ impl Partition {
         let (State::Leading(leading), Some(assignment)) = (&self.state, &self.assignment) else {
             return Err(ProduceFault::NotLeader);
         };
-        let is_current = epoch == assignment.leader_epoch && !assignment.is_from_earlier_run;
+        let is_current = epoch == assignment.leader_epoch
+            && !assignment.is_from_earlier_run
+            && leading.successor.is_none();
         if !is_current || !self.is_read_only() || from != self.log.end() {
             return Err(ProduceFault::NotLeader);
         }

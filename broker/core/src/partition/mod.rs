@@ -8,6 +8,7 @@
 //! watermark ≤ log end; durable end ≤ log end; a leader's high watermark never falls; at most one
 //! ISR change is in flight; a leader is in its ISR.
 
+mod committed;
 mod describe;
 mod effect;
 mod follower;
@@ -36,8 +37,8 @@ use ottla_model::{
 pub use describe::{FollowerDescription, PartitionDescription};
 pub use effect::{Effect, FollowerPosition, ProduceAck, ProduceError, ProduceFault, Stamp};
 pub use input::{
-    Acks, Assignment, Confirmed, FollowerAck, FollowerState, Input, LeaderData, LogState, Mirrored,
-    PartitionSetup, Produce, ReplyId, Trim, Writer, Writes,
+    Acks, Assignment, CommittedEnd, Confirmed, FollowerAck, FollowerState, Input, LeaderData,
+    LogState, Mirrored, PartitionSetup, Produce, ReplyId, Trim, Writer, Writes,
 };
 pub use parked::PARKED_PRODUCES_MAX;
 
@@ -95,6 +96,9 @@ pub struct Partition {
     setup: PartitionSetup,
     log: LocalLog,
     high_watermark: Offset,
+    /// The high watermark that an earlier run has saved.
+    earlier_high_watermark: Offset,
+    has_been_in_sync: bool,
     /// The end of the last write that this replica has accepted with `acks=1`.
     leader_acked_end: Offset,
     assignment: Option<Assignment>,
@@ -116,6 +120,8 @@ impl Partition {
         let partition = Partition {
             setup,
             high_watermark: log.log_start,
+            earlier_high_watermark: Offset::ZERO,
+            has_been_in_sync: false,
             leader_acked_end: Offset::ZERO,
             log: LocalLog::new(log),
             assignment: None,
@@ -444,9 +450,12 @@ impl Partition {
             if stale {
                 return;
             }
-            if given.partition_epoch == known.partition_epoch {
-                return self.on_same_assignment(now, given, effects);
-            }
+        }
+        self.has_been_in_sync |= !given.is_from_earlier_run
+            && given.leader.is_some()
+            && given.isr.contains(&self.setup.local);
+        if self.assignment.is_some() && given.partition_epoch == self.partition_epoch() {
+            return self.on_same_assignment(now, given, effects);
         }
         let same_term = given.leader_epoch == self.leader_epoch();
         let role = self.role_in(&given);
@@ -476,6 +485,7 @@ impl Partition {
             known.timestamp_type = given.timestamp_type;
             known.writes = given.writes;
             known.tier = given.tier;
+            known.accepts_loss_before = given.accepts_loss_before;
             known.is_from_earlier_run = given.is_from_earlier_run;
         }
         self.fail_if_under_min_isr(effects);

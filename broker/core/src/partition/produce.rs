@@ -50,6 +50,9 @@ impl Partition {
         let State::Leading(leading) = &mut self.state else {
             return Err(ProduceFault::NotLeader);
         };
+        if leading.successor.is_some() {
+            return Err(ProduceFault::NotLeader);
+        }
         check_batch(assignment, &produce)?;
         if assignment.writes != Writes::Producers {
             return unwritten(assignment.writes, produce.writer, log_start);

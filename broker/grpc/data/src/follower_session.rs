@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use ottla_broker_admin::Broker;
-use ottla_broker_core::partition::{FollowerAck, FollowerState, Input, Partition};
+use ottla_broker_core::partition::{CommittedEnd, FollowerAck, FollowerState, Input, Partition};
 use ottla_broker_replicas::replication::{FollowerLink, StreamNumber};
 use ottla_model::error::ApiError;
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
@@ -203,6 +203,10 @@ fn hand_over(
                 durable_end: Offset(state.durable_end),
                 last_epoch: LeaderEpoch(state.last_epoch),
                 log_start: Offset(state.log_start_offset),
+                committed: state.committed.map(|it| CommittedEnd {
+                    epoch: LeaderEpoch(it.epoch),
+                    offset: Offset(it.end_offset),
+                }),
             },
         );
     }

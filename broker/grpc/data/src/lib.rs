@@ -11,6 +11,7 @@ pub mod held_body;
 mod identified;
 mod list_offsets;
 mod log;
+mod log_copies;
 pub mod named;
 mod paced;
 mod peer_calls;

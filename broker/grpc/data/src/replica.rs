@@ -18,7 +18,7 @@ use ottla_proto::v1;
 use tonic::{Request, Response, Status};
 
 use super::call::{answer, caller};
-use super::{named, peer_calls};
+use super::{log_copies, named, peer_calls};
 
 /// The answer to a probe. It is known before the broker has recovered.
 #[derive(Debug, Clone)]
@@ -106,6 +106,22 @@ impl ReplicaService for ReplicaRpc {
         Ok(Response::new(v1::WriteMarkersResponse {
             results: results.collect(),
         }))
+    }
+
+    async fn list_log_ends(
+        &self,
+        request: Request<v1::ListLogEndsRequest>,
+    ) -> Result<Response<v1::ListLogEndsResponse>, Status> {
+        let broker = self.cell.get().map_err(|error| to_status(&error))?;
+        answer(log_copies::list_log_ends(broker, request.into_inner()).await)
+    }
+
+    async fn read_intact(
+        &self,
+        request: Request<v1::ReadIntactRequest>,
+    ) -> Result<Response<v1::ReadIntactResponse>, Status> {
+        let broker = self.cell.get().map_err(|error| to_status(&error))?;
+        answer(log_copies::read_intact(broker, request.into_inner()).await)
     }
 
     async fn list_sizes(

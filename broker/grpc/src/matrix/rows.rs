@@ -314,6 +314,14 @@ fn admin_rows() -> Vec<(&'static str, Row)> {
             ),
         ),
         (
+            "AdminService/EraseRemoved",
+            row(
+                IsRefused,
+                &[cluster(Alter)],
+                &v1::EraseRemovedRequest::default(),
+            ),
+        ),
+        (
             "AdminService/ElectLeaders",
             row(
                 IsRefused,

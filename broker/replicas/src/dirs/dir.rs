@@ -12,6 +12,7 @@ use ottla_shell::error_chain;
 
 use crate::DamageFound;
 use crate::disk_space::DiskSpace;
+use crate::erasure::DirErasure;
 use crate::journal_room::JournalRoom;
 
 /// What the failure of a directory leads to.
@@ -60,6 +61,7 @@ pub struct LogDir {
     pub store: Arc<LogStore>,
     pub space: Arc<DiskSpace>,
     pub journal_room: JournalRoom,
+    pub erasure: DirErasure,
     /// False for a data directory that `log.dirs` leaves out.
     pub takes_replicas: bool,
     pub failure: Arc<Failure>,

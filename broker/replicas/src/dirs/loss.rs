@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_log::Damage;
+use ottla_log::{Damage, Loss};
 use ottla_metadata::MetadataImage;
 use ottla_model::{DirectoryId, NodeId, TopicIdPartition};
 
@@ -160,6 +160,16 @@ impl LogDirs {
             return;
         }
         for (dir, damage) in &losses.notes {
+            for (id, end) in &damage.uncertain_ends {
+                if is_last(image, local, *id) {
+                    let loss = Loss {
+                        offsets: vec![(*end, None)],
+                        why: "a part of the journal was lost after a crash".to_owned(),
+                    };
+                    dir.checked("cannot record a loss", dir.store.note_loss(*id, &loss));
+                }
+            }
+            dir.erasure.list_folders(&dir.store);
             let forgotten = dir.store.forget_damage(damage);
             dir.checked("cannot clear the note of reported corruption", forgotten);
         }

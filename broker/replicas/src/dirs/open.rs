@@ -17,7 +17,9 @@ use super::dir::{Failure, OnFailure};
 use super::ledger::{self, Found, Known, Ledger, Log, Marker, Verdict};
 use super::{LogDir, LogDirs, State};
 use crate::DamageFound;
+use crate::clean_shutdown::CleanShutdown;
 use crate::disk_space::DiskSpace;
+use crate::erasure::DirErasure;
 use crate::journal_room::JournalRoom;
 
 /// In the broker's folder of the data directory.
@@ -34,6 +36,7 @@ pub struct Opening<'a> {
     pub config: &'a BrokerConfig,
     /// For each of the stores.
     pub store: StoreConfig,
+    pub shutdown: &'a CleanShutdown,
     pub flushed: FlushObserver,
     pub found: Arc<DamageFound>,
     pub fatal: Fatal,
@@ -250,6 +253,7 @@ impl Opening<'_> {
         let config = StoreConfig {
             journal_id_if_new: env::random(),
             must_exist,
+            closed_at: self.shutdown.journal_end(id),
             ..self.store.clone()
         };
         let store = LogStore::open(
@@ -270,6 +274,7 @@ impl Opening<'_> {
             path,
             store_path,
             journal_room: JournalRoom::of(Arc::clone(&store)),
+            erasure: DirErasure::of(&store),
             store,
             space,
             takes_replicas: true,
@@ -339,6 +344,7 @@ fn take_back(dir: &LogDir, ledger: &mut Ledger) -> Result<(), LogError> {
     // The other notes are about replicas that were rebuilt since.
     let mut outdated = dir.store.damage();
     outdated.all = None;
+    outdated.uncertain_ends.clear();
     outdated.logs.retain(|id, _| !awaited.contains(&Log(*id)));
     dir.store.forget_damage(&outdated)?;
     ledger.stop_awaiting(|id| back.contains(&id));

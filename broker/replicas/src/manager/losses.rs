@@ -1,6 +1,6 @@
 //! Takes replicas out of use that are damaged or whose directory has failed, and starts them again.
 
-use ottla_log::LogError;
+use ottla_log::{LogError, Loss};
 use ottla_model::TopicIdPartition;
 
 use super::ReplicaManager;
@@ -8,7 +8,7 @@ use crate::dirs::Losses;
 
 impl ReplicaManager {
     /// Takes a replica with a damaged log out of use, and sets its files aside. Blocks.
-    pub fn quarantine(&self, id: TopicIdPartition, why: &str) {
+    pub fn quarantine(&self, id: TopicIdPartition, loss: &Loss) {
         let _one_at_a_time = self.applied.lock();
         let Some(dir) = self.dirs.home(id) else {
             return;
@@ -16,14 +16,32 @@ impl ReplicaManager {
         self.retire(id);
         let context = &self.context;
         context.measures.damage_found(context.clock.wall());
-        match dir.store.quarantine(id, why) {
+        let why = &loss.why;
+        let quarantined = if loss.offsets.is_empty() {
+            dir.store.quarantine(id, why)
+        } else {
+            dir.store.quarantine_with_loss(id, loss)
+        };
+        dir.erasure.list_folders(&dir.store);
+        match quarantined {
             Ok(path) => tracing::error!(partition = %id, why, kept = %path.display(),
-                "a replica is corrupt; it leaves the ISR and will be rebuilt from its leader"),
+                "a replica was set aside; it leaves the ISR and will be rebuilt from its leader"),
             Err(LogError::Gone { .. }) => {}
             failed => {
                 let what = format!("cannot quarantine the corrupt log of partition {id}");
                 dir.checked(&what, failed);
             }
+        }
+    }
+
+    /// Starts a replica that could not run before its log was repaired. Blocks.
+    pub fn resume_repaired(&self, id: TopicIdPartition) {
+        let mut applied = self.applied.lock();
+        if self.get(id).is_some_and(|replica| replica.awaits_repair()) {
+            self.retire(id);
+        }
+        if self.get(id).is_none() {
+            self.apply_partition(&mut applied, id);
         }
     }
 

@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 use ottla_broker_core::partition::{Effect, Input, ProduceAck, ProduceError, Stamp};
-use ottla_log::{LogError, PartitionLog};
+use ottla_log::{LogError, Loss, PartitionLog};
 use ottla_model::batch::stamp;
-use ottla_model::{ErrorCode, LeaderEpoch};
+use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_shell::error_chain;
 
 use super::{Inner, Replica, load_producers};
@@ -58,6 +58,7 @@ impl Replica {
                     inner.durability.issued = *ticket;
                     self.change(inner, |log| log.advance_log_start_told(*ticket, *to))
                 }
+                Effect::SetAside { from, to } => return self.set_aside(inner, *from, *to),
                 Effect::SkipTo { offset } => self.change(inner, |log| log.skip_to(*offset)),
                 Effect::ReloadProducers => {
                     reload = true;
@@ -126,6 +127,15 @@ impl Replica {
         Ok(())
     }
 
+    fn set_aside(&self, inner: &mut Inner, from: Offset, to: Offset) {
+        inner.broken = true;
+        let loss = Loss {
+            offsets: vec![(from, Some(to))],
+            why: "a leader without these records has committed others at their offsets".to_owned(),
+        };
+        self.context.damage.add(self.id, loss);
+    }
+
     /// Reads the producer state from the log again. This is rare: it is necessary only if a
     /// truncation removed all known batches of a producer.
     fn reload_producers(&self, inner: &mut Inner) {
@@ -149,7 +159,10 @@ impl Replica {
     fn storage_failed(&self, inner: &mut Inner, error: &LogError) {
         inner.broken = true;
         match error {
-            LogError::Read { source, .. } if source.is_damage() => self.found_damaged(source),
+            LogError::Read { source, .. } if source.is_damage() => {
+                inner.awaits_repair = true;
+                self.log().note_corruption(source);
+            }
             _ => {
                 let reason = format!("partition {}: {}", self.id, error_chain(error));
                 self.dir().failure.set(reason);
@@ -257,6 +270,7 @@ impl Replica {
                 | Effect::RestartAt { .. }
                 | Effect::AdvanceLogStart { .. }
                 | Effect::SkipTo { .. }
+                | Effect::SetAside { .. }
                 | Effect::TrimReply { .. }
                 | Effect::ReloadProducers
                 | Effect::Reply { .. } => {}

@@ -25,8 +25,8 @@ use ottla_model::batch::BatchHeader;
 use ottla_model::{
     ErrorCode, Instant, LeaderEpoch, NodeId, Offset, ProducerEpoch, ProducerId, TopicIdPartition,
 };
+use ottla_shell::Clock;
 use ottla_shell::tasks::panic_message;
-use ottla_shell::{Clock, error_chain};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::oneshot;
 
@@ -94,6 +94,8 @@ struct Inner {
     /// Whether the replica is out of use, because its log is damaged or it was removed. Core and
     /// log may then disagree, so all inputs are ignored.
     broken: bool,
+    /// It is broken because a truncation or a reload of the producers has met a corrupt segment.
+    awaits_repair: bool,
     replies: HashMap<ReplyId, (Arc<PendingAppends>, usize)>,
     trims: HashMap<ReplyId, oneshot::Sender<Result<Offset, ErrorCode>>>,
     next_reply: u64,
@@ -125,6 +127,7 @@ impl Replica {
             alarm: Alarm::default(),
             durability: Durability::default(),
             broken: false,
+            awaits_repair: false,
             replies: HashMap::new(),
             trims: HashMap::new(),
             next_reply: 0,
@@ -416,19 +419,14 @@ impl Replica {
         });
     }
 
-    /// Returns the result of a read of the log. If it is damage, the replica is taken out of use.
+    /// Returns the result of a read of the log. If it is damage, the segment will be repaired.
     pub fn checked<T>(&self, read: Result<T, ReadError>) -> Result<T, ReadError> {
-        if let Err(error) = &read
-            && error.is_damage()
-        {
-            self.found_damaged(error);
-        }
-        read
+        read.inspect_err(|error| self.log().note_corruption(error))
     }
 
-    /// The log is damaged: the replica will be taken out of use.
-    pub fn found_damaged(&self, error: &ReadError) {
-        self.context.damage.add(self.id, error_chain(error));
+    /// Whether the replica is out of use until its log is repaired.
+    pub fn awaits_repair(&self) -> bool {
+        self.inner.lock().awaits_repair
     }
 
     /// The offsets that a consumer may read now.

@@ -496,6 +496,10 @@ fn state_message(id: TopicIdPartition, state: &FollowerPosition) -> v1::ReplicaS
         durable_end: state.durable_end.0,
         last_epoch: state.last_epoch.0,
         log_start_offset: state.log_start.0,
+        committed: state.committed.map(|it| v1::EpochEnd {
+            epoch: it.epoch.0,
+            end_offset: it.offset.0,
+        }),
     }
 }
 

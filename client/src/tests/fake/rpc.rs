@@ -414,6 +414,7 @@ not_part_of_the_fake! {
     list_topics: ListTopicsRequest -> ListTopicsResponse;
     alter_topic: AlterTopicRequest -> AlterTopicResponse;
     alter_replica_log_dir: AlterReplicaLogDirRequest -> AlterReplicaLogDirResponse;
+    erase_removed: EraseRemovedRequest -> EraseRemovedResponse;
     alter_cluster: AlterClusterRequest -> AlterClusterResponse;
     alter_broker_configs: AlterBrokerConfigsRequest -> AlterBrokerConfigsResponse;
         describe_broker_configs: DescribeBrokerConfigsRequest -> DescribeBrokerConfigsResponse;

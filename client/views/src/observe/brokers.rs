@@ -32,6 +32,8 @@ pub struct Asked {
     has_offline_log_dir: bool,
     pub tiered_storage_problems: Vec<String>,
     pub certificates: Vec<v1::CertificateView>,
+    pub corrupt_ranges: Vec<v1::OffsetRangeView>,
+    pub lost_ranges: Vec<v1::OffsetRangeView>,
 }
 
 /// What clients write to and read from all brokers, in a second.
@@ -107,6 +109,8 @@ impl Asked {
                 has_offline_log_dir: false,
                 tiered_storage_problems: Vec::new(),
                 certificates: Vec::new(),
+                corrupt_ranges: Vec::new(),
+                lost_ranges: Vec::new(),
             };
         };
         let leads = answer.replicas.into_iter().filter(|replica| replica.leader);
@@ -128,6 +132,8 @@ impl Asked {
             throughput: answer.throughput,
             tiered_storage_problems: answer.tiered_storage_problems,
             certificates: answer.certificates,
+            corrupt_ranges: answer.corrupt_ranges,
+            lost_ranges: answer.lost_ranges,
             has_offline_log_dir: answer.log_dirs.iter().any(|it| !it.error.is_empty()),
         }
     }

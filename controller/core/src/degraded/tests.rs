@@ -35,7 +35,7 @@ fn add_controllers(fixture: &mut Fixture, ids: [i32; 3]) {
             controller: NodeId(id),
             directory: DirectoryId::from_bytes([id as u8; 16]),
             internal_endpoint: Endpoint::new(format!("broker{id}"), 9093),
-            version: "0.4.0".to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
         }));
     }
 }

@@ -70,7 +70,7 @@ fn empty(id: i32) -> Found {
         directory: DirectoryId::from_random(id as u128),
         cluster_id: String::new(),
         has_state: false,
-        version: "0.4.0".to_owned(),
+        version: "0.5.0".to_owned(),
     }
 }
 
@@ -256,11 +256,11 @@ fn a_change_is_recorded_once() {
             endpoint: None,
         })
     };
-    fixture.must(register(2, "0.4.0"));
-    fixture.must(register(3, "0.4.0"));
+    fixture.must(register(2, "0.5.0"));
+    fixture.must(register(3, "0.5.0"));
     assert_eq!(fixture.must(remove(2)).len(), 1);
     assert!(fixture.must(remove(2)).is_empty());
     // While it still has its vote, it does not come back.
-    assert!(fixture.must(register(2, "0.4.0")).is_empty());
+    assert!(fixture.must(register(2, "0.5.0")).is_empty());
     assert!(!fixture.image().controllers.contains_key(&NodeId(2)));
 }

@@ -152,6 +152,12 @@ impl SimDisk {
         self.inner.state.lock().capacity = Some(bytes);
     }
 
+    /// Leaves only so many bytes free. `None` removes the limit.
+    pub fn set_free_space(&self, bytes: Option<u64>) {
+        let mut state = self.inner.state.lock();
+        state.capacity = bytes.map(|bytes| state.used() + bytes);
+    }
+
     /// Sets the clock for the times at which files are written. It does not advance by itself.
     pub fn set_clock(&self, now: TimestampMs) {
         self.inner.state.lock().now = now;
@@ -467,7 +473,8 @@ impl DiskFile for SimFile {
         state.change_file(self, Call::SetLen, Change::SetLen(len))
     }
 
-    fn allocate(&self, len: u64) -> io::Result<()> {
+    fn allocate(&self, range: std::ops::Range<u64>) -> io::Result<()> {
+        let len = range.end;
         let mut state = self.enter(Call::SetLen)?;
         if (state.file(self)?.current.len() as u64) < len {
             state.change_file(self, Call::SetLen, Change::SetLen(len))?;

@@ -402,9 +402,10 @@ impl State {
 
     /// Bytes by which files can still grow.
     pub(super) fn free(&self) -> u64 {
-        let Some(capacity) = self.capacity else {
-            return CAPACITY;
-        };
+        (self.capacity).map_or(CAPACITY, |capacity| capacity.saturating_sub(self.used()))
+    }
+
+    pub(super) fn used(&self) -> u64 {
         let reached = self.reachable();
         let used: usize = reached
             .iter()
@@ -413,7 +414,7 @@ impl State {
                 _ => None,
             })
             .sum();
-        capacity.saturating_sub(used as u64)
+        used as u64
     }
 
     fn reachable(&self) -> BTreeSet<u64> {

@@ -126,7 +126,8 @@ pub(super) fn check_cluster_id(id: &str) -> Result<(), String> {
 
 impl Format {
     /// Writes the flags into the data directory of a configuration. Returns the directory, and
-    /// whether it was new. One that is formatted, or that a node has used, stays as it is.
+    /// whether it was new. One that is formatted, or that a node has used, stays as it is; it is an
+    /// error if that has another cluster id.
     pub fn save(&self, sources: &Sources, overrides: Overrides) -> Result<(PathBuf, bool), String> {
         self.cluster_id
             .as_deref()
@@ -142,13 +143,26 @@ impl Format {
             .iter()
             .any(|it| dir.join(it).exists())
         {
-            return Ok((dir, false));
+            return match (Format::load(&dir)?.cluster_id, &self.cluster_id) {
+                (Some(found), Some(given)) if found != *given => Err(format!(
+                    "{} is formatted for the cluster id {found}, not {given}",
+                    dir.display()
+                )),
+                _ => Ok((dir, false)),
+            };
         }
         let text = toml::to_string(self).map_err(|it| it.to_string())?;
         let written = make_private(&dir)
             .and_then(|()| (&RealDisk as &dyn Disk).replace(&dir.join(FILE), text.as_bytes()));
         written.map_err(|it| format!("cannot format {}: {it}", dir.display()))?;
         Ok((dir, true))
+    }
+
+    /// Tells the standalone controller of this data directory that there is no cluster yet.
+    pub fn declare_new_cluster(dir: &Path) -> Result<(), String> {
+        let file = dir.join(ottla_controller::NEW_CLUSTER_FILE);
+        let written = (&RealDisk as &dyn Disk).replace(&file, b"");
+        written.map_err(|error| format!("cannot write {}: {error}", file.display()))
     }
 
     /// The default for a directory that was not formatted.

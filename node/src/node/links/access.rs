@@ -8,7 +8,8 @@ use crate::config::{ClientAuth, LinkSasl, LinkSecurity};
 
 const OF_CONTROLLERS: [&str; 2] = ["/ottla.v1.RaftService/", "/ottla.v1.ControllerService/"];
 /// What controllers ask of brokers.
-const OF_BOTH: [&str; 3] = [
+const OF_BOTH: [&str; 4] = [
+    "/ottla.v1.ReplicaService/ListLogEnds",
     "/ottla.v1.ReplicaService/Probe",
     "/ottla.v1.ReplicaService/ListSizes",
     "/grpc.health.",

@@ -13,6 +13,7 @@ use super::trace;
 
 /// What the reason of an exit says after a failed call of the disk.
 const DISK_ERRORS: [&str; 2] = ["(os error 5)", "storage failed earlier"];
+const DISK_FULL: &str = "(os error 28)";
 
 pub struct Machine {
     pub host: Host,
@@ -30,6 +31,8 @@ pub struct Machine {
     pub has_failing_disk: bool,
     /// A file may be corrupt, so the node may end, or refuse to start.
     pub has_corruption: bool,
+    /// The disk has been full, so the node may refuse to start, and say why.
+    pub has_been_full: bool,
     timing: Timing,
     net: Net,
     /// The processes that have ended. As with a real one, none of their destructors run.
@@ -49,6 +52,7 @@ impl Machine {
             paused_until: 0,
             has_failing_disk: false,
             has_corruption: false,
+            has_been_full: false,
             timing,
             net: net.clone(),
             ended: Vec::new(),
@@ -59,6 +63,7 @@ impl Machine {
     pub fn snapshot(&self, net: &Net) -> Machine {
         let disk = self.disk.fork();
         disk.crash();
+        disk.set_free_space(None);
         Machine {
             disk,
             clock: Arc::clone(&self.clock),
@@ -106,6 +111,9 @@ impl Machine {
         let reason = match exit {
             Exit::Stopped => return trace::count("controlled shutdown"),
             Exit::CrashedByDrill => return trace::count("node crashed by a drill"),
+            Exit::DidNotStart(reason) if self.has_been_full && reason.contains(DISK_FULL) => {
+                return trace::count("node did not start on a full disk");
+            }
             Exit::DidNotStart(reason) | Exit::Failed(reason) => reason,
         };
         if has_failing_disk && DISK_ERRORS.iter().any(|it| reason.contains(it)) {

@@ -1,0 +1,76 @@
+//! What elections need to know of this broker's logs, and what it keeps of that across restarts.
+
+use std::sync::Arc;
+
+use ottla_broker_core::partition::Partition;
+use ottla_log::PartitionLog;
+use ottla_metadata::MetadataImage;
+use ottla_model::{LeaderEpoch, Offset, TopicIdPartition};
+
+use super::ReplicaManager;
+
+/// The most leader epochs that a log reports.
+const EPOCHS_MAX: usize = 16;
+
+/// Where a log ends.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogEnd {
+    /// Its last leader epochs, ascending, each with the offset at which it ends.
+    pub epoch_ends: Vec<(LeaderEpoch, Offset)>,
+    pub end: Offset,
+    pub has_been_in_sync: bool,
+}
+
+impl ReplicaManager {
+    /// The log of a partition, unless it is being replaced or its directory is offline. The replica
+    /// may not run, because the log is corrupt.
+    pub fn usable_log(&self, id: TopicIdPartition) -> Option<Arc<PartitionLog>> {
+        self.dirs.get(id).filter(|_| !self.dirs.is_lost(id))
+    }
+
+    pub fn log_end(&self, id: TopicIdPartition) -> Option<LogEnd> {
+        let log = self.usable_log(id)?;
+        let (epochs, end) = (log.epochs(), log.log_end());
+        let ends = epochs.iter().skip(1).map(|next| next.1).chain([end]);
+        let epoch_ends = epochs.iter().map(|entry| entry.0).zip(ends);
+        Some(LogEnd {
+            epoch_ends: (epoch_ends.skip(epochs.len().saturating_sub(EPOCHS_MAX))).collect(),
+            end,
+            has_been_in_sync: self.has_been_in_sync(id),
+        })
+    }
+
+    fn has_been_in_sync(&self, id: TopicIdPartition) -> bool {
+        (self.get(id)).is_some_and(|replica| replica.with_core(Partition::has_been_in_sync))
+    }
+
+    /// Whether a replica may be elected that has not been in sync since an unclean stop. The next
+    /// start must then count as unclean, too.
+    pub fn has_unverified_candidate(&self, image: &MetadataImage) -> bool {
+        let is_unverified = |id: TopicIdPartition| {
+            let partition = image.partition(id);
+            partition.is_some_and(|it| it.replicas.len() > 1 && it.is_candidate(self.node_id))
+                && !self.has_been_in_sync(id)
+        };
+        image
+            .broker(self.node_id)
+            .is_some_and(|it| it.began_unclean)
+            && (image.partitions_with_replica(self.node_id)).any(is_unverified)
+    }
+
+    /// Saves the high watermarks of the replicated partitions. Blocks.
+    pub fn save_high_watermarks(&self) {
+        let entry = |id: TopicIdPartition| {
+            let committed = match self.get(id) {
+                Some(replica) => replica
+                    .with_core(|core| core.committed_end().filter(|_| core.replicas().len() > 1)),
+                None => self.high_watermarks.saved(id),
+            };
+            Some((id, committed?))
+        };
+        let entries = self.dirs.ids().into_iter().filter_map(entry).collect();
+        if let Err(error) = self.high_watermarks.save(entries) {
+            tracing::debug!(%error, "could not save the high watermarks");
+        }
+    }
+}

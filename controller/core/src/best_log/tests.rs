@@ -1,0 +1,122 @@
+use ottla_model::TopicId;
+
+use super::*;
+use crate::Request;
+use crate::fixture::{Fixture, first, registration};
+
+/// The leader epochs of a log, each with its end.
+type Epochs = &'static [(i32, i64)];
+
+/// Three replicas stop. Brokers 1 and 2 stay candidates.
+fn without_leader() -> (Fixture, TopicId) {
+    let mut fixture = Fixture::with_brokers(3);
+    let topic = fixture.topic("orders", &[1, 2, 3], &[]);
+    for broker in [3, 2, 1] {
+        fixture.disconnect(broker);
+        fixture.fence(broker);
+    }
+    assert_eq!(fixture.state(topic), "isr [1] elr [2] leader none");
+    (fixture, topic)
+}
+
+fn after_power_failure(returning: &[i32]) -> (Fixture, TopicId) {
+    let (mut fixture, topic) = without_leader();
+    for broker in returning {
+        fixture.start(*broker, 10 + *broker as u8);
+    }
+    (fixture, topic)
+}
+
+fn survey(fixture: &Fixture, topic: TopicId, logs: &[(i32, Epochs)]) -> LogSurvey {
+    let log = |(broker, epochs): &(i32, Epochs)| LogEnd {
+        broker: NodeId(*broker),
+        broker_epoch: fixture.epoch(*broker),
+        epoch_ends: (epochs
+            .iter()
+            .map(|(epoch, end)| (LeaderEpoch(*epoch), Offset(*end))))
+        .collect(),
+        end: Offset(epochs.last().map_or(0, |last| last.1)),
+        has_been_in_sync: false,
+    };
+    LogSurvey {
+        id: first(topic),
+        leader_epoch: fixture.partition(topic).leader_epoch,
+        logs: logs.iter().map(log).collect(),
+    }
+}
+
+/// The leader after the replicas have answered so.
+fn elected(fixture: &mut Fixture, topic: TopicId, logs: &[(i32, Epochs)]) -> Option<i32> {
+    fixture.must(Request::CompareLogs(vec![survey(fixture, topic, logs)]));
+    fixture.partition(topic).leader.map(|leader| leader.0)
+}
+
+#[test]
+fn an_older_copy_of_the_last_leader_is_not_elected() {
+    let (mut fixture, topic) = after_power_failure(&[1, 2, 3]);
+    assert_eq!(fixture.partition(topic).leader, None);
+    let logs: [(i32, Epochs); 3] = [(1, &[(0, 50)]), (2, &[(0, 100)]), (3, &[(0, 100)])];
+    assert_eq!(elected(&mut fixture, topic, &logs), Some(2));
+}
+
+#[test]
+fn a_broker_that_stopped_cleanly_leads_without_a_comparison() {
+    let (mut fixture, topic) = without_leader();
+    let mut request = registration(1, 11);
+    request.previous_broker_epoch = Some(fixture.epoch(1));
+    fixture.must(Request::RegisterBroker(request));
+    fixture.start(1, 11);
+    assert_eq!(fixture.partition(topic).leader, Some(NodeId(1)));
+}
+
+#[test]
+fn a_replica_outside_the_candidates_leads_only_with_all_records_of_the_best_one() {
+    for (third, leader) in [(&[(0, 120)][..], 3), (&[(0, 40), (1, 200)], 2)] {
+        let (mut fixture, topic) = after_power_failure(&[1, 2, 3]);
+        let logs: [(i32, Epochs); 3] = [(1, &[(0, 50)]), (2, &[(0, 100)]), (3, third)];
+        assert_eq!(elected(&mut fixture, topic, &logs), Some(leader));
+    }
+}
+
+#[test]
+fn two_candidates_wait_briefly_for_the_third_replica_and_one_waits_longer() {
+    for (other, wait) in [(2, STRAGGLER_WAIT), (3, CANDIDATE_WAIT)] {
+        let (mut fixture, topic) = after_power_failure(&[1, other]);
+        let logs: [(i32, Epochs); 2] = [(1, &[(0, 50)]), (other, &[(0, 100)])];
+        assert_eq!(elected(&mut fixture, topic, &logs), None);
+        fixture.advance(wait - Duration::from_millis(1));
+        assert_eq!(elected(&mut fixture, topic, &logs), None);
+        fixture.advance(Duration::from_millis(1));
+        assert_eq!(elected(&mut fixture, topic, &logs), Some(other));
+    }
+}
+
+#[test]
+fn a_single_answer_elects_nobody() {
+    let (mut fixture, topic) = after_power_failure(&[1]);
+    for _ in 0..2 {
+        assert_eq!(elected(&mut fixture, topic, &[(1, &[(0, 50)])]), None);
+        fixture.advance(10 * CANDIDATE_WAIT);
+    }
+}
+
+#[test]
+fn the_answer_of_a_broker_that_has_restarted_since_does_not_count() {
+    let (mut fixture, topic) = after_power_failure(&[1, 2, 3]);
+    let stale = survey(&fixture, topic, &[(1, &[]), (2, &[(0, 9)]), (3, &[])]);
+    fixture.disconnect(2);
+    fixture.fence(2);
+    fixture.start(2, 22);
+    fixture.must(Request::CompareLogs(vec![stale]));
+    assert_eq!(fixture.partition(topic).leader, None);
+}
+
+#[test]
+fn a_leader_yields_to_a_follower_outside_the_isr() {
+    let mut fixture = Fixture::with_brokers(3);
+    let topic = fixture.topic("orders", &[1, 2, 3], &[]);
+    fixture.alter(topic, &[1, 2]).unwrap();
+    let moved = Err(ottla_model::ErrorCode::NewLeaderElected);
+    assert_eq!(fixture.alter(topic, &[3]), moved);
+    assert_eq!(fixture.state(topic), "isr [3] elr [] leader 3");
+}

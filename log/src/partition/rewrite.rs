@@ -1,0 +1,288 @@
+//! Writes one segment anew, while its log stays in use: to repair it with batches from any copy, or
+//! to erase its records below the log start. The caller chooses where each batch comes from.
+
+use std::io::IoSlice;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_model::batch::{BatchHeader, UnpackedBatch, each_batch, find_record};
+use ottla_model::limits::DECOMPRESSED_BYTES_MAX;
+use ottla_model::{LeaderEpoch, Offset, TimestampMs};
+
+use super::swap::SegmentClaim;
+use super::{Cleanable, IntactRun, PartitionLog, SwapReason};
+use crate::compaction::{Output, pace};
+use crate::disk::{DiskFile, OpenMode, read_readable};
+use crate::entry::Op;
+use crate::error::{IoContext as _, LogError, ReadError};
+use crate::retained::JournalCopies;
+use crate::segment::{Salvager, Scanner, Segment, check_batch, log_path};
+use crate::set_aside::{self, Loss};
+
+/// The size of one read, in bytes.
+const READ_BYTES: usize = 256 * 1024;
+
+/// A segment that is being written anew, from its first offset to its last.
+#[derive(Debug)]
+pub struct SegmentRewrite {
+    log: Arc<PartitionLog>,
+    seen: Cleanable,
+    epochs: Vec<(LeaderEpoch, Offset)>,
+    output: Output,
+    /// The offsets below this one are written or given up.
+    next: Offset,
+    lost: Vec<Range<Offset>>,
+    journal_copies: Option<JournalCopies>,
+    _claim: SegmentClaim,
+}
+
+impl PartitionLog {
+    /// Begins to rewrite the segment that has this offset. `None` if there is no such segment, or
+    /// the log is being rewritten or truncated. Blocks for a checkpoint.
+    pub fn begin_rewrite(self: &Arc<Self>, at: Offset) -> Result<Option<SegmentRewrite>, LogError> {
+        let Some(claim) = self.claim_segments() else {
+            return Ok(None);
+        };
+        let base = {
+            let physical = &self.lock().physical;
+            physical.segment_of(at).map(|it| physical.segments[it].base)
+        };
+        let Some(base) = base else {
+            return Ok(None);
+        };
+        if self.checkpointed_segment(base).is_none() {
+            self.carry_out(Op::Seal(base))?;
+            self.shared.await_checkpoint()?;
+        }
+        let (Some(seen), epochs) = (self.checkpointed_segment(base), self.epochs()) else {
+            return Ok(None);
+        };
+        let next = base.max(seen.log_start);
+        let Some((epoch, _)) = epoch_at(&epochs, next).filter(|_| next < seen.end) else {
+            return Ok(None);
+        };
+        Ok(Some(SegmentRewrite {
+            log: Arc::clone(self),
+            output: Output::create(&self.shared, self, base, epoch)?,
+            seen,
+            epochs,
+            next,
+            lost: Vec::new(),
+            journal_copies: None,
+            _claim: claim,
+        }))
+    }
+
+    /// The base of the first segment, if that has records below the log start. Blocks.
+    pub(crate) fn segment_to_erase(&self) -> Result<Option<Offset>, ReadError> {
+        let (first, start) = {
+            let state = self.lock();
+            let start = state.physical.log_start;
+            let first = state.physical.segments.first();
+            let first = first.filter(|it| it.base.max(state.erased_to) < start && !state.gone);
+            (first.map(Segment::outline), start)
+        };
+        let Some(first) = first else {
+            return Ok(None);
+        };
+        let (file, path) = (self.open_segment(&first)?, log_path(&self.dir, first.base));
+        let file: &dyn DiskFile = &*file;
+        let mut scanner = Scanner::new(file, &path, 0, first.bytes, first.base);
+        while let Some((at, header)) = scanner.next()?.filter(|it| it.1.base_offset < start) {
+            let batch = file.read_to_vec(at, header.size).or_read("read", &path)?;
+            let record = find_record(&batch.into(), first.base, TimestampMs(i64::MIN), true);
+            if record.is_some_and(|(offset, _)| offset < start) {
+                return Ok(Some(first.base));
+            }
+        }
+        self.lock().erased_to = start;
+        Ok(None)
+    }
+
+    /// Removes the records below the log start from their segment, at the rate of compaction.
+    /// Returns false if that is not possible now. Blocks.
+    pub(crate) fn erase_in(self: &Arc<Self>, base: Offset) -> Result<bool, LogError> {
+        let Some(mut rewrite) = self.begin_rewrite(base)? else {
+            return Ok(false);
+        };
+        while let Some((wanted, epoch)) = rewrite.wanted() {
+            let run = match self.read_intact(wanted, epoch, READ_BYTES) {
+                Ok(Some(run)) => run,
+                Ok(None) | Err(ReadError::OutOfRange { .. } | ReadError::Gone) => return Ok(false),
+                Err(error) => return Err(self.unreadable(error)),
+            };
+            if !rewrite.append(&run)? {
+                return Ok(false);
+            }
+            pace::spend(&self.shared, run.batches.len() as u64)?;
+        }
+        rewrite.swap_in(SwapReason::Erasure)
+    }
+}
+
+impl SegmentRewrite {
+    /// The next offsets to write, which have one leader epoch. `None` when all are written.
+    pub fn wanted(&self) -> Option<(Range<Offset>, LeaderEpoch)> {
+        let (epoch, epoch_end) = epoch_at(&self.epochs, self.next)?;
+        let wanted = self.next..epoch_end.min(self.seen.end);
+        (!wanted.is_empty()).then_some((wanted, epoch))
+    }
+
+    /// The first of the wanted batches that journal files still have. The first call reads those
+    /// files. Blocks.
+    pub fn read_from_journal(&mut self, max_bytes: usize) -> Result<Option<IntactRun>, LogError> {
+        let Some((wanted, epoch)) = self.wanted() else {
+            return Ok(None);
+        };
+        // The journal has the records that compaction has removed, but not always their tombstones.
+        let wanted = wanted.start.max(self.seen.dirty_from)..wanted.end;
+        let (shared, id) = (&self.log.shared, self.log.id);
+        let copies = match &mut self.journal_copies {
+            Some(copies) => copies,
+            none => none.insert(JournalCopies::find(shared, id, self.next..self.seen.end)?),
+        };
+        copies.read(shared, wanted, epoch, max_bytes)
+    }
+
+    /// Writes batches that continue the segment. Returns false, and writes nothing, if they do not:
+    /// by their offsets, their leader epoch or their checksums. Blocks.
+    pub fn append(&mut self, run: &IntactRun) -> Result<bool, LogError> {
+        let Some((wanted, epoch)) = self.wanted() else {
+            return Ok(false);
+        };
+        let Some(batches) = self.fitting_batches(run, &wanted, epoch) else {
+            return Ok(false);
+        };
+        self.output.epoch = epoch;
+        for (header, batch) in batches {
+            if header.base_offset < self.seen.log_start {
+                let batch = run.batches.slice_ref(batch);
+                (self.output).push(&without_records_below(batch, self.seen.log_start))?;
+            } else {
+                self.output.push(batch)?;
+            }
+        }
+        self.skip_to(run.offsets.end);
+        Ok(true)
+    }
+
+    fn fitting_batches<'a>(
+        &self,
+        run: &'a IntactRun,
+        wanted: &Range<Offset>,
+        epoch: LeaderEpoch,
+    ) -> Option<Vec<(BatchHeader, &'a [u8])>> {
+        let Range { start, end } = run.offsets;
+        (start == wanted.start && start < end && end <= wanted.end).then_some(())?;
+        let (mut fitting, mut next, mut bytes) = (Vec::new(), self.output.next, 0);
+        for (header, batch) in each_batch(&run.batches) {
+            bytes += batch.len();
+            check_batch(Path::new(""), 0, batch).ok()?;
+            let is_within = header.base_offset >= next && header.next_offset() <= end;
+            // Compaction leaves fillers with other bounds on each replica.
+            let fits = is_within && header.leader_epoch == epoch;
+            if header.is_filler() && !(fits && header.base_offset >= start) {
+                continue;
+            }
+            fits.then_some(())?;
+            next = header.next_offset();
+            fitting.push((header, batch));
+        }
+        (bytes == run.batches.len()).then_some(fitting)
+    }
+
+    /// Leaves the wanted offsets below `to` without records, because no replica needs them.
+    pub fn skip_to(&mut self, to: Offset) {
+        if let Some((wanted, epoch)) = self.wanted() {
+            self.next = to.clamp(wanted.start, wanted.end);
+            self.output.epoch = epoch;
+            self.output.fill_to(self.next);
+        }
+    }
+
+    /// Like [`SegmentRewrite::skip_to`], for records of which no copy is left.
+    pub fn lose_to(&mut self, to: Offset) {
+        let from = self.next;
+        self.skip_to(to);
+        match self.lost.last_mut() {
+            Some(last) if last.end == from => last.end = self.next,
+            _ => self.lost.push(from..self.next),
+        }
+    }
+
+    /// Replaces the corrupt segment. If records are lost, their offsets and the corrupt bytes are
+    /// set aside first. Returns those offsets; `None` if the log has changed meanwhile. Blocks.
+    pub fn finish_repair(mut self) -> Result<Option<Vec<Range<Offset>>>, LogError> {
+        let (log, lost) = (Arc::clone(&self.log), std::mem::take(&mut self.lost));
+        let base = self.seen.segments[0].base;
+        let mut folder = None;
+        if !lost.is_empty() {
+            let why = log.lock().corrupt.get(&base).cloned().unwrap_or_default();
+            let offsets = lost.iter().map(|it| (it.start, Some(it.end))).collect();
+            let path = set_aside::note_loss(&log.shared, log.id, &Loss { offsets, why })?;
+            self.copy_corrupt_bytes(&path)?;
+            folder = Some(path);
+        }
+        let is_swapped = self.swap_in(SwapReason::Repair)?;
+        if let Some(folder) = folder.filter(|_| !is_swapped) {
+            set_aside::remove(&log.shared, &folder)?;
+        }
+        Ok(is_swapped.then_some(lost))
+    }
+
+    fn swap_in(self, reason: SwapReason) -> Result<bool, LogError> {
+        assert!(self.wanted().is_none(), "the segment is not complete");
+        self.output.swap_in(&self.log, &self.seen, 0..1, reason)
+    }
+
+    /// Keeps the corrupt bytes at their positions, in a file with the segment's name. A file that
+    /// has taken that name is kept whole.
+    fn copy_corrupt_bytes(&self, folder: &Path) -> Result<(), LogError> {
+        let (shared, segment) = (&self.log.shared, &self.seen.segments[0]);
+        let path = log_path(&self.log.dir, segment.base);
+        let file = match shared.handles.open_anew(&path, OpenMode::Existing) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+            opened => opened.or_log("open", &path)?,
+        };
+        let size = file.size().or_log("get the size of", &path)?;
+        let (has_right_epoch, mut corrupt) = (self.log.epoch_check(), Vec::new());
+        let offsets = segment.base..self.seen.end;
+        let mut salvager = Salvager::new(&file, 0..size, offsets, &has_right_epoch);
+        if segment.check_identity(&file, &path).is_ok() {
+            while let Some(batch) = salvager.next().or_log("read", &path)? {
+                corrupt.extend(Some(batch.skipped).filter(|it| !it.is_empty()));
+            }
+        }
+        corrupt.push(salvager.positions);
+        let target = log_path(folder, segment.base);
+        let copy = shared.impatient_disk.open(&target, OpenMode::CreateEmpty);
+        let copy = copy.or_log("create", &target)?;
+        for range in corrupt {
+            for at in range.clone().step_by(READ_BYTES) {
+                let bytes = (range.end - at).min(READ_BYTES as u64) as usize;
+                let bytes = read_readable(&file, at, bytes).or_log("read", &path)?;
+                let written = copy.write_at(&[IoSlice::new(&bytes)], at);
+                written.or_log("write", &target)?;
+            }
+        }
+        copy.sync_data().or_log("sync", &target)?;
+        shared.disk.sync_dir(folder).or_log("sync", folder)
+    }
+}
+
+/// The leader epoch of an offset, and where the next epoch begins. A gap before the first batch
+/// belongs to the first epoch.
+fn epoch_at(epochs: &[(LeaderEpoch, Offset)], offset: Offset) -> Option<(LeaderEpoch, Offset)> {
+    let behind = epochs.partition_point(|(_, start)| *start <= offset).max(1);
+    let end = epochs.get(behind).map_or(Offset(i64::MAX), |next| next.1);
+    Some((epochs.get(behind - 1)?.0, end))
+}
+
+/// A batch that cannot be unpacked stays as it is.
+fn without_records_below(batch: Bytes, start: Offset) -> Bytes {
+    let unpacked = UnpackedBatch::open(&batch, DECOMPRESSED_BYTES_MAX).ok();
+    let kept = unpacked.and_then(|it| it.retain(None, &mut |record| record.offset >= start).ok());
+    kept.map_or(batch, Bytes::from)
+}
