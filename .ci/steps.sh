@@ -82,7 +82,7 @@ simulate() { "$programs/ottla-sim" run --from 1 --count "$1"; }
 prepare_system_tests() {
     step "programs that tests need"
     install_missing chromium promtool:prometheus ip:iproute2 strace zstd openssl lsof ps:procps \
-        nc:netcat-openbsd jq curl systemctl:systemd
+        nc:netcat-openbsd jq curl systemctl:systemd mkfs.xfs:xfsprogs
     spare_lane downloads tests/system/run --prepare --quiet -m "$1"
 }
 

@@ -334,7 +334,7 @@ mod tests {
         Checkpoint {
             position: WalPosition(48),
             logs: BTreeMap::from([(id, log)]),
-            has_extents: false,
+            ..Checkpoint::default()
         }
     }
 

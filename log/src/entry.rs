@@ -264,7 +264,11 @@ mod tests {
             (
                 Op::Swap {
                     swap: swap.clone(),
-                    index: SparseIndex::new(Offset(6)),
+                    new: Replacement {
+                        index: crate::segment::SparseIndex::new(Offset(6)),
+                        fingerprint: Default::default(),
+                        reason: crate::partition::SwapReason::Compaction,
+                    },
                 },
                 Entry::Swap(swap),
                 head("08")

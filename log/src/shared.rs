@@ -31,9 +31,6 @@ use crate::syncs::Syncs;
 use crate::unit::{Scheduler, Signal};
 use crate::wal::WalPosition;
 
-/// How often [`Shared::wait_until`] looks.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
 /// A change on its way to the journal and then to the segments.
 #[derive(Debug)]
 pub(crate) struct Queued {
@@ -340,7 +337,7 @@ impl Shared {
             if self.journal.is_closed() {
                 return Err(self.why_closed());
             }
-            (self.config.scheduler).wait(&Signal::default(), Some(POLL_INTERVAL));
+            self.config.scheduler.await_progress();
         }
         Ok(())
     }

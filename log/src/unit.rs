@@ -69,6 +69,9 @@ impl Wake for Signal {
     }
 }
 
+/// How often [`Shared::wait_until`] looks.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
 /// Runs units, and is the only way in which blocking code waits or reads the time.
 pub trait Scheduler: Debug + Send + Sync + 'static {
     /// Steps a unit until it returns [`Next::Never`], and drops it then.
@@ -76,6 +79,10 @@ pub trait Scheduler: Debug + Send + Sync + 'static {
     -> io::Result<()>;
     /// Blocks until the signal is set or the timeout has passed, and clears the signal.
     fn wait(&self, signal: &Signal, timeout: Option<Duration>);
+    /// Lets the units that are waited for work, before the caller looks at their progress again.
+    fn await_progress(&self) {
+        self.wait(&Signal::default(), Some(POLL_INTERVAL));
+    }
     /// The monotonic time.
     fn now(&self) -> Instant;
     /// How many of the requested threads one step may use.

@@ -195,6 +195,7 @@ fn mirror_record(image: &MetadataImage, (kind, a, b, c): Step) -> MetadataRecord
 
 fn registration(broker: NodeId, b: u8, c: u8) -> BrokerRegistered {
     BrokerRegistered {
+        began_unclean: false,
         broker,
         incarnation: IncarnationId::from_bytes([b % 4; 16]),
         directory: DirectoryId::from_bytes([broker.0 as u8; 16]),

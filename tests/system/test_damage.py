@@ -1,7 +1,6 @@
 """Damaged files in a live cluster of real processes: bits flipped, files cut off, blocks zeroed, in
-every kind of file that brokers and controllers keep. No damaged byte is served, the replica refills,
-health returns, and `ottla log verify` is clean. With the only copy damaged the partition stays
-offline."""
+every kind of file that brokers and controllers keep. No damaged byte is served, the replica is repaired,
+health returns, and `ottla log verify` is clean. The only copy loses what is damaged, and no more."""
 
 import contextlib
 import json
@@ -9,7 +8,6 @@ import os
 import random
 import shutil
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
@@ -131,7 +129,7 @@ def at_rest(cluster, random_of):
 
 def while_running(cluster, random_of):
     """Sealed segments are damaged under running brokers. What nobody reads, or what is read from
-    memory, the scrubber finds: the damaged copy is kept aside and the replica refilled."""
+    memory, the scrubber finds, and the segment is repaired."""
     for node in cluster.with_role("broker"):
         cluster.stop_node(node["id"])
         cluster.set_config(node, "scrub_interval_ms", 200)
@@ -142,23 +140,20 @@ def while_running(cluster, random_of):
         node = random_of.choice(cluster.with_role("broker"))
         sealed = [p for p in files_of(node, ".log") if later_segment(p)]
         partitions = sorted({path.parent for path in sealed})
-        # One of each: with a damaged file all files of its replica are kept aside.
         for partition in random_of.sample(partitions, min(3, len(partitions))):
             path = random_of.choice([p for p in sealed if p.parent == partition])
-            inode = path.stat().st_ino
+            intact = dump(cluster, path)
             what = damage(path, random_of)
             print(f"while running: node {node['id']}, {path.relative_to(node['data_dir'])}: {what}",
                   flush=True)
-            wait_until_kept(node, path, inode)
+            wait_for(f"node {node['id']} repairs {path}", lambda: dump(cluster, path) == intact, 30, 0.05)
         cluster.healthy()
         read_back(cluster, RECORDS)
 
 
-def wait_until_kept(node, path, inode):
-    """Waits until the damaged file stands in the quarantine."""
-    quarantine = Path(node["data_dir"]) / "broker" / "log" / "quarantine"
-    wait_for(f"node {node['id']} finds {path} damaged",
-             lambda: any(p.stat().st_ino == inode for p in quarantine.rglob(path.name)), 30, 0.05)
+def dump(cluster, path):
+    done = subprocess.run([cluster.ottla, "log", "dump", path], capture_output=True, text=True)
+    return done.returncode, done.stdout
 
 
 def later_segment(path):
@@ -166,7 +161,7 @@ def later_segment(path):
 
 
 def the_only_copy(cluster, random_of):
-    """With the only copy damaged, the partition says so and stays offline."""
+    """Health names what the only copy has lost, and the partition stays in use."""
     cluster.run("topic", "create", "alone", "--partitions", "1", "--replication-factor", "1",
                 "--config", "segment.bytes=65536")
     produce(cluster, "alone", 0, 2_000)
@@ -175,30 +170,17 @@ def the_only_copy(cluster, random_of):
     # A clean stop writes everything to the segments.
     cluster.stop_node(leader["id"])
     path = [p for p in files_of(leader, ".log") if topic_id in str(p)][-1]
-    os.truncate(path, path.stat().st_size // 2)
+    os.truncate(path, 0)
+    for copy in files_of(leader, ".wal"):
+        copy.unlink()
     cluster.restart(leader)
-    deadline = time.monotonic() + 30
-    while True:
-        command = cluster.command("cluster", "health")
-        health = subprocess.run(command, capture_output=True, text=True)
-        if health.returncode == 3 and "alone-0" in health.stdout + health.stderr \
-                and "corrupt" in health.stdout + health.stderr:
-            break
-        if time.monotonic() > deadline:
-            fail(f"health says of the only copy: {health.stdout}{health.stderr}")
-        time.sleep(0.1)
-    done = consume(cluster, "alone", 2_000, timeout="3s")
-    if done.returncode == 0 or done.stdout:
-        fail(f"something was served of the only copy: {done.stdout[:200]}")
-    quarantine = list(Path(leader["data_dir"]).rglob("quarantine/*"))
-    if not any(topic_id in str(p) for p in quarantine):
-        fail(f"the damaged files were not kept: {quarantine}")
-    # The way out that health names: the partition begins anew, without what was lost.
-    cluster.run("topic", "alter", "alone", "--config", "unclean.leader.election.enable=true")
+    first_lost = int(path.stem)
+    lost = f"offsets {first_lost} to 1999 of alone-0"
+    wait_for(f"health names {lost}", lambda: lost in cluster.attempt("cluster", "health").stdout)
+    produce(cluster, "alone", first_lost, 100)
+    read_back(cluster, first_lost + 100, "alone")
+    cluster.run("cluster", "erase", "--set-aside")
     cluster.healthy()
-    produce(cluster, "alone", 0, 100)
-    read_back(cluster, 100, "alone")
-    print("the only copy: offline, and health says so")
 
 
 # And how much of such a file holds something; a log's file is prepared far ahead.

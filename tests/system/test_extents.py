@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from harness import audit, wait_for
+from harness import audit, run, wait_for
 
 MIB = 2**20
 RECORDS = 40_000
@@ -54,6 +54,11 @@ def store(node):
     return Path(node["data_dir"], "broker", "log")
 
 
+def is_intact(cluster, node):
+    segments = store(node).glob("partitions/*/*.log")
+    return subprocess.run([cluster.ottla, "log", "dump", *segments], check=False, capture_output=True).returncode == 0
+
+
 def allocated(paths):
     return sum(it.stat().st_blocks * 512 for it in paths)
 
@@ -93,7 +98,7 @@ def test_batches_are_written_once_and_a_deletion_frees_their_space(written):
     read_back(cluster, "kept")
 
 
-def test_a_corrupt_retained_file_is_repaired_and_the_quarantine_can_be_dumped(written):
+def test_a_corrupt_retained_file_is_repaired(written):
     cluster, node = written, written.nodes[0]
     cluster.stop_node(node["id"])
     file = min(store(node).glob("retained/*"))
@@ -107,20 +112,12 @@ def test_a_corrupt_retained_file_is_repaired_and_the_quarantine_can_be_dumped(wr
     cluster.set_config(node, "scrub_interval_ms", 200)
     cluster.set_config(node, "scrub_bytes_per_second", 200 * MIB)
     cluster.restart_broker(node)
-    wait_for("the replica is quarantined", lambda: any(store(node).glob("quarantine/*/*.log")), 60, 0.1)
+    wait_for("the repair", lambda: is_intact(cluster, node), 60, 0.5)
     cluster.healthy()
     read_back(cluster, "kept")
 
-    [segment] = store(node).glob("quarantine/*/*.log")
-    dumped = subprocess.run([cluster.ottla, "log", "dump", "--records", "-o", "json", segment.name],
-                            cwd=segment.parent, check=False, capture_output=True, text=True)
-    batches = [json.loads(it) for it in dumped.stdout.splitlines()]
-    assert dumped.returncode == 3
-    assert sum(not it.get("record_list") for it in batches) == 1
-    assert sum(it["records"] for it in batches) >= RECORDS // PARTITIONS
 
-
-def test_replicas_are_rebuilt_without_a_reader_when_a_retained_file_is_deleted(written):
+def test_replicas_are_repaired_without_a_reader_when_a_retained_file_is_deleted(written):
     cluster, node = written, written.nodes[0]
     cluster.stop_node(node["id"])
     lost = min(store(node).glob("retained/*"))
@@ -133,8 +130,7 @@ def test_replicas_are_rebuilt_without_a_reader_when_a_retained_file_is_deleted(w
     # At this rate, the scrubber needs hours for the logs.
     cluster.set_config(node, "scrub_bytes_per_second", 4096)
     cluster.restart_broker(node)
-    wait_for("all replicas are quarantined",
-             lambda: len(list(store(node).glob("quarantine/*"))) == len(TOPICS) * PARTITIONS, 60, 0.1)
+    wait_for("the repair", lambda: is_intact(cluster, node), 60, 0.5)
     cluster.healthy()
     for topic in TOPICS:
         read_back(cluster, topic)
@@ -147,3 +143,27 @@ def test_log_verify_counts_partitions_that_are_only_in_the_journal(cluster):
     cluster.kill(1)
     verified = json.loads(cluster.local("log", "verify", cluster.node(1)["data_dir"], "-o", "json"))
     assert verified["partitions"] == 1
+
+
+@pytest.fixture
+def xfs(directory):
+    image, disk = directory / "image", directory / "xfs"
+    disk.mkdir()
+    run("truncate", "--size", "2G", image)
+    run("mkfs.xfs", "-q", image)
+    run("mount", "-o", "loop", image, disk)
+    yield disk
+    run("umount", disk)
+
+
+def test_the_holes_of_segments_take_no_space_on_xfs(xfs, start_cluster):
+    cluster = start_cluster("--nodes", "1", data_dir=xfs)
+    cluster.run("topic", "create", "mixed", "--partitions", "16")
+    producer = Producer({"bootstrap.servers": cluster.bootstrap, "linger.ms": 1})
+    for size in ([32 * 1024] + [100] * 10) * 300:
+        for partition in range(16):
+            producer.produce("mixed", b"x" * size, partition=partition)
+        assert producer.flush(30) == 0
+    cluster.stop_node(1)
+    segments = list(store(cluster.node(1)).glob("partitions/*/*.log"))
+    assert allocated(segments) < sum(it.stat().st_size for it in segments) / 2

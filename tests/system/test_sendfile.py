@@ -72,4 +72,4 @@ def test_later_consumers_get_the_same_records_and_no_corruption(node):
     with segment.open("r+b") as file:
         file.seek(file.read().index(value(100)))
         file.write(b"x")
-    assert set(read(node, lambda _: not segment.exists())) <= set(written)
+    assert set(read(node, lambda values: value(RECORDS - 2) in values)) <= set(written)

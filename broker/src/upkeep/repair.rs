@@ -15,7 +15,10 @@ use ottla_broker_core::repair::{Lack, Verdict, judge};
 use ottla_broker_replicas::DamageFound;
 use ottla_log::{CorruptSegment, IntactRun, LogError, Loss, PartitionLog, SegmentRewrite};
 use ottla_metadata::{LEVEL_BEST_COPY, MetadataImage};
-use ottla_model::{Backoff, LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use ottla_model::batch::{Ending, Marker, stamp};
+use ottla_model::{
+    Backoff, LeaderEpoch, NodeId, Offset, ProducerEpoch, TimestampMs, TopicIdPartition,
+};
 use ottla_shell::{error_chain, tasks};
 use tokio::time::{Instant, sleep};
 
@@ -51,6 +54,9 @@ enum Source {
     OwnSegment,
     Bucket,
     Journal,
+    /// The markers of the aborted transactions that the replica knows. Without its marker, consumers
+    /// would take a producer's later transactions for aborted, too.
+    AbortedTransactions,
 }
 
 /// What a source has of the wanted offsets.
@@ -159,7 +165,12 @@ impl Repairs {
         let others = partition.replicas.iter().copied();
         let others = others.filter(|it| *it != local && image.broker(*it).is_some());
         let mut sources = Vec::from_iter(others.map(Source::Replica));
-        sources.extend([Source::OwnSegment, Source::Bucket, Source::Journal]);
+        sources.extend([
+            Source::OwnSegment,
+            Source::Bucket,
+            Source::Journal,
+            Source::AbortedTransactions,
+        ]);
         Some(Repair {
             broker,
             log: Arc::clone(log),
@@ -272,6 +283,7 @@ impl Repair<'_> {
                 read.await.and_then(Result::ok)
             }
             Source::Bucket => self.ask_bucket(offsets).await,
+            Source::AbortedTransactions => Some(self.first_abort_marker(wanted)),
             Source::Journal if self.rewrite.is_none() => Some(None),
             Source::Journal => {
                 let read = self.with_rewrite(|rewrite| rewrite.read_from_journal(READ_BYTES));
@@ -307,6 +319,29 @@ impl Repair<'_> {
             && copy.epoch_end.is_none_or(|end| end <= from);
         let (offsets, batches) = (copy.offsets, copy.batches);
         Some((!offsets.is_empty()).then_some(IntactRun { offsets, batches }))
+    }
+
+    fn first_abort_marker(&self, (offsets, epoch): &Wanted) -> Option<IntactRun> {
+        let replica = self.broker.manager.get(self.log.id())?;
+        let known = replica
+            .with_core(|core| Some(core.producers()?.aborted_in(offsets.start, offsets.end)))?;
+        let within = known
+            .iter()
+            .filter(|aborted| offsets.contains(&aborted.last));
+        let aborted = within.min_by_key(|aborted| aborted.last)?;
+        let marker = Marker {
+            producer_id: aborted.producer,
+            producer_epoch: ProducerEpoch(0),
+            ending: Ending::Aborted,
+            coordinator_epoch: 0,
+        };
+        // A time of its own would keep the segment from retention.
+        let mut batch = marker.batch(TimestampMs(0)).ok()?.to_vec();
+        stamp(&mut batch, aborted.last, *epoch, None);
+        Some(IntactRun {
+            offsets: aborted.last..aborted.last.next(),
+            batches: batch.into(),
+        })
     }
 
     fn peer(&self, node: NodeId) -> Option<Peer> {

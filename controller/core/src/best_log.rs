@@ -5,12 +5,14 @@
 //!
 //! - at once, a candidate that has been in sync since its broker started;
 //! - the best log, once all replicas have answered;
-//! - the best log after [`STRAGGLER_WAIT`], if two candidates have answered: one of them is intact;
+//! - the best log after [`STRAGGLER_WAIT`], if two candidates have answered: one of them is intact.
+//!   After a power failure of the whole cluster, all replicas that were in sync count as candidates;
 //! - the best log after [`CANDIDATE_WAIT`], if `min.insync.replicas` replicas have answered. With
 //!   fewer, no record could be committed.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_metadata::{Cause, MetadataImage, PartitionImage};
@@ -65,9 +67,15 @@ impl LogEnd {
     }
 }
 
-/// The last answers for each partition that still has no leader.
-#[derive(Debug, Default)]
-pub(crate) struct Surveys(BTreeMap<TopicIdPartition, OpenSurvey>);
+/// What the active controller knows about the logs.
+#[derive(Debug)]
+pub(crate) struct Surveys {
+    /// The last answers for each partition that still has no leader.
+    open: BTreeMap<TopicIdPartition, OpenSurvey>,
+    at_activation: Arc<MetadataImage>,
+    /// The epoch with which each broker first connected to this controller.
+    first_epochs: BTreeMap<NodeId, BrokerEpoch>,
+}
 
 #[derive(Debug)]
 struct OpenSurvey {
@@ -77,6 +85,31 @@ struct OpenSurvey {
 }
 
 impl Surveys {
+    pub fn new(at_activation: Arc<MetadataImage>) -> Surveys {
+        Surveys {
+            open: BTreeMap::new(),
+            at_activation,
+            first_epochs: BTreeMap::new(),
+        }
+    }
+
+    pub fn note_connected(&mut self, broker: NodeId, epoch: BrokerEpoch) {
+        self.first_epochs.entry(broker).or_insert(epoch);
+    }
+
+    /// The ISR at this controller's activation, if no earlier process of a replica has run since. No
+    /// leader has then learnt that the ISR shrank while the brokers registered again.
+    fn isr_before_outage(&self, image: &MetadataImage, id: TopicIdPartition) -> &[NodeId] {
+        let has_run_before = |broker: &NodeId| {
+            let epoch_in = |image: &MetadataImage| image.broker(*broker).map(|it| it.epoch);
+            let first = self.first_epochs.get(broker).copied();
+            first.is_some() && (first == epoch_in(&self.at_activation) || first != epoch_in(image))
+        };
+        let partition = self.at_activation.partition(id);
+        let partition = partition.filter(|it| !it.replicas.iter().any(has_run_before));
+        partition.map_or(&[], |partition| &partition.isr)
+    }
+
     /// Keeps the answers. `image` contains the elections that they have led to.
     pub fn note(&mut self, now: Instant, image: &MetadataImage, surveys: Vec<LogSurvey>) {
         for survey in surveys {
@@ -85,20 +118,20 @@ impl Surveys {
             };
             let has_candidate = (survey.logs.iter()).any(|log| partition.is_candidate(log.broker));
             let since = has_candidate.then(|| self.since(&survey).unwrap_or(now));
-            self.0.insert(survey.id, OpenSurvey { survey, since });
+            self.open.insert(survey.id, OpenSurvey { survey, since });
         }
-        self.0
+        self.open
             .retain(|_, open| unled(image, &open.survey).is_some());
     }
 
     fn since(&self, survey: &LogSurvey) -> Option<Instant> {
-        let open = self.0.get(&survey.id)?;
+        let open = self.open.get(&survey.id)?;
         (open.since).filter(|_| open.survey.leader_epoch == survey.leader_epoch)
     }
 
     /// The replica that an unclean election of this partition should elect, if any has answered.
     pub fn best(&self, image: &MetadataImage, id: TopicIdPartition) -> Option<NodeId> {
-        let survey = &self.0.get(&id)?.survey;
+        let survey = &self.open.get(&id)?.survey;
         let mut logs = current_logs(image, unled(image, survey)?, survey);
         logs.retain(|log| image.is_eligible(log.broker));
         best_of(image.partition(id)?, &logs)
@@ -115,7 +148,7 @@ pub(crate) fn elect(
 ) -> Result<(), ApiError> {
     for survey in surveys {
         let waited = now.since(earlier.since(survey).unwrap_or(now));
-        let Some((best, cause)) = choose(draft.image(), survey, waited) else {
+        let Some((best, cause)) = choose(draft.image(), earlier, survey, waited) else {
             continue;
         };
         let wish = Wish {
@@ -129,7 +162,12 @@ pub(crate) fn elect(
     Ok(())
 }
 
-fn choose(image: &MetadataImage, survey: &LogSurvey, waited: Duration) -> Option<(NodeId, Cause)> {
+fn choose(
+    image: &MetadataImage,
+    earlier: &Surveys,
+    survey: &LogSurvey,
+    waited: Duration,
+) -> Option<(NodeId, Cause)> {
     let (topic, partition) = (image.topic(survey.id.topic)?, unled(image, survey)?);
     let logs = current_logs(image, partition, survey);
     let candidates = || logs.iter().filter(|log| partition.is_candidate(log.broker));
@@ -138,11 +176,14 @@ fn choose(image: &MetadataImage, survey: &LogSurvey, waited: Duration) -> Option
     }
     let registered = partition.replicas.iter();
     let registered = registered.filter(|it| image.broker(**it).is_some()).count();
+    let former_isr = earlier.isr_before_outage(image, survey.id);
+    let former_members = logs.iter().filter(|log| former_isr.contains(&log.broker));
     let is_enough = match candidates().count() {
         _ if topic.config.unclean_leader_election => true,
         0 => false,
         _ if logs.len() >= registered => true,
         2.. => waited >= STRAGGLER_WAIT,
+        1 if former_members.count() >= 2 => waited >= STRAGGLER_WAIT,
         1 => waited >= CANDIDATE_WAIT && logs.len() >= image.min_insync_replicas(topic, partition),
     };
     Some((

@@ -77,9 +77,9 @@ impl ControllerCore {
         self.active = Some(Active {
             sessions: Sessions::seeded(self.config.session_timeout, now, &image),
             scratch: Arc::clone(&image),
+            surveys: Surveys::new(Arc::clone(&image)),
             committed: image,
             degraded: DegradedNodes::default(),
-            surveys: Surveys::default(),
             next_pass: now + self.config.preferred_leader_interval,
             latest: now,
             may_give_way: now + 2 * self.config.session_timeout,
@@ -197,6 +197,7 @@ impl ControllerCore {
     pub fn on_connected(&mut self, now: Instant, broker: NodeId, epoch: BrokerEpoch) {
         if let Some(active) = &mut self.active {
             active.sessions.connected(now, broker, epoch);
+            active.surveys.note_connected(broker, epoch);
         }
     }
 

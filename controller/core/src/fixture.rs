@@ -111,6 +111,14 @@ impl Fixture {
         self.beat(broker);
     }
 
+    pub fn start_after_clean_stop(&mut self, broker: i32, incarnation: u8) {
+        self.must(Request::RegisterBroker(RegisterBroker {
+            previous_broker_epoch: Some(self.epoch(broker)),
+            ..registration(broker, incarnation)
+        }));
+        self.start(broker, incarnation);
+    }
+
     pub fn beat(&mut self, broker: i32) -> BeatOutcome {
         self.beat_with(broker, false)
     }

@@ -329,6 +329,7 @@ mod tests {
         fixture.disconnect(broker);
         let request = RegisterBroker {
             last_broker_epoch: last,
+            previous_broker_epoch: last,
             ..registration(broker, incarnation)
         };
         match fixture.decide(Request::RegisterBroker(request)) {
@@ -390,7 +391,7 @@ mod tests {
         let mut fixture = Fixture::with_brokers(1);
         // As a version that did not check addresses left them.
         let mut delta = ottla_metadata::MetadataDelta::new(fixture.image().clone().into());
-        let record = record_of(at_the_address_of(1, 2, 2));
+        let record = record_of(at_the_address_of(1, 2, 2), false);
         delta.replay(&record.into()).unwrap();
         let image = std::sync::Arc::new(delta.apply());
         fixture.core.activate(fixture.now, image);

@@ -11,10 +11,12 @@ use ottla_metadata::{MetadataDelta, MetadataImage, MetadataRecord, PartitionImag
 use ottla_model::admin::{AdminRequest, AlterTopic, CreateTopic, DeleteTopic, ElectLeaders};
 use ottla_model::name::TopicName;
 use ottla_model::{
-    DirectoryId, IncarnationId, Instant, LeaderEpoch, MetadataOffset, NodeId, TopicIdPartition,
+    DirectoryId, IncarnationId, Instant, LeaderEpoch, MetadataOffset, NodeId, Offset,
+    TopicIdPartition,
 };
 use proptest::prelude::*;
 
+use crate::best_log::{LogEnd, LogSurvey};
 use crate::fixture::{CLUSTER, create, registration};
 use crate::*;
 
@@ -441,6 +443,31 @@ impl World {
         }
     }
 
+    /// All replicas of the partitions without a leader say where their logs end.
+    fn compare_logs(&mut self) {
+        let image = Arc::clone(&self.committed);
+        let survey = |id| {
+            let partition = image.partition(id).unwrap();
+            let log = |broker: &NodeId| {
+                let end = Offset(self.holders[&id].contains(broker).into());
+                LogEnd {
+                    broker: *broker,
+                    broker_epoch: image.broker(*broker).unwrap().epoch,
+                    epoch_ends: vec![(LeaderEpoch(0), end)],
+                    end,
+                    has_been_in_sync: false,
+                }
+            };
+            LogSurvey {
+                id,
+                leader_epoch: partition.leader_epoch,
+                logs: partition.replicas.iter().map(log).collect(),
+            }
+        };
+        let surveys = image.leaderless_partitions().map(survey).collect();
+        self.request(Request::CompareLogs(surveys));
+    }
+
     /// Everything works again: whatever somebody holds whole is led.
     fn heal(&mut self) {
         self.cut.clear();
@@ -454,6 +481,7 @@ impl World {
             (1..=BROKERS).for_each(|id| self.beat(id));
             self.tick();
         }
+        self.compare_logs();
         for topic in self.committed.topics.iter() {
             for (id, partition) in topic.iter() {
                 let lost = partition.isr.is_empty() && partition.elr.is_empty();

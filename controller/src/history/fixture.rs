@@ -104,6 +104,7 @@ pub fn set(name: &str, value: Option<&str>) -> MetadataRecord {
 
 pub fn registered(broker: i32, process: u8) -> MetadataRecord {
     BrokerRegistered {
+        began_unclean: false,
         broker: NodeId(broker),
         incarnation: IncarnationId::from_bytes([process; 16]),
         directory: DirectoryId::from_bytes([1; 16]),

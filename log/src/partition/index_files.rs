@@ -9,7 +9,7 @@
 use super::PartitionLog;
 use super::read::{Place, place};
 use crate::disk::OpenMode;
-use crate::error::{LogError, ReadError};
+use crate::error::{LogError, ReadError, is_of_the_file};
 use crate::segment::{Segment, SegmentIndex, SparseIndex, index_path, log_path, time_index_path};
 use ottla_model::Offset;
 
@@ -92,13 +92,16 @@ impl PartitionLog {
             SegmentIndex::Unknown => {
                 let path = log_path(&self.dir, segment.base);
                 let handles = &self.shared.handles;
-                let file = handles.file(segment.serial, &path, OpenMode::Existing)?;
+                let file = match handles.file(segment.serial, &path, OpenMode::Existing) {
+                    Err(LogError::Io { source, .. }) if is_of_the_file(&source) => return Ok(()),
+                    opened => opened?,
+                };
                 let built =
                     SparseIndex::build(disk, &self.dir, segment.base, &*file, segment.bytes);
                 match built {
                     Ok((index, _)) => index.save(disk, &self.dir),
                     // The next reader reports damage. The index can wait.
-                    Err(ReadError::Damaged { .. }) => Ok(()),
+                    Err(error) if error.is_damage() => Ok(()),
                     Err(source) => Err(self.unreadable(source)),
                 }
             }

@@ -32,6 +32,9 @@ use aside::{quarantine, set_store_aside, set_strays_aside, tell_what_is_kept};
 pub(crate) use fold::{Fold, Folded};
 use rebuild::{Rebuild, rebuild};
 
+/// A small disk keeps most of its space for records.
+const DISK_BYTES_PER_RESERVE: u64 = 20;
+
 /// The result of recovery.
 pub(crate) struct Recovered {
     pub wal: Wal,
@@ -240,7 +243,9 @@ fn prepare_directories(shared: &Shared) -> Result<(), LogError> {
     for dir in dirs.all() {
         create_dir_durably(&**disk, dir)?;
     }
-    let (path, bytes) = (dirs.root.join("reserve"), shared.config.reserve_bytes);
+    let total_bytes = disk.total_space(&dirs.root).unwrap_or(u64::MAX);
+    let bytes = (shared.config.reserve_bytes).min(total_bytes / DISK_BYTES_PER_RESERVE);
+    let path = dirs.root.join("reserve");
     if bytes > 0
         && let Err(error) = shared
             .room

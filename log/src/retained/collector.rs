@@ -104,7 +104,7 @@ impl Collector {
             return Next::Never;
         }
         if now >= self.not_before {
-            match self.collect() {
+            match self.collect_if_due() {
                 Ok(()) => self.has_warned = false,
                 Err(_) if self.shared.journal.is_closed() => return Next::Never,
                 Err(error) if !std::mem::replace(&mut self.has_warned, true) => tracing::warn!(
@@ -120,14 +120,14 @@ impl Collector {
     /// Counts and removes garbage, however little has changed. Blocks.
     pub fn collect_now(&mut self) -> Result<(), LogError> {
         self.counted_to = 0;
-        self.collect()
+        self.collect_if_due()
     }
 
     /// Removes garbage, if enough has changed since the last call. Blocks.
     ///
     /// # Errors
     /// Only a failed sync is a failure of the store. After other errors, no extent is lost.
-    fn collect(&mut self) -> Result<(), LogError> {
+    pub fn collect_if_due(&mut self) -> Result<(), LogError> {
         self.shared.room.reserve.refill(self.free_bytes()?);
         if !self.shared.retained.are_used() {
             return Ok(());

@@ -25,7 +25,7 @@ enum FileState {
 }
 
 /// Notes the corrupt segments, if a file may have been lost since the last call. Blocks.
-pub(super) fn find_lost_extents(shared: &Shared) {
+pub(crate) fn find_lost_extents(shared: &Shared) {
     if !shared.retained.may_be_lost.swap(false, Ordering::AcqRel) {
         return;
     }

@@ -6,7 +6,7 @@ mod collector;
 mod contents;
 mod copies;
 mod copying;
-mod losses;
+pub(crate) mod losses;
 mod victims;
 
 use std::collections::BTreeMap;

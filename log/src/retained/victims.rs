@@ -150,11 +150,23 @@ mod tests {
                 retained_bytes: 3_200,
                 new_bytes: 50,
                 released_bytes,
+                garbage_bytes: 0,
                 free_bytes,
             };
             since.is_count_due()
         };
         assert!(!is_due(50, PLENTY) && is_due(51, PLENTY) && is_due(1, 400));
         assert!(!SinceCount::default().is_count_due());
+    }
+
+    #[test]
+    fn tolerated_garbage_is_counted_again_when_the_disk_fills_up() {
+        let since = |free_bytes| SinceCount {
+            retained_bytes: 3_200,
+            garbage_bytes: 100,
+            free_bytes,
+            ..SinceCount::default()
+        };
+        assert!(!since(PLENTY).is_count_due() && since(0).is_count_due());
     }
 }

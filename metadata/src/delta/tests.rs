@@ -7,6 +7,7 @@ const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
 
 fn registered(incarnation: u8, version: &str) -> BrokerRegistered {
     BrokerRegistered {
+        began_unclean: false,
         broker: NodeId(1),
         incarnation: IncarnationId::from_bytes([incarnation; 16]),
         directory: DirectoryId::from_bytes([1; 16]),

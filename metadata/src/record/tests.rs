@@ -182,6 +182,7 @@ fn cluster_samples() -> Vec<MetadataRecord> {
         }
         .into(),
         BrokerRegistered {
+            began_unclean: false,
             broker: NodeId(2),
             incarnation: IncarnationId::from_bytes([2; 16]),
             directory,

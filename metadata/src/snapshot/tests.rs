@@ -25,6 +25,7 @@ fn image() -> MetadataImage {
         }
         .into(),
         BrokerRegistered {
+            began_unclean: false,
             broker: NodeId(1),
             incarnation: IncarnationId::from_bytes([2; 16]),
             directory,

@@ -217,6 +217,10 @@ impl Scheduler for InEnv {
         self.inner.wait(signal, timeout);
     }
 
+    fn await_progress(&self) {
+        self.inner.await_progress();
+    }
+
     fn now(&self) -> Instant {
         self.inner.now()
     }

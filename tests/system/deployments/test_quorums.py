@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import subprocess
 
 import pytest
 from deployments.test_links import logins, secure
@@ -78,6 +79,38 @@ def test_standalone_controllers_found_only_one_cluster(nodes):
     first.settings["controller.quorum.auto.join.enable"] = "false"
     first.format("--standalone").start().logs("already belongs to a cluster")
     wait_for("its new directory votes", lambda: await_voters(second, [1, 2, 3])[1] != before[1])
+
+
+def test_a_wiped_standalone_controller_waits_for_the_others(nodes):
+    first, second, third = dynamic(nodes, 3)
+    nodes.settings["controller.quorum.auto.join.enable"] = "true"
+    first.format("--standalone")
+    nodes.start()
+    before = await_voters(first, [1, 2, 3])
+    for node in first, second, third:
+        node.kill()
+    shutil.rmtree(first.data)
+    first.format("--standalone").start().logs("which may have a cluster")
+    second.start()
+    third.start()
+    wait_for("its new directory votes", lambda: await_voters(second, [1, 2, 3])[1] != before[1])
+
+
+def test_the_operator_says_that_a_cluster_is_new(nodes):
+    first, _ = dynamic(nodes, 2)
+    first.format("--standalone").start().logs("--new-cluster")
+    first.format("--standalone", "--new-cluster")
+    await_voters(first, [1])
+    assert not (first.data / "new-cluster").exists()
+
+
+def test_format_fails_where_kafkas_does(nodes):
+    (node,) = dynamic(nodes, 1)
+    node.format("--standalone").format("--standalone", "--ignore-formatted")
+    for flags in (["-c", node.file(), "-t", "the-cluster"], ["-c", node.file(), "-t", "another", "--ignore-formatted"],
+                  ["-c", f"{node.file()}.missing", "-t", "the-cluster"], ["-t", "the-cluster"], ["-c", node.file(), "-g"]):
+        done = subprocess.run([nodes.ottla, "kafka-storage", "format", *flags], capture_output=True, check=False)
+        assert done.returncode == 1, flags
 
 
 def test_a_standalone_controller_with_a_wrong_password_founds_no_cluster(nodes):

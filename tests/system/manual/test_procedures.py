@@ -205,28 +205,20 @@ def test_from_kafka_and_back(manual, start, directory):
     manual.run("Finish the migration", cluster)
 
 
-@follows("recovery.md", "The only copy is corrupt")
-def test_the_only_copy_is_corrupt(manual, start):
-    cluster = start()
+@follows("recovery.md", "No replica is complete")
+def test_no_replica_is_complete(manual, start):
+    cluster, heading = start(), "No replica is complete"
     node, side = cluster.nodes[0], Side(cluster.bootstrap)
     side.create("orders")
-    side.write("orders", ["the corrupt record"])
+    side.write("orders", ["the lost record"])
     side.commit("billing", "orders", 1)
-    with Load(cluster.bootstrap) as load:
-        load.progress()
-    [described] = report(cluster, "topic", "describe", "orders")
     cluster.stop_node(node["id"])
-    [segment] = Path(node["data_dir"]).glob(f"broker/log/partitions/**/{described['topic_id']}-0*/*.log")
-    segment.write_bytes(segment.read_bytes().replace(b"corrupt record", b"CORRUPT RECORD"))
-    cluster.restart_broker(node)
-    cluster.attempt("consume", "orders", "--from-beginning", "--timeout", "2s")
+    shutil.rmtree(Path(node["data_dir"]) / "broker")
+    cluster.restart(node)
     warns(cluster, "unclean.leader.election.enable")
-    manual.run("The only copy is corrupt", cluster, status=3)
-    manual.run("The only copy is corrupt", cluster)
+    manual.run(heading, cluster)
+    for topic in "orders", "__consumer_offsets":
+        cluster.run("topic", "alter", topic, "--config", "unclean.leader.election.enable=true")
     cluster.healthy()
-    manual.run("The only copy is corrupt", cluster)
-    [name] = os.listdir(f"{node['data_dir']}/broker/log/quarantine")
-    assert name == f"{described['topic_id']}-0.0"
-    manual.run("The only copy is corrupt", cluster, {"/var/lib/ottla": node["data_dir"], "TOPIC-ID": described["topic_id"]}, varies=[COUNTS])
-    manual.run("The only copy is corrupt", cluster)
-    audit(cluster.bootstrap, "orders", load.committed)
+    manual.run(heading, cluster)
+    manual.run(heading, cluster)

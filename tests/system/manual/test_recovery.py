@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from harness import wait_for
+from harness.storage import corrupt, files_with
 from manual.outputs import SIZE
 from manual.pages import follows
 from mirror.source import Side
@@ -91,14 +92,44 @@ def test_a_corrupt_replica(manual, cluster):
     segment.write_bytes(segment.read_bytes().replace(b"record-000", b"RECORD-000"))
     cluster.set_config(node, "scrub_interval_ms", 1000)
     cluster.restart_broker(node)
-    wait_for("the quarantine", lambda: any(log.glob("quarantine/*")))
-    cluster.healthy()
-    cluster.stop_node(3)
-    manual.run("Data corruption", cluster, paths(node))
-    cluster.restart_broker(node)
+    wait_for("the repair", lambda: b"record-000" in segment.read_bytes())
     cluster.healthy()
     manual.run("Data corruption", cluster, paths(node))
     assert_nothing_is_lost(cluster)
+
+
+@follows("recovery.md", "Records are lost")
+def test_records_are_lost(manual, start_cluster):
+    cluster = start_cluster("--nodes", "1")
+    cluster.run("topic", "create", "orders")
+    for values in VALUES[:1], VALUES[1:]:
+        cluster.produce("orders", values)
+    cluster.stop_node(1)
+    corrupt(cluster.node(1), b"record-000")
+    cluster.restart_broker(cluster.node(1))
+    assert Side(cluster.bootstrap).values("orders") == VALUES[1:]
+    warns(cluster, "records are lost")
+    manual.run("Records are lost", cluster, status=3)
+    manual.run("Records are lost", cluster)
+    cluster.healthy()
+
+
+@follows("recovery.md", "Export a folder")
+def test_export_a_folder(manual, cluster):
+    node, [topic] = cluster.node(3), report(cluster, "topic", "describe", "orders")
+    cluster.run("topic", "create", "rescued")
+    cluster.stop_node(3)
+    log = Path(node["data_dir"]) / "broker/log"
+    shutil.copytree(log / f"partitions/{topic['topic_id']}-0", log / f"stray/{topic['topic_id']}-0.0")
+    manual.run("Export a folder", cluster, paths(node) | {"TOPIC-ID": topic["topic_id"]})
+    assert Side(cluster.bootstrap).values("rescued") == VALUES
+
+
+@follows("operations.md", "Erase removed records")
+def test_erase_removed_records(manual, cluster):
+    cluster.run("topic", "delete", "orders")
+    manual.run("Erase removed records", cluster)
+    assert files_with(cluster.data_dir, b"record-0") == []
 
 
 @follows("recovery.md", "No controller quorum")

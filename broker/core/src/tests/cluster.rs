@@ -333,6 +333,7 @@ impl Cluster {
                 let follower = id;
                 let broker_epoch = self.node(id).broker_epoch;
                 let input = Input::FollowerState(FollowerState {
+                    committed: None,
                     follower,
                     broker_epoch,
                     leader_epoch: state.leader_epoch,

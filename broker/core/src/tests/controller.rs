@@ -29,6 +29,7 @@ impl Controller {
     pub fn new(replicas: &[i32], isr: &[i32], min_insync_replicas: usize) -> Controller {
         let nodes = |ids: &[i32]| ids.iter().map(|id| NodeId(*id)).collect::<Vec<_>>();
         let first = Assignment {
+            accepts_loss_before: ottla_model::LeaderEpoch::NONE,
             is_handing_over: false,
             leader: Some(NodeId(isr[0])),
             leader_epoch: LeaderEpoch(1),

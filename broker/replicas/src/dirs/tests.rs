@@ -24,6 +24,7 @@ fn start(disk: &SimDisk, log_dirs: &[&str]) -> Result<LogDirs, String> {
     config.log_dirs = log_dirs.iter().map(Into::into).collect();
     let opening = Opening {
         config: &config,
+        shutdown: &Default::default(),
         store: StoreConfig {
             journal_file_bytes: 64 << 10,
             ..StoreConfig::default()

@@ -60,6 +60,7 @@ fn manager_with(
     on_disk.identity.cluster_id = None;
     let opening = Opening {
         config: &on_disk,
+        shutdown: &Default::default(),
         store: StoreConfig::default(),
         flushed: Arc::new(|_, _: &[Flushed]| {}),
         found: Arc::clone(&context.damage),
@@ -84,6 +85,7 @@ fn change(before: &Arc<MetadataImage>, records: &[MetadataRecord]) -> ImageChang
 fn registered(broker: i32) -> MetadataRecord {
     let here = Endpoint::new("127.0.0.1", 1);
     MetadataRecord::BrokerRegistered(BrokerRegistered {
+        began_unclean: false,
         broker: NodeId(broker),
         incarnation: IncarnationId::from_bytes([broker as u8; 16]),
         directory: DirectoryId::from_random(broker as u128),
@@ -124,7 +126,8 @@ async fn what_is_applied_again_is_what_was_applied_last() {
     let with = change(&Arc::default(), &created(&[1]));
     manager.apply(&with);
     assert!(manager.get(ID).is_some());
-    manager.quarantine(ID, "for the test");
+    let (offsets, why) = (Vec::new(), "for the test".to_owned());
+    manager.quarantine(ID, &ottla_log::Loss { offsets, why });
     assert!(manager.get(ID).is_none());
     let deleted = MetadataRecord::TopicDeleted(TopicDeleted { topic: TOPIC });
     manager.apply(&change(&with.image, &[deleted]));

@@ -523,6 +523,7 @@ mod tests {
 
     fn led_by_1(epoch: i32, in_sync: NodeId) -> Assignment {
         Assignment {
+            accepts_loss_before: ottla_model::LeaderEpoch::NONE,
             is_handing_over: false,
             leader: Some(NodeId(1)),
             leader_epoch: LeaderEpoch(epoch),

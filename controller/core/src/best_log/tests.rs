@@ -2,7 +2,7 @@ use ottla_model::TopicId;
 
 use super::*;
 use crate::Request;
-use crate::fixture::{Fixture, first, registration};
+use crate::fixture::{Fixture, first};
 
 /// The leader epochs of a log, each with its end.
 type Epochs = &'static [(i32, i64)];
@@ -15,7 +15,7 @@ fn without_leader() -> (Fixture, TopicId) {
         fixture.disconnect(broker);
         fixture.fence(broker);
     }
-    assert_eq!(fixture.state(topic), "isr [1] elr [2] leader none");
+    assert_eq!(fixture.state(topic), "isr [1] elr [2] leader 0");
     (fixture, topic)
 }
 
@@ -62,10 +62,7 @@ fn an_older_copy_of_the_last_leader_is_not_elected() {
 #[test]
 fn a_broker_that_stopped_cleanly_leads_without_a_comparison() {
     let (mut fixture, topic) = without_leader();
-    let mut request = registration(1, 11);
-    request.previous_broker_epoch = Some(fixture.epoch(1));
-    fixture.must(Request::RegisterBroker(request));
-    fixture.start(1, 11);
+    fixture.start_after_clean_stop(1, 11);
     assert_eq!(fixture.partition(topic).leader, Some(NodeId(1)));
 }
 
@@ -89,6 +86,25 @@ fn two_candidates_wait_briefly_for_the_third_replica_and_one_waits_longer() {
         fixture.advance(Duration::from_millis(1));
         assert_eq!(elected(&mut fixture, topic, &logs), Some(other));
     }
+}
+
+#[test]
+fn after_an_outage_of_the_whole_cluster_any_two_of_the_isr_wait_briefly() {
+    let mut fixture = Fixture::with_brokers(3);
+    let topic = fixture.topic("orders", &[1, 2, 3], &[]);
+    let image = Arc::new(fixture.image().clone());
+    fixture.core.activate(fixture.now, image);
+    for broker in [2, 3, 1] {
+        fixture.fence(broker);
+    }
+    for broker in [2, 3] {
+        fixture.start(broker, 10 + broker as u8);
+    }
+    assert_eq!(fixture.state(topic), "isr [1] elr [3] leader 0");
+    let logs: [(i32, Epochs); 2] = [(2, &[(0, 100)]), (3, &[(0, 50)])];
+    assert_eq!(elected(&mut fixture, topic, &logs), None);
+    fixture.advance(STRAGGLER_WAIT);
+    assert_eq!(elected(&mut fixture, topic, &logs), Some(2));
 }
 
 #[test]

@@ -455,7 +455,10 @@ fn a_beat_that_claims_what_was_never_decided_only_keeps_the_session_alive() {
     let mut fixture = Fixture::with_brokers(2);
     let topic = fixture.topic("t", &[2, 1], &[]);
     fixture.disconnect(1);
-    fixture.must(register(1, 2));
+    fixture.must(Request::RegisterBroker(crate::RegisterBroker {
+        previous_broker_epoch: Some(fixture.epoch(1)),
+        ..crate::fixture::registration(1, 2)
+    }));
     let epoch = fixture.epoch(1);
     fixture.core.on_connected(fixture.now, NodeId(1), epoch);
     let claim = |fixture: &mut Fixture, applied: i64, wants_shutdown| {
@@ -543,7 +546,7 @@ fn what_becomes_movable_is_moved_before_the_broker_stops() {
     fixture.fence(2);
     shutdown(&mut fixture, 1);
     assert_eq!(fixture.state(topic), "isr [1] elr [2] leader 1");
-    fixture.start(2, 3);
+    fixture.start_after_clean_stop(2, 3);
     let outcome = fixture.beat_with(1, true);
     fixture.must(outcome.needs_decision.unwrap());
     fixture.complete_handovers();
@@ -740,7 +743,7 @@ fn an_unclean_election_on_request_takes_any_living_replica() {
 }
 
 #[test]
-fn a_leaderless_partition_is_led_by_whoever_returns() {
+fn a_leaderless_partition_is_led_by_whoever_returns_from_a_clean_stop() {
     let mut fixture = Fixture::with_brokers(2);
     let topic = fixture.topic("t", &[1, 2], &[]);
     fixture.disconnect(1);
@@ -748,7 +751,7 @@ fn a_leaderless_partition_is_led_by_whoever_returns() {
     fixture.fence(1);
     fixture.fence(2);
     assert_eq!(fixture.state(topic), "isr [2] elr [1] leader 0");
-    fixture.start(1, 3);
+    fixture.start_after_clean_stop(1, 3);
     assert_eq!(fixture.state(topic), "isr [1] elr [2] leader 1");
 }
 

@@ -16,6 +16,7 @@ struct Case {
 fn case(isr: &[i32], elr: &[i32], leader: i32, alive: &[i32]) -> Case {
     Case {
         partition: PartitionImage {
+            unclean_epoch: None,
             replicas: nodes(&[1, 2, 3]),
             isr: nodes(isr),
             elr: nodes(elr),
@@ -47,6 +48,8 @@ impl Case {
 
     fn change(&self, wish: &Wish) -> Option<PartitionChanged> {
         let around = Surroundings {
+            began_unclean: &|_| false,
+            compares_logs: false,
             min_insync_replicas: 2,
             unclean_allowed: self.unclean,
             eligible: &|node| self.alive.contains(&node) && !self.stopping.contains(&node),

@@ -74,7 +74,11 @@ fn with_an_old_controller() -> Fixture {
 #[test]
 fn a_raised_level_is_reported_while_an_old_node_is_still_down() {
     let mut fixture = with_an_old_controller();
-    levels_at_activation(&mut fixture);
+    let mut image = fixture.image().clone();
+    image
+        .features
+        .insert(LEVEL_FEATURE.to_owned(), LEVEL_NEWEST);
+    fixture.core.activate(fixture.now, image.into());
     assert_eq!(fixture.must(UPGRADE), []);
 }
 
@@ -93,5 +97,5 @@ fn a_broker_that_does_not_know_the_level_is_refused() {
     old.version = "0.3.0".to_owned();
     let refused = Fixture::with_brokers(2).refused(Request::RegisterBroker(old));
     assert_eq!(refused.code, ErrorCode::UnsupportedVersion);
-    assert!(refused.message.contains("0.4 or later"), "{refused:?}");
+    assert!(refused.message.contains("0.5 or later"), "{refused:?}");
 }

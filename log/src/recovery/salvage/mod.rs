@@ -74,7 +74,7 @@ pub(super) fn recover(shared: &Arc<Shared>, damage: &LogError) -> Result<Recover
         }
     }
     if shared.config.closed_at != Some(found_end) {
-        let has_more = salvage.adopt_tails()? > 0;
+        let has_more = salvage.adopt_tails()?;
         if has_more || end < from || files.iter().all(|it| it.1 != FileRole::InOrder) {
             salvage.cross_gap(None)?;
         }
@@ -129,14 +129,15 @@ impl Salvage<'_> {
         }
     }
 
-    /// Returns the size of the batches that the segments have added.
-    fn adopt_tails(&mut self) -> Result<u64, LogError> {
-        let before = self.bytes_left;
+    /// Returns whether any segment goes on beyond the known end of its log.
+    fn adopt_tails(&mut self) -> Result<bool, LogError> {
+        let mut has_more = false;
         for (id, log) in self.fold.logs.iter_mut().filter(|it| it.1.damage.is_none()) {
-            let dir = self.shared.dirs.of(*id);
-            self.bytes_left -= tails::adopt(self.shared, &dir, log, self.bytes_left)?;
+            let tail = tails::adopt(self.shared, &self.shared.dirs.of(*id), log, self.bytes_left)?;
+            self.bytes_left -= tail.adopted_bytes;
+            has_more |= tail.adopted_bytes > 0 || tail.has_unreadable_end;
         }
-        Ok(before - self.bytes_left)
+        Ok(has_more)
     }
 
     fn replay(&mut self, frame: &FoundFrame) -> Result<(), LogError> {

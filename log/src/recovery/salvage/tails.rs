@@ -13,19 +13,26 @@ use crate::recovery::rebuild::begun_segments;
 use crate::segment::{Salvager, log_path};
 use crate::shared::Shared;
 
-/// Continues a log with the batches in its files. Returns their size, and fails if that would
-/// exceed `bytes_max`.
+/// What the files of a log have beyond its known end.
+#[derive(Debug, Default)]
+pub(super) struct Tail {
+    pub adopted_bytes: u64,
+    /// Whether unreadable bytes follow the last batch of the log.
+    pub has_unreadable_end: bool,
+}
+
+/// Continues a log with the batches in its files. Fails if their size would exceed `bytes_max`.
 pub(super) fn adopt(
     shared: &Shared,
     dir: &Path,
     log: &mut Folded,
     bytes_max: u64,
-) -> Result<u64, LogError> {
+) -> Result<Tail, LogError> {
     let last_kept = log.kept.as_ref().and_then(|kept| kept.segments.last());
     let last_kept = last_kept.filter(|_| !log.has_past).cloned();
     let bases = Vec::from_iter(begun_segments(&*shared.disk, dir)?);
     let first = bases.partition_point(|base| *base <= log.log_end);
-    let mut adopted = 0;
+    let mut tail = Tail::default();
     for &base in &bases[first.saturating_sub(1)..] {
         let path = log_path(dir, base);
         let file = match shared.handles.open_anew(&path, OpenMode::Existing) {
@@ -42,21 +49,26 @@ pub(super) fn adopt(
         while let Some(batch) = salvager.next().or_log("read", &path)? {
             match fit(log, &batch.header) {
                 Fit::Known => continue,
-                Fit::Contradicts => return Ok(adopted),
+                Fit::Contradicts => return Ok(tail),
                 Fit::Follows => {}
                 Fit::FollowsGap => {
                     log.append_missing(batch.header.base_offset, batch.header.leader_epoch);
                 }
             }
-            adopted += batch.bytes.len() as u64;
-            if adopted > bytes_max {
+            tail.adopted_bytes += batch.bytes.len() as u64;
+            if tail.adopted_bytes > bytes_max {
                 let what = "the checkpoint is much older than the segments";
                 return Err(LogError::corrupt(&path, 0, what));
             }
             log.append(batch.bytes, None, None);
         }
+        let reached = salvager
+            .offsets
+            .start
+            .max(kept.map_or(base, |_| log.keep_end));
+        tail.has_unreadable_end |= !salvager.positions.is_empty() && reached >= log.log_end;
     }
-    Ok(adopted)
+    Ok(tail)
 }
 
 enum Fit {

@@ -514,8 +514,12 @@ fn a_cut_or_a_trim_in_the_meantime_calls_the_swap_off() {
             replaced: vec![seen.segments[0].base],
         };
         let (told, _) = Done::new(&store.shared);
-        let index = crate::segment::SparseIndex::new(Offset(0));
-        assert!(!log.begin_swap(&seen, swap, index, told).unwrap());
+        let new = crate::partition::Replacement {
+            index: crate::segment::SparseIndex::new(Offset(0)),
+            fingerprint: Default::default(),
+            reason: crate::partition::SwapReason::Compaction,
+        };
+        assert!(!log.begin_swap(&seen, swap, new, told).unwrap());
         assert_eq!(values(&log), before);
     }
 }

@@ -6,6 +6,7 @@ use ottla_model::batch::BatchHeader;
 use ottla_model::checksum::crc32c;
 
 use super::*;
+use crate::checkpoint::Checkpoint;
 use crate::disk::{Call, Fault, OpenMode};
 use crate::error::ReadError;
 
@@ -39,43 +40,34 @@ fn prepared() -> SimDisk {
     disk
 }
 
-fn check_quarantined(disk: &SimDisk) {
-    let store = open(disk);
-    let damage = store.damage();
-    assert_eq!(damage.logs.keys().collect::<Vec<_>>(), [&id(1)]);
-    assert_eq!(damage.all, None);
-    let log = store.get(id(1)).unwrap();
-    assert_eq!((log.log_start(), log.log_end()), (Offset(0), Offset(0)));
-    assert_eq!(read_all(&store.get(id(2)).unwrap()).unwrap().len(), 40);
-    // Until it is forgotten, a crash changes nothing: others may still count on the log.
-    crash(disk, store);
-    let store = open(disk);
-    assert_eq!(store.damage(), damage);
-    store.forget_damage(&damage).unwrap();
-    assert!(!store.is_damaged(id(1)));
-    let log = store.get(id(1)).unwrap();
-    // It is refilled, and another crash does not quarantine it again.
-    log.restart_at(Offset(7)).unwrap();
-    log.append(1, batch(7, 1, 300)).unwrap();
-    assert!(store.told.wait_for(id(1), 1));
-    crash(disk, store);
-    let store = open(disk);
-    assert!(store.damage().is_empty(), "{:?}", store.damage());
-    let log = store.get(id(1)).unwrap();
-    assert_eq!((log.log_start(), log.log_end()), (Offset(7), Offset(8)));
-    assert_eq!(read_all(&log).unwrap(), [batch(7, 1, 300)]);
+/// Log 1 keeps its end and its first segment, and only its last segment needs a repair.
+fn check_last_segment_corrupt(disk: &SimDisk, end: i64) {
+    for _ in 0..2 {
+        let store = open(disk);
+        assert!(store.damage().is_empty(), "{:?}", store.damage());
+        let log = store.get(id(1)).unwrap();
+        assert_eq!((log.log_start(), log.log_end()), (Offset(0), Offset(end)));
+        assert_eq!(corrupt_partitions(&store), [1]);
+        let corrupt = log.corrupt_segments();
+        assert!(
+            corrupt.len() == 1 && corrupt[0].offsets.contains(&Offset(39)),
+            "{corrupt:?}"
+        );
+        let first = log.read_blocking(Offset(0), Offset(1), 10).unwrap();
+        assert_eq!(first, [batch(0, 1, 300)]);
+        assert_eq!(read_all(&store.get(id(2)).unwrap()).unwrap().len(), 40);
+        crash(disk, store);
+    }
 }
 
 #[test]
-fn a_log_whose_last_batch_is_damaged_is_quarantined() {
+fn a_log_whose_last_batch_is_damaged_needs_a_repair() {
     for from_end in [1, 100, 290, 330] {
         let disk = prepared();
         let last = segment_files(&disk).pop().unwrap();
         let file = disk.open(&last, OpenMode::Existing).unwrap();
         flip(&disk, &last, file.size().unwrap() - from_end);
-        check_quarantined(&disk);
-        let kept = disk.list(&Path::new(DIR).join("quarantine")).unwrap();
-        assert_eq!(kept.len(), 1);
+        check_last_segment_corrupt(&disk, 40);
     }
 }
 
@@ -89,7 +81,7 @@ fn cut_last(disk: &SimDisk, lost: u64) {
 
 /// The journal's batches must not be written after missing records.
 #[test]
-fn a_log_that_lost_batches_below_those_of_the_journal_is_quarantined() {
+fn a_log_that_lost_batches_below_those_of_the_journal_needs_a_repair() {
     let one = batch(39, 1, 300).len() as u64;
     for batches in [1, 2, 3] {
         let disk = prepared();
@@ -103,13 +95,13 @@ fn a_log_that_lost_batches_below_those_of_the_journal_is_quarantined() {
         let file = disk.open(&last, OpenMode::Existing).unwrap();
         file.set_len(synced - batches * one).unwrap();
         file.sync_data().unwrap();
-        check_quarantined(&disk);
+        check_last_segment_corrupt(&disk, 41);
     }
 }
 
 /// Another batch in the place of the last one, with offsets that would fit.
 #[test]
-fn a_log_that_ends_in_another_batch_than_was_synced_is_quarantined() {
+fn a_log_that_ends_in_another_batch_than_was_synced_needs_a_repair() {
     let disk = prepared();
     let one = batch(39, 1, 300).len() as u64;
     cut_last(&disk, one);
@@ -119,22 +111,24 @@ fn a_log_that_ends_in_another_batch_than_was_synced_is_quarantined() {
     let end = file.size().unwrap();
     file.write_at(&[IoSlice::new(&other)], end).unwrap();
     file.sync_data().unwrap();
-    check_quarantined(&disk);
+    check_last_segment_corrupt(&disk, 40);
 }
 
 #[test]
-fn a_log_that_lost_bytes_or_its_file_is_quarantined() {
+fn a_log_that_lost_bytes_or_its_file_needs_a_repair() {
     let one = batch(39, 1, 300).len() as u64;
     // Whole batches too: what is left looks like a log that is all there.
     for lost in [1, one, one + 1, 2 * one] {
         let disk = prepared();
         cut_last(&disk, lost);
-        check_quarantined(&disk);
+        check_last_segment_corrupt(&disk, 40);
     }
 
     let disk = prepared();
-    disk.unlink(&segment_files(&disk).pop().unwrap()).unwrap();
-    check_quarantined(&disk);
+    let last = segment_files(&disk).pop().unwrap();
+    disk.unlink(&last).unwrap();
+    disk.sync_dir(last.parent().unwrap()).unwrap();
+    check_last_segment_corrupt(&disk, 40);
 }
 
 #[test]
@@ -167,7 +161,7 @@ fn damage_in_the_middle_is_found_on_reading_or_by_a_full_check() {
         ..config()
     };
     let store = try_open(&disk, all).unwrap();
-    assert_eq!(store.damage().logs.len(), 1);
+    assert_eq!(corrupt_partitions(&store), [1]);
 }
 
 #[test]
@@ -261,39 +255,59 @@ fn journal_file(disk: &SimDisk) -> PathBuf {
     files.find(|path| path.extension().is_some()).unwrap()
 }
 
-#[test]
-fn without_its_checkpoint_the_store_counts_as_lost() {
-    let disk = prepared();
-    let path = Path::new(DIR).join("checkpoint");
-    flip(&disk, &path, 30);
-    let found = crate::verify::verify_dir(&disk, Path::new(DIR))
+/// Both logs have all their batches, also after more appends and a crash.
+fn check_whole(disk: &SimDisk) {
+    let store = open(disk);
+    assert!(store.damage().all.is_none() && store.damage().logs.is_empty());
+    store
+        .get(id(1))
         .unwrap()
-        .findings;
-    assert_eq!(found.len(), 1);
-    check_lost_whole(&disk, config());
-    // Where it is missing, the journal alone would have to hold everything, and it does not.
-    let disk = SimDisk::new();
-    let store = open(&disk);
-    let log = store.get_or_create(id(1), settings()).unwrap();
-    for base in 0..400 {
-        log.append(base as u64, batch(base, 1, 500)).unwrap();
+        .append(1, batch(40, 1, 300))
+        .unwrap();
+    assert!(store.told.wait_for(id(1), 1));
+    crash(disk, store);
+    let store = open(disk);
+    for (partition, end) in [(1, 41), (2, 40)] {
+        let expected: Vec<_> = (0..end).map(|base| batch(base, 1, 300)).collect();
+        assert_eq!(
+            read_all(&store.get(id(partition)).unwrap()).unwrap(),
+            expected
+        );
     }
-    store.shutdown().unwrap();
-    drop(store);
-    disk.unlink(&path).unwrap();
+}
+
+#[test]
+fn one_lost_file_of_the_checkpoint_costs_nothing() {
+    for path in Checkpoint::paths(Path::new(DIR)) {
+        let disk = prepared();
+        flip(&disk, &path, 30);
+        let verified = crate::verify::verify_dir(&disk, Path::new(DIR)).unwrap();
+        assert_eq!(verified.findings.len(), 1);
+        check_whole(&disk);
+        let disk = prepared();
+        disk.unlink(&path).unwrap();
+        check_whole(&disk);
+    }
+}
+
+#[test]
+fn without_both_files_of_its_checkpoint_the_store_counts_as_lost() {
+    let disk = prepared();
+    for path in Checkpoint::paths(Path::new(DIR)) {
+        flip(&disk, &path, 30);
+    }
     check_lost_whole(&disk, config());
 }
 
 #[test]
-fn without_its_journal_the_store_counts_as_lost() {
+fn a_lost_journal_costs_no_batch_that_the_segments_have() {
     let disk = prepared();
-    let journal = journal_file(&disk);
-    disk.unlink(&journal).unwrap();
-    check_lost_whole(&disk, config());
+    disk.unlink(&journal_file(&disk)).unwrap();
+    check_whole(&disk);
     let disk = prepared();
     disk.remove_dir_all(&Path::new(DIR).join("journal"))
         .unwrap();
-    check_lost_whole(&disk, config());
+    check_whole(&disk);
 }
 
 /// The last bytes that were written to the journal are gone, as they are after a torn write.
@@ -395,7 +409,10 @@ fn segments_that_go_on_behind_the_journal_tell_that_it_lost_its_end() {
         assert!(finding.what.contains("lost its end"), "{finding:?}");
         let is_wal = |path: &Path| path.extension().is_some_and(|it| it == "wal");
         assert!(is_wal(&finding.path), "{finding:?}");
-        check_lost_whole(&killed, config());
+        let store = open(&killed);
+        let expected: Vec<_> = (0..count).map(|base| batch(base, 1, 900)).collect();
+        assert_eq!(read_all(&store.get(id(1)).unwrap()).unwrap(), expected);
+        assert!(store.damage().uncertain_ends.contains_key(&id(1)));
     }
 }
 
@@ -404,7 +421,9 @@ fn a_store_that_is_gone_from_a_directory_in_use_counts_as_lost() {
     let disk = prepared();
     let root = Path::new(DIR);
     disk.remove_dir_all(&root.join("journal")).unwrap();
-    disk.unlink(&root.join("checkpoint")).unwrap();
+    for path in Checkpoint::paths(root) {
+        disk.unlink(&path).unwrap();
+    }
     disk.sync_dir(root).unwrap();
     let in_use = StoreConfig {
         must_exist: true,
@@ -469,12 +488,11 @@ fn a_log_that_lacks_a_file_can_be_taken_out() {
     assert!(store.told.wait_for(id(1), 1));
 }
 
-fn scrub(store: &LogStore) -> Vec<(TopicIdPartition, String)> {
-    let mut found = Vec::new();
-    for id in store.ids() {
-        found.extend(store.scrub(id, &mut |_| true).map(|what| (id, what)));
-    }
-    found
+/// The logs in which the scrubber finds corruption.
+fn scrub(store: &LogStore) -> Vec<TopicIdPartition> {
+    let mut ids = store.ids();
+    ids.retain(|id| is_found_corrupt(&store.get(*id).unwrap()));
+    ids
 }
 
 #[test]
@@ -488,7 +506,7 @@ fn scrubbing_finds_any_changed_byte_of_a_sealed_segment() {
         flip(&disk, &sealed, at);
         let found = scrub(&store);
         assert_eq!(found.len(), 1, "byte {at}: {found:?}");
-        assert_eq!(found[0].0, id(1));
+        assert_eq!(found[0], id(1));
         flip(&disk, &sealed, at);
     }
     let file = disk.open(&sealed, OpenMode::Existing).unwrap();
@@ -597,7 +615,8 @@ fn scrubbing_stops_when_it_is_told_to() {
         reads += 1;
         reads < 3
     };
-    assert_eq!(store.scrub(store.ids()[0], &mut pace), None);
+    let log = store.get(id(1)).unwrap();
+    log.scrub(Offset::ZERO..log.log_end(), &mut pace);
     assert_eq!(reads, 3);
 }
 

@@ -46,7 +46,8 @@ fn files(disk: &SimDisk, dir: &str) -> Vec<(PathBuf, u64)> {
 }
 
 fn retained(disk: &SimDisk) -> Vec<PathBuf> {
-    files(disk, "retained").into_iter().map(|it| it.0).collect()
+    let files = with_extension(disk, "retained", "wal").into_iter();
+    files.map(|it| it.0).collect()
 }
 
 fn with_extension(disk: &SimDisk, dir: &str, extension: &str) -> Vec<(PathBuf, u64)> {
@@ -120,7 +121,7 @@ fn large_appends_are_written_once_and_are_read_like_others() {
     );
     let found = log.offset_for_timestamp(TimestampMs(1_051), END).unwrap();
     assert_eq!(found, Some((Offset(50), TimestampMs(1_051))));
-    assert_eq!(store.scrub(id(0), &mut |_| true), None);
+    assert!(!is_found_corrupt(&log));
     let segment = &with_extension(&disk, "partitions", "log")[0].0;
     assert_eq!(dumped(&disk, segment), logs[0]);
     let verified = verify_dir(&disk, Path::new(DIR)).unwrap();
@@ -132,7 +133,7 @@ fn large_appends_are_written_once_and_are_read_like_others() {
 fn a_store_has_no_extents_until_they_are_allowed() {
     let disk = SimDisk::new();
     let config = StoreConfig {
-        extent_bytes_min: usize::MAX,
+        format: StoreFormat::Plain,
         ..retaining()
     };
     let (store, mut logs) = (try_open(&disk, config).unwrap(), [vec![]]);
@@ -146,7 +147,7 @@ fn a_store_has_no_extents_until_they_are_allowed() {
     append(&store, &mut logs, 50);
     assert_eq!(version(), 2);
     assert_eq!(with_extension(&disk, "partitions", "extents"), []);
-    store.allow_extents(1_000);
+    store.allow_format(StoreFormat::Extents);
     append(&store, &mut logs, 50);
     assert_eq!(version(), 3);
     assert_eq!(with_extension(&disk, "partitions", "extents").len(), 1);
@@ -355,6 +356,7 @@ fn a_log_that_is_set_aside_keeps_its_extents_until_it_is_removed() {
     let (store, logs) = two_logs(&disk);
     release_journal_files(&disk, &store);
     let kept = store.quarantine(id(0), "a test").unwrap();
+    store.forget_damage(&store.damage()).unwrap();
     store.delete(id(1)).unwrap();
     let segment = kept.join("00000000000000000000.log");
     let removed = disk.fork();
@@ -380,13 +382,14 @@ fn a_log_that_is_set_aside_and_removed_between_two_counts_frees_its_files() {
     // A new retained file would cause a count, so the journal releases its files first.
     release_journal_files(&disk, &store);
     let mut collector = crate::retained::Collector::new(store.shared.clone());
-    collector.collect().unwrap();
+    collector.collect_if_due().unwrap();
     let first = retained(&disk).remove(0);
     let stray = store.set_aside(id(0)).unwrap();
     for dir in [stray, store.quarantine(id(1), "a test").unwrap()] {
         disk.remove_dir_all(&dir).unwrap();
     }
-    collector.collect().unwrap();
+    store.forget_damage(&store.damage()).unwrap();
+    collector.collect_if_due().unwrap();
     assert!(!disk.exists(&first).unwrap());
 }
 
@@ -397,8 +400,9 @@ fn a_store_that_is_set_aside_takes_all_extents_along() {
     store.set_aside(id(0)).unwrap();
     store.shutdown().unwrap();
     drop(store);
-    disk.flip_bit(&Path::new(DIR).join("checkpoint"), 100)
-        .unwrap();
+    for path in crate::checkpoint::Checkpoint::paths(Path::new(DIR)) {
+        disk.flip_bit(&path, 100).unwrap();
+    }
     let (store, mut fresh) = (try_open(&disk, retaining()).unwrap(), [vec![]]);
     append(&store, &mut fresh, 100);
     store.collect_garbage().unwrap();
@@ -439,7 +443,7 @@ fn corruption_in_a_retained_file_or_in_the_extents_is_reported_and_never_served(
         if !store.is_damaged(id(0)) {
             let error = read_all(&store.get(id(0)).unwrap()).unwrap_err();
             assert!(error.is_damage(), "{number}: {error}");
-            assert!(store.scrub(id(0), &mut |_| true).is_some(), "{number}");
+            assert!(is_found_corrupt(&store.get(id(0)).unwrap()), "{number}");
         }
     }
 }
@@ -478,9 +482,8 @@ fn a_dump_continues_after_lost_extents_and_names_their_file() {
 
 /// The partitions that the check for lost retained files reports.
 fn with_lost_extents(store: &LogStore) -> Vec<i32> {
-    let mut found = Vec::new();
-    store.find_lost_extents(&|| true, &mut |id, _| found.push(id.partition.0));
-    found
+    crate::retained::losses::find_lost_extents(&store.shared);
+    corrupt_partitions(store)
 }
 
 #[test]
@@ -610,7 +613,7 @@ fn an_extent_proves_that_the_journal_has_lost_its_end() {
     let last = last_extent(&killed, &segment).unwrap().unwrap();
     let file = file_path(&Path::new(DIR).join("journal"), last.place.file);
     killed.flip_bit(&file, 8 * (last.place.at + 100)).unwrap();
-    assert!(open(&killed).is_damaged(id(0)));
+    assert!(open(&killed).damage().uncertain_ends.contains_key(&id(0)));
 }
 
 #[test]
@@ -656,4 +659,86 @@ fn sendfile_takes_the_pieces_of_a_segment_from_their_files() {
     let (file, _) = found.sendable(found.positions().start).unwrap();
     file.set_modified(TimestampMs(5)).unwrap();
     assert!(found.sendable(found.positions().start).is_none());
+}
+
+/// A store whose log 0 has large batches, the later ones in retained files. Log 1 has filled those.
+fn with_large_extents(disk: &SimDisk) -> (TestStore, Arc<PartitionLog>) {
+    let config = StoreConfig {
+        journal_file_bytes: 512 * 1024,
+        ..retaining()
+    };
+    let store = try_open(disk, config).unwrap();
+    let logs = [0, 1].map(|it| store.get_or_create(id(it), LogSettings::default()).unwrap());
+    for log in logs.iter().cycle().take(120) {
+        log.append(1, batch(log.log_end().0, 1, 100_000)).unwrap();
+        log.sync().unwrap();
+    }
+    wait_for_checkpoint(&store);
+    (store, Arc::clone(&logs[0]))
+}
+
+#[test]
+fn sendfile_sends_no_other_bytes_after_a_deletion_or_a_truncation() {
+    let truncate = |log: &PartitionLog| {
+        log.truncate(Offset(1)).unwrap();
+        for base in 1..30 {
+            log.append(1, batch_at(base, 1, 1, 100_000, 7)).unwrap();
+        }
+    };
+    let trim = |log: &PartitionLog| log.advance_log_start_told(2, log.log_end()).unwrap();
+    for (from, change) in [0, 20]
+        .into_iter()
+        .flat_map(|it| [(it, truncate as fn(&_)), (it, trim)])
+    {
+        let disk = SimDisk::new();
+        let (store, log) = with_large_extents(&disk);
+        let verified = log
+            .read_blocking(Offset(from), END, 400_000)
+            .unwrap()
+            .concat();
+        let found = log.verified_batches(Offset(from), END, 400_000).unwrap();
+        // The kernel reads the pages of a file only when the socket has room.
+        let (mut position, mut pieces) = (found.positions().start, Vec::new());
+        while let Some((file, range)) = found.sendable(position).filter(|_| pieces.len() < 2) {
+            position += range.end - range.start;
+            pieces.push((file, range));
+        }
+        change(&log);
+        log.sync().unwrap();
+        store.delete(id(1)).unwrap();
+        wait_for_checkpoint(&store);
+        store.collect_garbage().unwrap();
+        pieces.extend(found.sendable(position));
+        let read = pieces.iter().map(|(file, range)| {
+            file.read_to_vec(range.start, (range.end - range.start) as usize)
+                .unwrap()
+        });
+        let sent = Vec::from_iter(read).concat();
+        assert!(
+            !sent.is_empty() && verified.starts_with(&sent),
+            "from {from}"
+        );
+    }
+}
+
+#[test]
+fn a_read_keeps_few_retained_files_open() {
+    let disk = SimDisk::new();
+    with_large_extents(&disk).0.shutdown().unwrap();
+    let config = StoreConfig {
+        open_files_max: 8,
+        ..retaining()
+    };
+    let store = try_open(&disk, config).unwrap();
+    let (log, before) = (store.get(id(0)).unwrap(), disk.open_files());
+    let last = retained(&disk).pop();
+    std::thread::scope(|scope| {
+        let hold = disk.hold(Call::Read, last.unwrap().to_str().unwrap());
+        let reader = scope.spawn(|| log.read_blocking(Offset(0), END, 1 << 30));
+        assert!(hold.wait_until_reached());
+        let opened = disk.open_files() - before;
+        hold.release();
+        reader.join().unwrap().unwrap();
+        assert!(opened < 12, "{opened} files are open");
+    });
 }

@@ -54,14 +54,14 @@ fn whatever_fails_under_the_journal_is_final_and_acknowledges_nothing() {
 }
 
 #[test]
-fn a_removed_directory_is_noticed_although_a_new_log_has_created_its_path_again() {
+fn a_removed_directory_is_noticed_and_not_created_again() {
     let disk = SimDisk::new();
     let (store, _) = begun(&disk);
     disk.remove_dir_all(Path::new(DIR)).unwrap();
     let log = store.get_or_create(id(2), settings()).unwrap();
     log.append(1, batch(0, 1, 100)).unwrap();
-    wait_until_on_disk(&log);
-    assert!(disk.exists(Path::new(DIR)).unwrap());
+    store.told.wait_for_failure();
+    assert!(!disk.exists(Path::new(DIR)).unwrap());
     assert!(store.free_space().unwrap_err().is_not_found());
 }
 

@@ -3,6 +3,7 @@
 mod basics;
 mod compaction;
 mod damage;
+mod erasure;
 mod extents;
 mod failures;
 mod file_batches;
@@ -12,6 +13,7 @@ mod lanes;
 mod placed;
 mod producers;
 mod reads;
+mod repair;
 mod threads;
 mod verify;
 
@@ -205,6 +207,29 @@ pub(super) fn read_all(log: &PartitionLog) -> Result<Vec<Bytes>, ReadError> {
             }
         }
     }
+}
+
+/// Whether the scrubber finds corruption, whatever was known before.
+fn is_found_corrupt(log: &PartitionLog) -> bool {
+    log.lock().corrupt.clear();
+    log.scrub(Offset::ZERO..Offset(i64::MAX), &mut |_| true);
+    !log.corrupt_segments().is_empty()
+}
+
+/// The partitions that are known to have corrupt segments.
+fn corrupt_partitions(store: &LogStore) -> Vec<i32> {
+    let logs = store.corrupt_logs().into_iter();
+    logs.map(|log| log.id().partition.0).collect()
+}
+
+/// All files below a directory.
+fn files_below(disk: &SimDisk, dir: &Path) -> Vec<PathBuf> {
+    let entries = disk.list(dir).unwrap_or_default().into_iter();
+    let below = entries.flat_map(|entry| match (entry.is_dir, dir.join(entry.name)) {
+        (true, path) => files_below(disk, &path),
+        (false, path) => vec![path],
+    });
+    below.collect()
 }
 
 fn wait_until(what: &str, holds: impl Fn() -> bool) {

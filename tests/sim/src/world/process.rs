@@ -100,7 +100,7 @@ impl Process {
         interface: Interface,
         timing: Timing,
     ) -> Process {
-        let units = Arc::new(Units::new(timing.disk));
+        let units = Arc::new(Units::new(disk.clone(), timing.disk));
         let threads = Arc::new(Threads {
             all: Mutex::default(),
             node_env: OnceLock::new(),

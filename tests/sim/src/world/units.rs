@@ -6,6 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ottla_log::SimDisk;
 use ottla_log::unit::{Next, Scheduler, Signal, Unit};
 use parking_lot::Mutex;
 
@@ -17,11 +18,14 @@ const STEPS_MAX: usize = 64;
 /// The longest that a step waits for the timers of other units in total. The limit is below the
 /// interval of checkpoints, so that their timer hides no lost signal.
 const TIMER_WAIT_MAX: Duration = Duration::from_secs(5);
+/// A full disk gets its space back when a step has slept for so long.
+const FULL_DISK_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub struct Units(Mutex<State>);
 
 struct State {
     all: Vec<Started>,
+    disk: SimDisk,
     next_number: u64,
     disk_delay: DiskDelay,
     /// Nothing that needs the disk gets a step.
@@ -83,9 +87,10 @@ impl fmt::Debug for Units {
 }
 
 impl Units {
-    pub fn new(disk_delay: Delay) -> Units {
+    pub fn new(disk: SimDisk, disk_delay: Delay) -> Units {
         Units(Mutex::new(State {
             all: Vec::new(),
+            disk,
             next_number: 0,
             is_hung: false,
             disk_delay: DiskDelay {
@@ -185,6 +190,14 @@ impl Units {
 }
 
 impl State {
+    fn sleep(&mut self, time: Duration) {
+        self.slept += time;
+        // No fault can end during a step, so a write that waits for space would wait forever.
+        if self.slept >= FULL_DISK_WAIT_MAX {
+            self.disk.set_free_space(None);
+        }
+    }
+
     /// Lets time pass until the next timer of a unit that is waited for, such as a lane that
     /// lingers, and returns that unit.
     fn sleep_until_timer(&mut self) -> Option<u64> {
@@ -226,12 +239,16 @@ impl Scheduler for Units {
     fn wait(&self, signal: &Signal, timeout: Option<Duration>) {
         while !signal.take() {
             if let Some(timeout) = timeout {
-                return self.0.lock().slept += timeout;
+                return self.0.lock().sleep(timeout);
             }
-            let number = self.choose(|unit, _, _| unit.is_waited_for());
-            let number = number.or_else(|| self.0.lock().sleep_until_timer());
-            self.step(number.expect("a deadlock: the units that a call waits for have no work"));
+            self.await_progress();
         }
+    }
+
+    fn await_progress(&self) {
+        let number = self.choose(|unit, _, _| unit.is_waited_for());
+        let number = number.or_else(|| self.0.lock().sleep_until_timer());
+        self.step(number.expect("a deadlock: the units that a call waits for have no work"));
     }
 
     fn now(&self) -> Instant {
@@ -267,7 +284,7 @@ mod tests {
 
     /// The time of a call that sleeps for ten seconds, and then waits for so many timers.
     fn wait_after_a_sleep(timers: u64) -> Duration {
-        let units = Units::new(Delay { usual: 0, rare: 0 });
+        let units = Units::new(SimDisk::new(), Delay { usual: 0, rare: 0 });
         let expired = Arc::<Signal>::default();
         let unit = Box::new(Timers(timers, Arc::clone(&expired)));
         units.add("timers", Arc::default(), unit, Needs::Disk);

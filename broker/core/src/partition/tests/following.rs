@@ -6,6 +6,7 @@ fn states(log_end: i64, last_epoch: i32) -> Effect {
     Effect::SendState {
         leader: NodeId(2),
         state: FollowerPosition {
+            committed: None,
             leader_epoch: LeaderEpoch(5),
             log_end: Offset(log_end),
             durable_end: Offset(log_end),
@@ -30,7 +31,7 @@ fn starts(ticket: u64, to: i64) -> Effect {
     }
 }
 
-fn told(epoch: i32, end_offset: i64) -> Input {
+pub(super) fn told(epoch: i32, end_offset: i64) -> Input {
     Input::LeaderDiverged {
         leader_epoch: LeaderEpoch(5),
         epoch: LeaderEpoch(epoch),

@@ -94,6 +94,7 @@ fn a_follower_of_another_epoch_is_refused() {
         (8, ErrorCode::UnknownLeaderEpoch),
     ] {
         let stated = FollowerState {
+            committed: None,
             follower: NodeId(2),
             broker_epoch: broker_epoch(2),
             leader_epoch: LeaderEpoch(leader_epoch),
@@ -117,6 +118,7 @@ fn a_follower_under_an_older_registration_is_refused() {
     let mut leader = seasoned_leader();
     leader.state(2, 30, 5);
     let stated = FollowerState {
+        committed: None,
         follower: NodeId(2),
         broker_epoch: BrokerEpoch(50),
         leader_epoch: LeaderEpoch(7),

@@ -1,6 +1,7 @@
 //! The rule book of one replica: each test's name is a rule, and what it compares is the exact
 //! list of effects.
 
+mod committed;
 mod committing;
 mod compaction;
 mod following;
@@ -174,6 +175,7 @@ impl Replica {
     /// A follower states that its whole log is durable up to `end`.
     pub(super) fn state(&mut self, follower: i32, end: i64, last_epoch: i32) -> Vec<Effect> {
         self.step(Input::FollowerState(FollowerState {
+            committed: None,
             follower: NodeId(follower),
             broker_epoch: broker_epoch(follower),
             leader_epoch: self.core.leader_epoch(),
@@ -207,6 +209,7 @@ impl Replica {
 
 pub(super) fn assignment(leader: i32, epoch: i32, version: i32, isr: &[i32]) -> Assignment {
     Assignment {
+        accepts_loss_before: ottla_model::LeaderEpoch::NONE,
         is_handing_over: false,
         leader: (leader > 0).then_some(NodeId(leader)),
         leader_epoch: LeaderEpoch(epoch),

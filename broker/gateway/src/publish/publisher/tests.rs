@@ -52,6 +52,7 @@ async fn a_sequence_gap_fails_a_call_only_if_no_other_broker_can_be_the_leader()
 
     let endpoint = Endpoint::new("127.0.0.1", 2);
     let second_broker = BrokerRegistered {
+        began_unclean: false,
         broker: NodeId(2),
         incarnation: IncarnationId::from_bytes([2; 16]),
         directory: DirectoryId::from_random(2),

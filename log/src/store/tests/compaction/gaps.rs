@@ -19,9 +19,7 @@ fn check_readable(disk: &SimDisk, store: &TestStore, log: &PartitionLog) {
     for batch in read_all(log).unwrap() {
         read_stored_batch(&batch, 1 << 20).unwrap();
     }
-    for written in log.written() {
-        assert_eq!(log.scrub(&written, &mut |_| true), None);
-    }
+    assert!(!is_found_corrupt(log));
     let seen = crate::verify::verify_dir(disk, Path::new(DIR)).unwrap();
     assert_eq!(seen.findings, []);
     let copy = store.get_or_create(id(9), compacted_settings()).unwrap();

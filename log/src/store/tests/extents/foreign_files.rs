@@ -74,7 +74,7 @@ fn foreign_retained_files_count_as_lost_even_if_they_are_open() {
         copy(&other, &own, &path);
     }
     assert!(is_refused(&store, 0) && is_refused(&store, 1));
-    assert!(store.scrub(id(0), &mut |_| true).is_some());
+    assert!(is_found_corrupt(&store.get(id(0)).unwrap()));
     assert_eq!(with_lost_extents(&store), [0, 1]);
     assert_eq!(verify_dir(&own, Path::new(DIR)).unwrap().findings.len(), 2);
 }
@@ -99,7 +99,7 @@ fn a_flipped_bit_in_the_first_header_of_a_retained_file_costs_no_extent() {
         file.write_at(&[IoSlice::new(&header)], 0).unwrap();
         file.sync_data().unwrap();
         assert!(!is_refused(&store, 0), "byte {at}");
-        assert!(store.scrub(id(0), &mut |_| true).is_none(), "byte {at}");
+        assert!(!is_found_corrupt(&store.get(id(0)).unwrap()), "byte {at}");
         let findings = verify_dir(&disk, Path::new(DIR)).unwrap().findings;
         assert!(findings.is_empty(), "byte {at}: {findings:?}");
     }

@@ -1,0 +1,143 @@
+"""While any replica has an intact copy of a record, the record is not lost. Removed records leave every file."""
+
+import json
+import os
+import shutil
+import signal
+import time
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
+from harness import wait_for
+from harness.storage import corrupt, files_with
+
+pytestmark = pytest.mark.shape("--nodes", "3")
+
+
+def values(tag, count=100):
+    return [f"{tag}-{number:03}" for number in range(count)]
+
+
+def consume(cluster, topic="orders"):
+    return cluster.run("consume", topic, "--from-beginning", "--until-end").split()
+
+
+def log_of(node):
+    return Path(node["data_dir"], "broker/log")
+
+
+@pytest.mark.smoke
+@pytest.mark.shape("--controllers", "1", "--brokers", "3")
+def test_a_broker_from_a_snapshot_truncates_no_intact_replica(cluster, directory):
+    cluster.run("topic", "create", "orders", "--partitions", "1")
+    cluster.produce("orders", values("early"))
+    leader = cluster.node(cluster.leading_broker("orders"))
+    os.kill(leader["pid"], signal.SIGSTOP)
+    shutil.copytree(Path(leader["data_dir"], "broker"), directory / "snapshot")
+    os.kill(leader["pid"], signal.SIGCONT)
+    cluster.healthy()
+    cluster.produce("orders", values("late"))
+    for node in [*cluster.with_role("controller"), *cluster.with_role("broker")]:
+        cluster.kill(node["id"])
+    shutil.rmtree(Path(leader["data_dir"], "broker"))
+    shutil.move(directory / "snapshot", Path(leader["data_dir"], "broker"))
+    first, last = (it for it in cluster.with_role("broker") if it != leader)
+    cluster.restart(*cluster.with_role("controller"))
+    # The broker that registers last stays the only one in the ISR.
+    for node in first, last, leader:
+        log = cluster.data_dir / f"restarted-{node['id']}.log"
+        cluster.restart(node)
+        wait_for("its registration", lambda log=log: "registered controller=" in log.read_text())
+    cluster.healthy()
+    assert consume(cluster) == values("early") + values("late")
+
+
+@pytest.mark.smoke
+def test_three_replicas_with_different_corrupt_batches_become_whole(cluster):
+    cluster.run("topic", "create", "orders", "--partitions", "1")
+    batches = [values(f"batch{node['id']}") for node in cluster.nodes]
+    for batch in batches:
+        cluster.produce("orders", batch)
+    for node in cluster.nodes:
+        cluster.stop_node(node["id"])
+    for node, batch in zip(cluster.nodes, batches, strict=True):
+        corrupt(node, batch[50].encode())
+        cluster.restart(node)
+    assert consume(cluster) == [value for batch in batches for value in batch]
+    for node, batch in zip(cluster.nodes, batches, strict=True):
+        wait_for("the repair", lambda node=node, value=batch[50]: files_with(log_of(node) / "partitions", value.encode()), 60)
+    cluster.healthy()
+
+
+@pytest.mark.shape("--nodes", "1")
+def test_a_lost_abort_marker_hides_no_later_transaction(cluster):
+    cluster.run("topic", "create", "orders", "--partitions", "1")
+    producer = Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": "writer"})
+    producer.init_transactions(60)
+    for value, end in ("aborted", producer.abort_transaction), ("committed", producer.commit_transaction):
+        producer.begin_transaction()
+        producer.produce("orders", value)
+        assert producer.flush(30) == 0
+        end(60)
+    cluster.transactions_end()
+    node = cluster.node(1)
+    cluster.stop_node(1)
+    [segment] = files_with(log_of(node) / "partitions", b"aborted")
+    marker = json.loads(cluster.local("log", "dump", segment, "-o", "json").splitlines()[1])
+    corrupt(node, segment.read_bytes()[marker["position"] + 17:][:marker["size"] - 17])
+    cluster.restart_broker(node)
+    assert cluster.run("consume", "orders", "--from-beginning", "--until-end", "--read-committed").split() == ["committed"]
+    cluster.healthy()
+
+
+@pytest.mark.shape("--nodes", "1")
+def test_an_export_keeps_binary_values_tombstones_headers_and_timestamps(cluster):
+    for topic in "orders", "rescued":
+        cluster.run("topic", "create", topic, "--partitions", "1")
+    now = int(time.time() * 1000)
+    records = [(b"\xff\t\n", b"\0\0\1\x80", [("h", b"\xfe"), ("h", None)], now - 5), (b"null", None, None, now), (None, b"", None, now)]
+    producer = Producer({"bootstrap.servers": cluster.bootstrap})
+    for key, value, headers, timestamp in records:
+        producer.produce("orders", value, key, headers=headers, timestamp=timestamp)
+    assert producer.flush(30) == 0
+    node = cluster.node(1)
+    cluster.stop_node(1)
+    [segment] = files_with(log_of(node) / "partitions", records[0][1])
+    folder = shutil.copytree(segment.parent, log_of(node) / f"quarantine/{segment.parent.name}.0")
+    cluster.restart_broker(node)
+    cluster.run("log", "export", folder, "--topic", "rescued")
+    consumer = Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "unused"})
+    consumer.assign([TopicPartition("rescued", 0, 0)])
+    read = consumer.consume(len(records), 30)
+    consumer.close()
+    assert [(it.key(), it.value(), it.headers(), it.timestamp()[1]) for it in read] == records
+
+
+@pytest.mark.shape("--nodes", "1")
+def test_removed_records_leave_all_files_by_the_deadline_beside_a_busy_topic(cluster):
+    node = cluster.node(1)
+    cluster.stop_node(1)
+    cluster.set_config(node, "erasure_deadline_ms", 6_000)
+    cluster.restart_broker(node)
+    for topic in "busy", "deleted", "trimmed":
+        cluster.run("topic", "create", topic, "--partitions", "1")
+    producer = Producer({"bootstrap.servers": cluster.bootstrap})
+
+    def write(*topics):
+        for topic in topics:
+            producer.produce(topic, f"<{topic}>".encode() * 20_000)
+        assert producer.flush(30) == 0
+
+    for _ in range(150):
+        write("busy", "deleted", "trimmed")
+    cluster.produce("trimmed", ["kept"])
+    cluster.run("topic", "delete", "deleted")
+    cluster.run("topic", "trim", "trimmed", "--partition", "0", "--before-offset", "150")
+
+    def are_erased():
+        write("busy")
+        return not files_with(node["data_dir"], b"<deleted>") and not files_with(node["data_dir"], b"<trimmed>")
+
+    wait_for("the erasure", are_erased, 60)
+    assert consume(cluster, "trimmed") == ["kept"]
