@@ -28,12 +28,20 @@ const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The task.
 pub struct LogSurveys {
-    pub decisions: Decisions,
-    pub feed: Arc<Feed>,
-    pub dialer: Dialer,
+    decisions: Decisions,
+    feed: Arc<Feed>,
+    dialer: Dialer,
 }
 
 impl LogSurveys {
+    pub fn new(decisions: Decisions, feed: &Arc<Feed>, dialer: &Dialer) -> LogSurveys {
+        LogSurveys {
+            decisions,
+            feed: Arc::clone(feed),
+            dialer: dialer.clone(),
+        }
+    }
+
     /// Runs until the consensus is gone.
     pub async fn run(self) {
         let (mut status, mut changes) = (self.decisions.status(), self.feed.subscribe());

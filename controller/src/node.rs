@@ -90,10 +90,8 @@ impl ControllerNode {
             let measures = Arc::new(Measures::new(metrics));
             metrics::register(metrics, &quorum, &feed, &measures);
             let (timing, status) = (Arc::clone(&measures), quorum.status());
-            Task::lasting("election-timer", async move {
-                timing.time_elections(status).await
-            })
-            .start_on(&raft_runtime);
+            let timer = async move { timing.time_elections(status).await };
+            Task::lasting("election-timer", timer).start_on(&raft_runtime);
             let core = ControllerCore::new(config.controller.clone());
             let prober = Prober {
                 dialer: config.dialer,
@@ -121,11 +119,7 @@ impl ControllerNode {
             let sizes = Sizes::new(prober.dialer.clone());
             let balancer = Balancer::new(decisions.clone(), &feed, sizes.clone());
             Task::lasting("balancer", balancer.run()).start_on(&decision_runtime);
-            let surveys = LogSurveys {
-                decisions: decisions.clone(),
-                feed: Arc::clone(&feed),
-                dialer: prober.dialer.clone(),
-            };
+            let surveys = LogSurveys::new(decisions.clone(), &feed, &prober.dialer);
             Task::lasting("log-surveys", surveys.run()).start_on(&decision_runtime);
             let status = follow(&raft_runtime, &quorum, &identity, &feed);
             let timings = Timings {

@@ -1,6 +1,7 @@
 //! The folders in `quarantine` and `stray`. A folder is named after its log, with a number. One
 //! with the file `lost` records offsets whose records no replica has any more. That text file has a
-//! line `FROM TO` for each range, or `FROM` if its end is unknown, then an empty line and the reason.
+//! line `FROM TO` for each range, or `FROM` if its end is unknown, then an empty line and the
+//! reason.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -77,7 +78,8 @@ pub(crate) fn create(shared: &Shared, name: &str) -> Result<PathBuf, LogError> {
     Ok(folder)
 }
 
-/// Records a loss durably, and returns its folder. A repair that is repeated finds its folder again.
+/// Records a loss durably, and returns its folder. A repair that is repeated finds its folder
+/// again.
 pub(crate) fn note_loss(
     shared: &Shared,
     id: TopicIdPartition,

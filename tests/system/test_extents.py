@@ -101,7 +101,7 @@ def test_batches_are_written_once_and_a_deletion_frees_their_space(written):
 def test_a_corrupt_retained_file_is_repaired(written):
     cluster, node = written, written.nodes[0]
     cluster.stop_node(node["id"])
-    file = min(store(node).glob("retained/*"))
+    file = min(store(node).glob("retained/*.wal"))
     content = bytearray(file.read_bytes())
     content[content.index(b" kept xxx", 100_000) + 20] ^= 1
     file.write_bytes(content)
@@ -120,7 +120,7 @@ def test_a_corrupt_retained_file_is_repaired(written):
 def test_replicas_are_repaired_without_a_reader_when_a_retained_file_is_deleted(written):
     cluster, node = written, written.nodes[0]
     cluster.stop_node(node["id"])
-    lost = min(store(node).glob("retained/*"))
+    lost = min(store(node).glob("retained/*.wal"))
     lost.unlink()
     dumped = subprocess.run([cluster.ottla, "log", "dump", "-o", "json", min(store(node).glob("partitions/*/*.log"))],
                             check=False, capture_output=True, text=True)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::Caller;
+use ottla_broker_cluster::decisions::catch_up;
 use ottla_broker_replicas::erasure::Scope;
 use ottla_broker_service::audit::audit;
 use ottla_broker_service::lookup::{PartitionRef, find, shown};
@@ -50,8 +51,13 @@ pub async fn erase(
     broker: &Broker,
     caller: &Caller,
     includes_set_aside: bool,
+    deadline: tokio::time::Instant,
 ) -> Result<Vec<PathBuf>, ApiError> {
-    broker.permit(caller, Operation::Alter, Resource::cluster())?;
+    broker
+        .permit_confirmed(caller, Operation::Alter, Resource::cluster())
+        .await?;
+    // The caller may just have deleted a topic through another broker.
+    catch_up(&broker.controllers, &broker.image, deadline).await?;
     let (scope, change) = if includes_set_aside {
         let change = "removed records and folders that were set aside are erased";
         (Scope::AllAndSetAside, change)

@@ -4,6 +4,8 @@ mod backup;
 mod gateway;
 mod mirrors;
 mod repair;
+
+pub use repair::Reading;
 mod schemas;
 pub mod share;
 mod sizes;

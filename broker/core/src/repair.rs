@@ -1,6 +1,7 @@
 //! What a repair does with the offsets at which no source has an intact batch. Pure.
 //!
-//! Silence is no evidence: records count as lost only when every source has said that it lacks them.
+//! Silence is no evidence: records count as lost only when every source has said that it lacks
+//! them.
 
 use std::ops::Range;
 

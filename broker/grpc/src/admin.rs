@@ -249,7 +249,8 @@ impl AdminService for AdminRpc {
         request: Request<v1::EraseRemovedRequest>,
     ) -> Result<Response<v1::EraseRemovedResponse>, Status> {
         let (broker, caller) = (self.broker()?, caller(&request, Listener::Client));
-        let kept = log_dirs::erase(broker, &caller, request.get_ref().include_set_aside).await;
+        let includes_set_aside = request.get_ref().include_set_aside;
+        let kept = log_dirs::erase(broker, &caller, includes_set_aside, deadline(&request)).await;
         let kept = kept.map_err(|error| to_status(&error))?;
         Ok(Response::new(v1::EraseRemovedResponse {
             kept_folders: kept.iter().map(|path| path.display().to_string()).collect(),

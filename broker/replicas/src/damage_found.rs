@@ -7,7 +7,8 @@ use ottla_model::TopicIdPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Each replica with the reason, and with the records that only it has. Bounded by the number of partitions.
+/// Each replica with the reason, and with the records that only it has. Bounded by the number of
+/// partitions.
 #[derive(Debug, Default)]
 pub struct DamageFound {
     found: Mutex<BTreeMap<TopicIdPartition, Loss>>,

@@ -1,6 +1,7 @@
-//! Handles logs beyond repair and failed log directories. A lost replica is taken out of use at once.
-//! Only after the controller has removed it from the ISR does it start again, empty, and refill
-//! from its leader. A broker asks to be unfenced only after it has reported all that it has lost.
+//! Handles logs beyond repair and failed log directories. A lost replica is taken out of use at
+//! once. Only after the controller has removed it from the ISR does it start again, empty, and
+//! refill from its leader. A broker asks to be unfenced only after it has reported all that it has
+//! lost.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -131,8 +131,11 @@ impl Mover {
     fn switch(&self, it: &Move, dirs: &LogDirs) {
         let (id, from, to) = (it.replica.id, &it.from.dir, &it.to.dir);
         if self.is_wanted(it) {
-            // After a failed write of the ledger, the broker stops, and either log may count.
-            if !dirs.commit_move(id, from, to) {
+            if let Err(error) = dirs.commit_move(id, from, to) {
+                // Otherwise the broker stops, and either log may count.
+                if ottla_log::disk::is_want_of_room(&error) {
+                    it.replica.end_mirror(false);
+                }
                 return;
             }
             if it.replica.end_mirror(true) {
@@ -142,7 +145,7 @@ impl Mover {
             }
             tracing::warn!(partition = %id, to = %to.path.display(),
                 "cancelled the move of a replica, because one of its two logs failed");
-            if !dirs.commit_move(id, to, from) {
+            if !dirs.revert_move(id, from, to) {
                 return;
             }
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use ottla_broker_admin::Broker;
 use ottla_broker_base::Caller;
-use ottla_broker_cluster::peers::Peer;
+use ottla_broker_cluster::peers::{Peer, Reading};
 use ottla_broker_core::repair::{Lack, Verdict, judge};
 use ottla_broker_replicas::DamageFound;
 use ottla_log::{CorruptSegment, IntactRun, LogError, Loss, PartitionLog, SegmentRewrite};
@@ -54,8 +54,9 @@ enum Source {
     OwnSegment,
     Bucket,
     Journal,
-    /// The markers of the aborted transactions that the replica knows. Without its marker, consumers
-    /// would take a producer's later transactions for aborted, too.
+    JournalOf(NodeId),
+    /// The markers of the aborted transactions that the replica knows. Without its marker,
+    /// consumers would take a producer's later transactions for aborted, too.
     AbortedTransactions,
 }
 
@@ -164,13 +165,14 @@ impl Repairs {
         }
         let others = partition.replicas.iter().copied();
         let others = others.filter(|it| *it != local && image.broker(*it).is_some());
-        let mut sources = Vec::from_iter(others.map(Source::Replica));
+        let mut sources = Vec::from_iter(others.clone().map(Source::Replica));
         sources.extend([
             Source::OwnSegment,
             Source::Bucket,
             Source::Journal,
             Source::AbortedTransactions,
         ]);
+        sources.extend(others.map(Source::JournalOf));
         Some(Repair {
             broker,
             log: Arc::clone(log),
@@ -228,7 +230,10 @@ impl Repair<'_> {
                 _ => None,
             });
             let (id, applied, wanted) = (self.log.id(), self.image.offset, &wanted);
-            join_all(peers.map(async |it| it.read_intact(id, applied, wanted, 0).await)).await;
+            join_all(
+                peers.map(async |it| it.read_intact(id, applied, wanted, Reading::Nothing).await),
+            )
+            .await;
         }
         while let Some(wanted) = self.rewrite.as_ref().and_then(SegmentRewrite::wanted) {
             let step = self.find(&wanted).await;
@@ -276,7 +281,14 @@ impl Repair<'_> {
         let (offsets, epoch) = wanted.clone();
         let mut lack = Lack::default();
         let run = match source {
-            Source::Replica(node) => self.ask_replica(node, wanted, &mut lack).await,
+            Source::Replica(node) => {
+                self.ask_replica(node, wanted, Reading::Segments, &mut lack)
+                    .await
+            }
+            Source::JournalOf(node) => {
+                self.ask_replica(node, wanted, Reading::Journal, &mut lack)
+                    .await
+            }
             Source::OwnSegment => {
                 let log = Arc::clone(&self.log);
                 let read = tasks::blocking(move || log.read_intact(offsets, epoch, READ_BYTES));
@@ -305,12 +317,13 @@ impl Repair<'_> {
         &self,
         node: NodeId,
         wanted: &Wanted,
+        reading: Reading,
         lack: &mut Lack,
     ) -> Option<Option<IntactRun>> {
         let (id, from) = (self.log.id(), wanted.0.start);
         let peer = self.peer(node)?;
         let copy = peer
-            .read_intact(id, self.image.offset, wanted, READ_BYTES)
+            .read_intact(id, self.image.offset, wanted, reading)
             .await?;
         let leader = self.broker.image.current().partition(id)?.leader;
         lack.deleted_below = copy.log_start;

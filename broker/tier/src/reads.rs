@@ -127,13 +127,7 @@ impl Tiering {
         max_bytes: usize,
     ) -> Result<Option<IntactRun>, ApiError> {
         for _ in 0..UPLOADED_POLLS_MAX {
-            let Some(tier) = self
-                .image
-                .current()
-                .tiers
-                .get(&id)
-                .map(|it| Tier::clone(it))
-            else {
+            let Some(tier) = self.image.current().tiers.get(&id).map(|tier| **tier) else {
                 return Ok(None);
             };
             let offsets = wanted.start.max(tier.start)..wanted.end.min(tier.end);

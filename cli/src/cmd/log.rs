@@ -35,7 +35,8 @@ pub enum LogCommand {
     Dump(DumpArgs),
     /// Check a stopped broker's segments, journal and checkpoint; exits with 3 if one is corrupt
     Verify(VerifyArgs),
-    /// Produce the records of a folder that a broker has set aside; exits with 3 if some are corrupt
+    /// Produce the records of a folder that a broker has set aside; exits with 3 if some are
+    /// corrupt
     ///
     /// Keys, values, headers and timestamps stay as they are. Transactions that the folder does not
     /// show as committed are left out

@@ -668,7 +668,7 @@ mod tests {
             [FindingKind::Lost, FindingKind::UnderReplicated]
         );
         let text = one.to_string();
-        for part in ["orders-0", "corrupt", "quarantine", "unclean.leader"] {
+        for part in ["orders-0", "lost its data", "unclean.leader"] {
             assert!(text.contains(part), "{text}");
         }
         let in_elr = PartitionView {

@@ -1,12 +1,15 @@
-//! Elects the replica with the best log, where the ISR and the ELR alone cannot be trusted: after an
-//! unclean stop, a candidate's disk may be an older copy. Follows the unclean recovery of KIP-966.
+//! Elects the replica with the best log, where the ISR and the ELR alone cannot be trusted: after
+//! an unclean stop, a candidate's disk may be an older copy. Follows the unclean recovery of
+//! KIP-966.
 //!
-//! The controller asks the replicas of a partition without a leader where their logs end. It elects:
+//! The controller asks the replicas of a partition without a leader where their logs end. It
+//! elects:
 //!
 //! - at once, a candidate that has been in sync since its broker started;
 //! - the best log, once all replicas have answered;
 //! - the best log after [`STRAGGLER_WAIT`], if two candidates have answered: one of them is intact.
-//!   After a power failure of the whole cluster, all replicas that were in sync count as candidates;
+//!   After a power failure of the whole cluster, all replicas that were in sync count as
+//!   candidates;
 //! - the best log after [`CANDIDATE_WAIT`], if `min.insync.replicas` replicas have answered. With
 //!   fewer, no record could be committed.
 
@@ -97,8 +100,8 @@ impl Surveys {
         self.first_epochs.entry(broker).or_insert(epoch);
     }
 
-    /// The ISR at this controller's activation, if no earlier process of a replica has run since. No
-    /// leader has then learnt that the ISR shrank while the brokers registered again.
+    /// The ISR at this controller's activation, if no earlier process of a replica has run since.
+    /// No leader has then learnt that the ISR shrank while the brokers registered again.
     fn isr_before_outage(&self, image: &MetadataImage, id: TopicIdPartition) -> &[NodeId] {
         let has_run_before = |broker: &NodeId| {
             let epoch_in = |image: &MetadataImage| image.broker(*broker).map(|it| it.epoch);

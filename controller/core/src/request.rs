@@ -96,7 +96,8 @@ pub struct RegisterBroker {
     pub listeners: BTreeMap<String, Endpoint>,
     /// The settings of the cluster that its configuration has.
     pub static_configs: BTreeMap<String, String>,
-    /// The epoch under which the broker last stopped cleanly, if it found its logs as they were then.
+    /// The epoch under which the broker last stopped cleanly, if it found its logs as they were
+    /// then.
     pub previous_broker_epoch: Option<BrokerEpoch>,
     /// The last epoch that this directory recorded, before anything was done under it. If the
     /// broker was unfenced under a later epoch, the directory is an older copy.

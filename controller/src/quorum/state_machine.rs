@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use ottla_log::disk::is_want_of_room;
 use ottla_metadata::{
     MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord, snapshot_from_bytes,
     snapshot_to_bytes,
@@ -23,6 +24,9 @@ use super::types::{
 };
 use crate::feed::{CommittedBatch, Current, Feed, LogPosition};
 use crate::history::History;
+
+/// The pause before a snapshot is written again to a full disk.
+const FULL_DISK_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// How much was applied since the last snapshot, and how much makes another due.
 #[derive(Debug)]
@@ -218,9 +222,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.restore(&stored)?;
         // At a start, what is installed is what was read from disk.
         if self.newest.as_ref() != Some(meta) {
-            let snapshots = self.snapshots.clone();
-            let storing = env::spawn_blocking(move || snapshots.store(&stored));
-            storing.await.map_err(io::Error::other)??;
+            store(&self.snapshots, stored).await?;
             self.newest = Some(meta.clone());
             tracing::info!("installed a snapshot from the active controller");
         }
@@ -238,6 +240,23 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
+/// Waits while the disk is full, because Raft stops after any error.
+async fn store(
+    snapshots: &SnapshotDir,
+    mut snapshot: StoredSnapshot,
+) -> io::Result<StoredSnapshot> {
+    loop {
+        let snapshots = snapshots.clone();
+        let storing = env::spawn_blocking(move || (snapshots.store(&snapshot), snapshot));
+        let stored;
+        (stored, snapshot) = storing.await.map_err(io::Error::other)?;
+        match stored {
+            Err(error) if is_want_of_room(&error) => tokio::time::sleep(FULL_DISK_PAUSE).await,
+            stored => return stored.map(|()| snapshot),
+        }
+    }
+}
+
 /// The state at one position, from which a snapshot is built while further entries are applied.
 pub struct SnapshotBuilder {
     image: Arc<MetadataImage>,
@@ -250,16 +269,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let (image, meta) = (Arc::clone(&self.image), self.meta.clone());
-        let snapshots = self.snapshots.clone();
-        let building = env::spawn_blocking(move || {
-            let stored = StoredSnapshot {
-                meta,
-                image: snapshot_to_bytes(&image),
-            };
-            snapshots.store(&stored)?;
-            Ok::<_, io::Error>(stored)
-        });
-        let stored = building.await.map_err(io::Error::other)??;
+        let building = env::spawn_blocking(move || snapshot_to_bytes(&image));
+        let image = building.await.map_err(io::Error::other)?;
+        let stored = store(&self.snapshots, StoredSnapshot { meta, image }).await?;
         Ok(Snapshot {
             meta: stored.meta,
             snapshot: stored.image,

@@ -1,6 +1,6 @@
 //! A disk that waits for free space. The store cannot refuse a write that it has promised, and a
-//! full file system is not damage. A call that fails for lack of space gets the store's reserve, and
-//! is repeated until it succeeds.
+//! full file system is not damage. A call that fails for lack of space gets the store's reserve,
+//! and is repeated until it succeeds.
 //!
 //! A failed sync is never repeated, because its data may be lost (see the contract of [`Disk`]).
 

@@ -75,6 +75,43 @@ impl PartitionLog {
         }))
     }
 
+    /// The first of the wanted batches that journal files have, if their segment is corrupt. Reads
+    /// all files with these offsets. Blocks.
+    pub fn read_from_journal(
+        &self,
+        wanted: Range<Offset>,
+        epoch: LeaderEpoch,
+        max_bytes: usize,
+    ) -> Result<Option<IntactRun>, LogError> {
+        let mut corrupt = self.corrupt_segments().into_iter().map(|it| it.offsets);
+        let segment = corrupt.find(|it| it.start < wanted.end && it.end > wanted.start);
+        let (Some(segment), Some(held)) = (segment, self.offsets_of_epoch(epoch)) else {
+            return Ok(None);
+        };
+        let wanted =
+            self.uncompacted_part(wanted.start.max(segment.start)..wanted.end.min(held.end));
+        let copies = JournalCopies::find(&self.shared, self.id, wanted.clone())?;
+        copies.read(&self.shared, wanted, epoch, max_bytes)
+    }
+
+    /// The journal has the records that compaction has removed, but not always their tombstones.
+    /// Compaction has not rewritten a segment that still has extents.
+    fn uncompacted_part(&self, offsets: Range<Offset>) -> Range<Offset> {
+        let compacted_to = self.compacted_to();
+        let physical = &self.lock().physical;
+        match physical.segment_of(offsets.start) {
+            Some(index) if physical.segments[index].extent_bytes > 0 => {
+                let end = physical.end_of(index);
+                offsets.start..if end < compacted_to {
+                    offsets.end.min(end)
+                } else {
+                    offsets.end
+                }
+            }
+            _ => offsets.start.max(compacted_to)..offsets.end,
+        }
+    }
+
     /// The base of the first segment, if that has records below the log start. Blocks.
     pub(crate) fn segment_to_erase(&self) -> Result<Option<Offset>, ReadError> {
         let (first, start) = {
@@ -136,8 +173,7 @@ impl SegmentRewrite {
         let Some((wanted, epoch)) = self.wanted() else {
             return Ok(None);
         };
-        // The journal has the records that compaction has removed, but not always their tombstones.
-        let wanted = wanted.start.max(self.seen.dirty_from)..wanted.end;
+        let wanted = self.log.uncompacted_part(wanted);
         let (shared, id) = (&self.log.shared, self.log.id);
         let copies = match &mut self.journal_copies {
             Some(copies) => copies,

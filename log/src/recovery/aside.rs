@@ -1,5 +1,5 @@
-//! What a start moves out of the way, and keeps: a store or a log of which nothing certain is known,
-//! and directories that belong to no log.
+//! What a start moves out of the way, and keeps: a store or a log of which nothing certain is
+//! known, and directories that belong to no log.
 
 use std::collections::BTreeSet;
 use std::path::Path;

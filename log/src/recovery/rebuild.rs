@@ -1,6 +1,6 @@
 //! Brings one log's files to the state that the checkpoint and the journal describe. Bytes after
-//! the checkpointed part are removed, and the journal's batches are written in their place. A segment
-//! that lacks a part is sealed and noted as corrupt, and the log continues behind it.
+//! the checkpointed part are removed, and the journal's batches are written in their place. A
+//! segment that lacks a part is sealed and noted as corrupt, and the log continues behind it.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

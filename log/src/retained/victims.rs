@@ -62,8 +62,8 @@ pub(super) fn is_worth_a_checkpoint(
     released_bytes >= file_bytes.max(retained_bytes / GARBAGE_PER_LOG_BYTES)
 }
 
-/// The files to remove, the emptiest first: all without extents, and those with the most garbage until the
-/// rest is tolerable.
+/// The files to remove, the emptiest first: all without extents, and those with the most garbage
+/// until the rest is tolerable.
 pub(super) fn choose(mut files: Vec<FileUse>, log_bytes: u64, free_bytes: u64) -> Vec<FileUse> {
     let tolerated = (log_bytes / GARBAGE_PER_LOG_BYTES).min(free_bytes / GARBAGE_PER_FREE_BYTES);
     let mut garbage: u64 = files.iter().map(FileUse::garbage_bytes).sum();

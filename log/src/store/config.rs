@@ -74,8 +74,8 @@ pub struct StoreConfig {
     pub verify_all_on_open: bool,
     /// The directory was in use before, so a missing store counts as damage.
     pub must_exist: bool,
-    /// [`LogStore::journal_end`](super::LogStore::journal_end) after the last shutdown, if the store
-    /// was not opened since. Nothing can be lost behind it.
+    /// [`LogStore::journal_end`](super::LogStore::journal_end) after the last shutdown, if the
+    /// store was not opened since. Nothing can be lost behind it.
     pub closed_at: Option<WalPosition>,
     /// The settings of a recovered log until it gets its own.
     pub default_settings: LogSettings,

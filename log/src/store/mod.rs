@@ -303,6 +303,11 @@ impl LogStore {
         Ok(PendingDeletion(outcome))
     }
 
+    /// Runs a small write to the store's file system. If that is full, the write gets the reserve.
+    pub fn with_reserve<T>(&self, write: impl FnMut() -> std::io::Result<T>) -> std::io::Result<T> {
+        self.shared.room.reserve.spend_on(write)
+    }
+
     /// The free space of the store's file system, in bytes.
     ///
     /// # Errors

@@ -280,7 +280,8 @@ impl Wal {
         })
     }
 
-    /// Continues in a new file. None of the present files is used again, and the spares are removed.
+    /// Continues in a new file. None of the present files is used again, and the spares are
+    /// removed.
     pub(crate) fn renew(&mut self) -> Result<(), LogError> {
         self.check_usable()?;
         for file in &mut self.files {

@@ -5,7 +5,7 @@ use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 115] = [
+const RARE_PATHS: [&str; 116] = [
     "publisher: repeated",
     "publisher: other content refused",
     "idle producer: continued on Plain",
@@ -112,6 +112,7 @@ const RARE_PATHS: [&str; 115] = [
     "file deleted: extents",
     "file deleted: checkpoint",
     "batch corrupted",
+    "list of extents lost",
     "log: repaired a segment",
     "log: a replica is corrupt",
     "log: the store is corrupt",

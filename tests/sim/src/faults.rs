@@ -20,7 +20,7 @@ const DAYS_MAX: i64 = 20;
 /// Below `message.timestamp.after.max.ms`, beyond which a broker rightly refuses records.
 pub const SKEW_MS_MAX: i64 = 1_800_000;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Fault {
     Kill,
     Restart,
@@ -36,6 +36,8 @@ pub enum Fault {
     RolledBackDisk,
     /// A batch on any machine. No two machines lose the same batch.
     CorruptBatch,
+    /// During a power failure, every broker loses the lists of extents of one partition.
+    LostExtentLists,
     FullDisk,
     FailedSync,
     /// One of three disks fails, and is back after a restart.
@@ -51,7 +53,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    pub const ALL: [Fault; 21] = [
+    pub const ALL: [Fault; 22] = [
         Fault::Kill,
         Fault::Restart,
         Fault::RestartOfAll,
@@ -62,6 +64,7 @@ impl Fault {
         Fault::LostFile,
         Fault::RolledBackDisk,
         Fault::CorruptBatch,
+        Fault::LostExtentLists,
         Fault::FullDisk,
         Fault::FailedSync,
         Fault::FailedLogDir,
@@ -139,6 +142,7 @@ async fn one(run: Rc<Run>, fault: Fault) {
         }
         Fault::CorruptDisk => storage::flip_any_bit(&run, host),
         Fault::CorruptBatch => storage::corrupt_batches(&run),
+        Fault::LostExtentLists => storage::lose_extent_lists(&run, lasts),
         Fault::LostFile => storage::lose_file(&run, host),
         Fault::RolledBackDisk => return storage::roll_back(&run, host, lasts).await,
         Fault::FullDisk => return storage::fill(&run, host, lasts).await,

@@ -387,7 +387,8 @@ async fn has_offset(client: &mut Client, group: &'static str, partition: Partiti
 
 /// Only a machine that has lost data may have set a log aside, or report lost records.
 fn check_nothing_set_aside(run: &Run) {
-    if run.plan.faults.contains(&faults::Fault::CorruptBatch) {
+    let corrupting = [faults::Fault::CorruptBatch, faults::Fault::LostExtentLists];
+    if corrupting.iter().any(|it| run.plan.faults.contains(it)) {
         // A record that was not committed may have had a single copy.
         return;
     }

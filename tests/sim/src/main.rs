@@ -60,6 +60,9 @@ struct RunArgs {
     /// Skips the seeds that lack this workload; they do not count.
     #[arg(long, conflicts_with = "seeds")]
     workload: Option<Workload>,
+    /// Skips the seeds that have none of these faults; they do not count.
+    #[arg(long, conflicts_with = "seeds", value_delimiter = ',')]
+    fault: Vec<faults::Fault>,
     /// Skips the seeds without a liveness phase; they do not count.
     #[arg(long, conflicts_with = "seeds")]
     liveness: bool,
@@ -121,7 +124,10 @@ fn with_default(changes: Option<Targets>) -> Targets {
 fn is_wanted(seed: u64, args: &RunArgs) -> bool {
     world::dice::seed(seed);
     let plan = Plan::draw();
-    args.workload.is_none_or(|it| plan.has(it)) && (plan.checks_liveness || !args.liveness)
+    let has_fault = args.fault.iter().any(|fault| plan.faults.contains(fault));
+    args.workload.is_none_or(|it| plan.has(it))
+        && (has_fault || args.fault.is_empty())
+        && (plan.checks_liveness || !args.liveness)
 }
 
 fn run_batch(args: RunArgs) -> bool {

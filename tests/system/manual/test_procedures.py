@@ -1,6 +1,5 @@
 """The procedures of the manual, word for word."""
 
-import os
 import re
 import shlex
 import shutil
@@ -16,7 +15,7 @@ from manual.pages import follows
 from mirror.source import TIMEOUT, Kafka, Mirror, Side
 from tiered.test_audit import QUICK, fails, health, warns
 from tiered.test_directory import folder
-from tiered.test_restore import report, start_empty, wipe
+from tiered.test_restore import start_empty, wipe
 
 POINT = (r"/\d+-\d{13}", r"\([^()]+ ago\)")
 # What depends on how far the load has come.

@@ -94,6 +94,7 @@ def test_a_corrupt_replica(manual, cluster):
     cluster.restart_broker(node)
     wait_for("the repair", lambda: b"record-000" in segment.read_bytes())
     cluster.healthy()
+    cluster.stop_node(3)
     manual.run("Data corruption", cluster, paths(node))
     assert_nothing_is_lost(cluster)
 

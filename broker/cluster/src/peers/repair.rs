@@ -15,6 +15,18 @@ use super::{Peer, partition_id};
 /// The replica may have to search a whole segment that is corrupt there, too.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The size of one read, in bytes.
+const READ_BYTES: u32 = 1024 * 1024;
+
+/// What a replica is to read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reading {
+    /// It only verifies its segment.
+    Nothing,
+    Segments,
+    Journal,
+}
+
 /// What a replica has of some offsets of one leader epoch.
 #[derive(Debug)]
 pub struct ReplicaCopy {
@@ -33,7 +45,7 @@ impl Peer {
         id: TopicIdPartition,
         applied: MetadataOffset,
         (wanted, epoch): &(Range<Offset>, LeaderEpoch),
-        max_bytes: usize,
+        reading: Reading,
     ) -> Option<ReplicaCopy> {
         let request = self.request(v1::ReadIntactRequest {
             metadata_offset: applied.0,
@@ -43,7 +55,12 @@ impl Peer {
             }),
             from_offset: wanted.start.0,
             to_offset: wanted.end.0,
-            max_bytes: max_bytes as u32,
+            max_bytes: if reading == Reading::Nothing {
+                0
+            } else {
+                READ_BYTES
+            },
+            from_journal: reading == Reading::Journal,
         });
         let mut client = ReplicaServiceClient::new(self.channel.clone())
             .max_decoding_message_size(REPLICA_MESSAGE_BYTES_MAX);

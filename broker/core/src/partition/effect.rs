@@ -22,7 +22,8 @@ pub enum Effect {
     /// Remove the records at and above this offset.
     Truncate { to: Offset },
     /// The leader has other records at these offsets, although some of them are committed. Keep the
-    /// log's files, report the loss, and start an empty replica. The core must get no further input.
+    /// log's files, report the loss, and start an empty replica. The core must get no further
+    /// input.
     SetAside { from: Offset, to: Offset },
     /// Delete the whole log, and continue with an empty one at this offset.
     RestartAt { offset: Offset },

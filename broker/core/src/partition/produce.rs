@@ -47,12 +47,10 @@ impl Partition {
         let Some(assignment) = &self.assignment else {
             return Err(ProduceFault::NotAssigned);
         };
-        let State::Leading(leading) = &mut self.state else {
-            return Err(ProduceFault::NotLeader);
+        let leading = match &mut self.state {
+            State::Leading(leading) if leading.successor.is_none() => leading,
+            _ => return Err(ProduceFault::NotLeader),
         };
-        if leading.successor.is_some() {
-            return Err(ProduceFault::NotLeader);
-        }
         check_batch(assignment, &produce)?;
         if assignment.writes != Writes::Producers {
             return unwritten(assignment.writes, produce.writer, log_start);

@@ -65,13 +65,18 @@ pub async fn read_intact(
     })?;
     let wanted = Offset(request.from_offset)..Offset(request.to_offset);
     let epoch = LeaderEpoch(partition.leader_epoch);
-    let run = if request.max_bytes == 0 {
+    let max_bytes = REPLICATION_MESSAGE_BYTES.min(request.max_bytes as usize);
+    let run = if max_bytes == 0 {
         broker.manager.scrub_requests.lock().insert(id, wanted);
         None
+    } else if request.from_journal {
+        let log = Arc::clone(&log);
+        let read = read_blocking(move || log.read_from_journal(wanted, epoch, max_bytes)).await?;
+        read.map_err(|error| ApiError::new(ErrorCode::StorageError, error.to_string()))?
     } else {
-        let (log, max_bytes) = (Arc::clone(&log), request.max_bytes as usize);
-        let read = move || log.read_intact(wanted, epoch, max_bytes.min(REPLICATION_MESSAGE_BYTES));
-        (read_blocking(read).await?).map_err(|error| read_failed(&error))?
+        let log = Arc::clone(&log);
+        let read = read_blocking(move || log.read_intact(wanted, epoch, max_bytes)).await?;
+        read.map_err(|error| read_failed(&error))?
     };
     let (offsets, batches) = run.map_or((Offset::ZERO..Offset::ZERO, Bytes::new()), |run| {
         (run.offsets, run.batches)

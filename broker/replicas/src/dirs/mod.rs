@@ -8,10 +8,12 @@ mod moves;
 mod open;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::future::select_all;
+use ottla_log::disk::is_want_of_room;
 use ottla_log::{Disk, LogSettings, PartitionLog, PendingDeletion};
 use ottla_model::latency::Degradation;
 use ottla_model::{DirectoryId, TopicIdPartition};
@@ -194,25 +196,42 @@ impl LogDirs {
         self.disk.total_space(&dir.store_path).unwrap_or(0)
     }
 
-    /// Changes the ledger, durably. A failure stops the broker, because the file may have either
-    /// content then. Blocks.
+    /// Changes the ledger, durably. A failure stops the broker. Blocks.
     fn record(&self, change: impl FnOnce(&mut Ledger)) -> bool {
+        let recorded = self.try_record(change);
+        (recorded.inspect_err(|error| self.stop_for_ledger(error))).is_ok()
+    }
+
+    /// Like [`LogDirs::record`], but a full disk only refuses the change. After any other failure,
+    /// the file may have either content.
+    fn try_record(&self, change: impl FnOnce(&mut Ledger)) -> io::Result<()> {
         let mut ledger = self.state.lock().ledger.clone();
         change(&mut ledger);
         if ledger == self.state.lock().ledger {
-            return true;
+            return Ok(());
         }
-        let saved =
-            ledger::encode(&ledger).and_then(|it| self.disk.replace(&self.ledger_path, &it));
-        match &saved {
+        let save = || {
+            self.disk
+                .replace(&self.ledger_path, &ledger::encode(&ledger)?)
+        };
+        // Replicas must be able to move away from a full disk.
+        let is_beside = |dir: &&Arc<LogDir>| dir.store_path.parent() == self.ledger_path.parent();
+        let beside = self.online().find(is_beside);
+        match beside.map_or_else(save, |dir| dir.store.with_reserve(save)) {
             Ok(()) => self.state.lock().ledger = ledger,
             Err(error) => {
-                let path = self.ledger_path.display();
-                let failure = &self.opened[0].failure;
-                failure.set(format!("cannot write {path}: {error}"));
+                if !is_want_of_room(&error) {
+                    self.stop_for_ledger(&error);
+                }
+                return Err(error);
             }
         }
-        saved.is_ok()
+        Ok(())
+    }
+
+    fn stop_for_ledger(&self, error: &io::Error) {
+        let path = self.ledger_path.display();
+        (self.opened[0].failure).set(format!("cannot write {path}: {error}"));
     }
 }
 

@@ -22,14 +22,15 @@ impl LogDirs {
 
     /// Notes where replicas are to be. Naming the directory that has one cancels its move. Blocks.
     pub fn request_moves(&self, wanted: &[(TopicIdPartition, DirectoryId)]) -> bool {
-        self.record(|ledger| {
+        let recorded = self.try_record(|ledger| {
             for (id, to) in wanted {
                 match self.home(*id).is_some_and(|home| home.id != *to) {
                     true => ledger.moves.insert(Log(*id), *to),
                     false => ledger.moves.remove(&Log(*id)),
                 };
             }
-        })
+        });
+        recorded.is_ok()
     }
 
     /// The replicas that are to move, each with its target.
@@ -51,18 +52,31 @@ impl LogDirs {
         settings: LogSettings,
     ) -> Option<Arc<PartitionLog>> {
         let is_free = self.home(id)?.id != to.id && self.delete_spare_copy(id, to);
-        let is_noted = is_free && self.record(|it| _ = it.spare_copies.insert((Log(id), to.id)));
+        let is_noted = is_free
+            && self
+                .try_record(|it| _ = it.spare_copies.insert((Log(id), to.id)))
+                .is_ok();
         let created = is_noted.then(|| to.store.get_or_create(id, settings))?;
         to.checked("cannot create a log", created)
     }
 
     /// Makes the log in `to` the replica, and that in `from` the spare copy. Blocks.
-    pub fn commit_move(&self, id: TopicIdPartition, from: &LogDir, to: &LogDir) -> bool {
-        self.record(|ledger| {
-            ledger.moves.remove(&Log(id));
-            ledger.spare_copies.remove(&(Log(id), to.id));
-            ledger.spare_copies.insert((Log(id), from.id));
-        })
+    ///
+    /// # Errors
+    /// On a full disk nothing has changed. After any other error the broker stops, and either log
+    /// may count.
+    pub fn commit_move(
+        &self,
+        id: TopicIdPartition,
+        from: &LogDir,
+        to: &LogDir,
+    ) -> std::io::Result<()> {
+        self.try_record(|ledger| switch(ledger, id, from, to))
+    }
+
+    /// Undoes [`LogDirs::commit_move`]. A failure stops the broker. Blocks.
+    pub fn revert_move(&self, id: TopicIdPartition, from: &LogDir, to: &LogDir) -> bool {
+        self.record(|ledger| switch(ledger, id, to, from))
     }
 
     /// Whether moves have left something to clean up, while none is running.
@@ -91,6 +105,15 @@ impl LogDirs {
             return true;
         }
         let deleted = dir.checked("cannot delete a log", dir.store.delete(id));
-        deleted.is_some() && self.record(|it| _ = it.spare_copies.remove(&copy))
+        deleted.is_some()
+            && self
+                .try_record(|it| _ = it.spare_copies.remove(&copy))
+                .is_ok()
     }
+}
+
+fn switch(ledger: &mut super::Ledger, id: TopicIdPartition, from: &LogDir, to: &LogDir) {
+    ledger.moves.remove(&Log(id));
+    ledger.spare_copies.remove(&(Log(id), to.id));
+    ledger.spare_copies.insert((Log(id), from.id));
 }

@@ -171,7 +171,7 @@ fn after_a_crash_during_a_move_the_replica_is_in_one_directory_and_whole() {
                 copy.append_replicated(0, batch).ok()?;
             }
             copy.sync().ok()?;
-            moving.commit_move(ID, from, to);
+            drop(moving.commit_move(ID, from, to));
             moving.delete_spare_copies();
             Some(())
         });

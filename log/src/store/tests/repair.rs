@@ -138,6 +138,8 @@ fn the_batches_of_a_lost_list_of_extents_are_no_garbage() {
         let store = try_open(&disk, retaining()).unwrap();
         store.collect_garbage().unwrap();
         let log = store.get(id(0)).unwrap();
+        let for_another = log.read_from_journal(Offset(40)..Offset(41), LeaderEpoch(0), 1);
+        assert_eq!(for_another.unwrap().unwrap().batches, expected()[40]);
         assert_eq!(repair(&log, &[&log]), []);
         assert_eq!(read_all(&log).unwrap(), expected());
     }

@@ -192,12 +192,12 @@ impl Cursor {
                 history.log_start(self.origin, first.0);
                 self.position = first.0;
             }
-            history.read_batch(
-                partition,
-                header.base_offset.0,
-                header.crc,
-                header.leader_epoch.0,
-            );
+            // Erasure takes the records below a trim out of their batch.
+            let offsets = header.next_offset().0 - header.base_offset.0;
+            if partition.kind != TopicKind::Trimmed || i64::from(header.record_count) == offsets {
+                let (base, epoch) = (header.base_offset.0, header.leader_epoch.0);
+                history.read_batch(partition, base, header.crc, epoch);
+            }
             let begun = aborted.extract_if(.., |it| it.first_offset <= header.last_offset().0);
             aborting.extend(begun.map(|it| it.producer_id));
             let producer = header.producer_id.0;

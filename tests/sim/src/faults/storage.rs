@@ -136,6 +136,34 @@ pub fn lose_file(run: &Run, host: Host) {
     }
 }
 
+/// The batches stay intact in retained files, which are their last copy.
+pub fn lose_extent_lists(run: &Run, down_ms: u64) {
+    let lists_on = |host: Host| {
+        let partitions = Path::new(DATA_DIR).join("broker/log/partitions");
+        let mut lists = files(&run.world.machine(host).disk.fork(), &partitions);
+        lists.retain(|path| kind_of(path) == "extents");
+        lists
+    };
+    let all = Vec::from_iter(run.plan.brokers.iter().flat_map(|host| lists_on(*host)));
+    let Some(chosen) = (!all.is_empty()).then(|| pick(&all)) else {
+        return;
+    };
+    let dir = chosen.parent().expect("the directory of a partition");
+    trace::note(format_args!(
+        "the lists of extents in {} are lost",
+        dir.display()
+    ));
+    for &host in &run.plan.brokers {
+        keep_down(run, host, dice::range(0..=down_ms));
+        run.world.machine(host).cut_power();
+        for list in lists_on(host).iter().filter(|list| list.starts_with(dir)) {
+            let disk = &run.world.machine(host).disk;
+            (disk.unlink(list).and_then(|()| disk.sync_dir(dir))).expect("a disk without faults");
+            trace::count("list of extents lost");
+        }
+    }
+}
+
 /// A controller keeps its directory: Raft has no defence against a voter that forgets.
 pub async fn roll_back(run: &Run, host: Host, lasts: u64) {
     let (snapshot, had_corruption) = {

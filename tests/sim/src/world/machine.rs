@@ -13,7 +13,7 @@ use super::trace;
 
 /// What the reason of an exit says after a failed call of the disk.
 const DISK_ERRORS: [&str; 2] = ["(os error 5)", "storage failed earlier"];
-const DISK_FULL: &str = "(os error 28)";
+const DISK_FULL: &str = "no storage space";
 
 pub struct Machine {
     pub host: Host,
