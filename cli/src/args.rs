@@ -131,7 +131,7 @@ pub enum Command {
     /// Make a CA, and TLS and mTLS certificates for a cluster's nodes and users
     #[command(subcommand)]
     Certs(certs::CertsCommand),
-    /// Inspect the data files of a stopped node
+    /// Inspect the data files of a broker, or export their records
     #[command(subcommand)]
     Log(log::LogCommand),
     /// Print a completion script for a shell

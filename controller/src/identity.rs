@@ -214,6 +214,11 @@ impl Identity {
     }
 }
 
+/// Whether a controller's directory belongs to a cluster.
+pub fn has_cluster(disk: &Arc<dyn Disk>, dir: &Path) -> bool {
+    read(disk, &dir.join(FILE)).is_ok_and(|stored| stored.cluster_id.is_some())
+}
+
 fn read(disk: &Arc<dyn Disk>, path: &Path) -> Result<Stored, StartError> {
     let io = |source| StartError::Io {
         action: "read",

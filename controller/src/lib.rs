@@ -26,7 +26,7 @@ mod versions;
 pub use active::{Decided, Decisions};
 pub use config::{ControllerNodeConfig, LOG_FILE_BYTES, QuorumConfig, Voter};
 pub use error::{FatalError, StartError};
-pub use identity::NEW_CLUSTER_FILE;
+pub use identity::{NEW_CLUSTER_FILE, has_cluster};
 pub use node::{ControllerNode, ControllerStatus};
 
 #[cfg(test)]

@@ -41,8 +41,6 @@ pub enum Bug {
     RetainedFileRecycled,
     /// The garbage collector removes a file before the copies of its extents are synced.
     CopyNotSynced,
-    /// The garbage collector believes a list that has lost its extents.
-    LostExtentsAreGarbage,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -19,12 +19,20 @@ def values(tag, count=100):
     return [f"{tag}-{number:03}" for number in range(count)]
 
 
-def consume(cluster, topic="orders"):
-    return cluster.run("consume", topic, "--from-beginning", "--until-end").split()
+def consume(cluster, topic="orders", *options):
+    return cluster.run("consume", topic, "--from-beginning", "--until-end", *options).split()
 
 
 def log_of(node):
     return Path(node["data_dir"], "broker/log")
+
+
+def corrupt_batch(cluster, node, value, index):
+    """Changes the checksum of a batch in the segment with this value. Returns the segment."""
+    [segment] = files_with(log_of(node) / "partitions", value)
+    batch = json.loads(cluster.local("log", "dump", segment, "-o", "json").splitlines()[index])
+    corrupt(node, segment.read_bytes()[batch["position"]:][17:batch["size"]])
+    return segment
 
 
 @pytest.mark.smoke
@@ -83,12 +91,40 @@ def test_a_lost_abort_marker_hides_no_later_transaction(cluster):
     cluster.transactions_end()
     node = cluster.node(1)
     cluster.stop_node(1)
-    [segment] = files_with(log_of(node) / "partitions", b"aborted")
-    marker = json.loads(cluster.local("log", "dump", segment, "-o", "json").splitlines()[1])
-    corrupt(node, segment.read_bytes()[marker["position"] + 17:][:marker["size"] - 17])
+    corrupt_batch(cluster, node, b"aborted", 1)
     cluster.restart_broker(node)
-    assert cluster.run("consume", "orders", "--from-beginning", "--until-end", "--read-committed").split() == ["committed"]
+    assert consume(cluster, "orders", "--read-committed") == ["committed"]
     cluster.healthy()
+
+
+@pytest.mark.shape("--nodes", "1")
+def test_a_lost_commit_marker_aborts_nothing_when_the_producer_state_is_rebuilt(cluster):
+    cluster.run("topic", "create", "orders", "--partitions", "1")
+    other, writer = (Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": it}) for it in ("other", "writer"))
+
+    def begin(producer, value):
+        producer.begin_transaction()
+        producer.produce("orders", value)
+        assert producer.flush(30) == 0
+
+    for producer in other, writer:
+        producer.init_transactions(60)
+    begin(other, "beside")
+    begin(writer, "committed")
+    writer.commit_transaction(60)
+    begin(writer, "aborted")
+    writer.abort_transaction(60)
+    other.commit_transaction(60)
+    cluster.transactions_end()
+    node = cluster.node(1)
+    cluster.stop_node(1)
+    segment = corrupt_batch(cluster, node, b"committed", 2)
+    for _ in range(2):
+        cluster.restart_broker(node)
+        assert consume(cluster, "orders", "--read-committed") == ["beside", "committed"]
+        cluster.stop_node(1)
+        for state in segment.parent.glob("*.producers"):
+            state.unlink()
 
 
 @pytest.mark.shape("--nodes", "1")

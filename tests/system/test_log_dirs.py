@@ -2,7 +2,6 @@
 loss of one, all under load."""
 
 import json
-import shutil
 from collections import Counter
 from pathlib import Path
 
@@ -113,8 +112,6 @@ def test_one_of_three_disks_fails_under_load(cluster):
     writer.wait_for_more(3_000)
 
     cluster.kill(node["id"])
-    # A mount hides what the broker wrote below the mount point before it noticed the loss.
-    shutil.rmtree(failed, ignore_errors=True)
     failed.with_name("unmounted").rename(failed)
     cluster.restart_broker(node)
     cluster.healthy()

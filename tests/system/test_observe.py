@@ -319,7 +319,7 @@ def test_lost_controllers(cluster, prometheus):
 
 
 def test_damaged_copy(cluster, prometheus):
-    """The only copy of a partition is damaged, and the partition begins anew without it."""
+    """The only copy of a partition is damaged. Then its disk is lost, and the partition begins anew."""
     cluster.run("topic", "create", "fragile", "--partitions", "1", "--replication-factor", "1")
     produce(cluster, "fragile", 2_000)
     node = cluster.node(cluster.leading_broker("fragile"))
@@ -330,7 +330,11 @@ def test_damaged_copy(cluster, prometheus):
     path = [path for path in segments if topic_id in str(path)][-1]
     os.truncate(path, path.stat().st_size // 2)
     cluster.restart(node)
-    prometheus.fires("OttlaReplicaDamaged", "OttlaOfflinePartitions")
+    prometheus.fires("OttlaReplicaDamaged")
+    cluster.kill(node["id"])
+    shutil.rmtree(Path(node["data_dir"], "broker"))
+    cluster.restart(node)
+    prometheus.fires("OttlaOfflinePartitions")
     cluster.run("topic", "alter", "fragile", "--config", "unclean.leader.election.enable=true")
     prometheus.fires("OttlaUncleanElection")
     prometheus.is_quiet()

@@ -3,6 +3,8 @@
 //! Silence is no evidence: records count as lost only when every source has said that it lacks
 //! them.
 
+pub mod markers;
+
 use std::ops::Range;
 
 use ottla_model::Offset;

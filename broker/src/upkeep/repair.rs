@@ -7,18 +7,20 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::join_all;
 use ottla_broker_admin::Broker;
 use ottla_broker_base::Caller;
 use ottla_broker_cluster::peers::{Peer, Reading};
+use ottla_broker_core::repair::markers::{LostCommits, first_abort_marker};
 use ottla_broker_core::repair::{Lack, Verdict, judge};
 use ottla_broker_replicas::DamageFound;
-use ottla_log::{CorruptSegment, IntactRun, LogError, Loss, PartitionLog, SegmentRewrite};
-use ottla_metadata::{LEVEL_BEST_COPY, MetadataImage};
-use ottla_model::batch::{Ending, Marker, stamp};
-use ottla_model::{
-    Backoff, LeaderEpoch, NodeId, Offset, ProducerEpoch, TimestampMs, TopicIdPartition,
+use ottla_broker_replicas::replica::Replica;
+use ottla_log::{
+    CorruptSegment, IntactRun, LogError, Loss, PartitionLog, ReadError, SegmentRewrite,
 };
+use ottla_metadata::{LEVEL_BEST_COPY, MetadataImage};
+use ottla_model::{Backoff, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use ottla_shell::{error_chain, tasks};
 use tokio::time::{Instant, sleep};
 
@@ -28,6 +30,8 @@ use super::periodic::CaughtUp;
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The size of one read, in bytes.
 const READ_BYTES: usize = 1024 * 1024;
+/// How far before lost offsets the last batch of an open transaction is looked for, in bytes.
+const TRANSACTION_SEARCH_BYTES: u64 = 1 << 30;
 /// The pause after an attempt that could not finish, at first and at most.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(200);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -237,12 +241,20 @@ impl Repair<'_> {
         }
         while let Some(wanted) = self.rewrite.as_ref().and_then(SegmentRewrite::wanted) {
             let step = self.find(&wanted).await;
+            let (replica, lost) = (self.broker.manager.get(self.log.id()), wanted.clone());
             let written = self.with_rewrite(move |rewrite| {
                 match step {
                     Ok(run) => return rewrite.append(&run),
                     Err(Verdict::Wait) => return Ok(false),
                     Err(Verdict::SkipTo(to)) => rewrite.skip_to(to),
-                    Err(Verdict::LoseTo(to)) => rewrite.lose_to(to),
+                    Err(Verdict::LoseTo(to)) => {
+                        let markers =
+                            replica.map(|it| commit_markers(&it, lost.0.start..to, lost.1));
+                        let Ok(markers) = markers.transpose() else {
+                            return Ok(false);
+                        };
+                        rewrite.lose_to(to, markers.unwrap_or_default())?;
+                    }
                 }
                 Ok(true)
             });
@@ -264,8 +276,10 @@ impl Repair<'_> {
         for index in 0..self.sources.len() {
             match self.ask(self.sources[index], wanted).await {
                 Answer::Has(run) => {
-                    // The sources that were silent are asked again only if this one fails.
-                    if lacks.contains(&None) {
+                    // Silent sources, and the search of a large hole, wait until this one fails.
+                    let is_trusted =
+                        matches!(self.sources[index], Source::Journal | Source::Bucket);
+                    if lacks.contains(&None) || is_trusted {
                         self.sources[..=index].rotate_right(1);
                     }
                     return Ok(run);
@@ -336,25 +350,10 @@ impl Repair<'_> {
 
     fn first_abort_marker(&self, (offsets, epoch): &Wanted) -> Option<IntactRun> {
         let replica = self.broker.manager.get(self.log.id())?;
-        let known = replica
-            .with_core(|core| Some(core.producers()?.aborted_in(offsets.start, offsets.end)))?;
-        let within = known
-            .iter()
-            .filter(|aborted| offsets.contains(&aborted.last));
-        let aborted = within.min_by_key(|aborted| aborted.last)?;
-        let marker = Marker {
-            producer_id: aborted.producer,
-            producer_epoch: ProducerEpoch(0),
-            ending: Ending::Aborted,
-            coordinator_epoch: 0,
-        };
-        // A time of its own would keep the segment from retention.
-        let mut batch = marker.batch(TimestampMs(0)).ok()?.to_vec();
-        stamp(&mut batch, aborted.last, *epoch, None);
-        Some(IntactRun {
-            offsets: aborted.last..aborted.last.next(),
-            batches: batch.into(),
-        })
+        let (at, batches) =
+            replica.with_core(|core| first_abort_marker(core.producers()?, offsets, *epoch))?;
+        let offsets = at..at.next();
+        Some(IntactRun { offsets, batches })
     }
 
     fn peer(&self, node: NodeId) -> Option<Peer> {
@@ -384,4 +383,29 @@ impl Repair<'_> {
         self.rewrite = Some(rewrite);
         Some(result)
     }
+}
+
+/// The markers of the committed transactions that may have ended among the lost offsets. Blocks.
+fn commit_markers(
+    replica: &Replica,
+    lost: Range<Offset>,
+    epoch: LeaderEpoch,
+) -> Result<Bytes, ReadError> {
+    let (log, mut commits) = (replica.log(), LostCommits::new(lost.clone()));
+    let before = log.offset_before(lost.start, TRANSACTION_SEARCH_BYTES)..lost.start;
+    log.each_intact_header(before, &mut |header| {
+        commits.observe_before(header);
+        true
+    })?;
+    if replica
+        .with_core(|core| core.producers().map(|known| commits.keep_committed(known)))
+        .is_none()
+    {
+        return Ok(Bytes::new());
+    }
+    log.each_intact_header(lost.end..log.log_end(), &mut |header| {
+        commits.observe_after(header);
+        commits.is_undecided()
+    })?;
+    Ok(commits.markers(epoch))
 }

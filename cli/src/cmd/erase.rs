@@ -46,6 +46,16 @@ impl Erasure {
 pub async fn run(args: EraseArgs) -> CommandResult {
     let client = session::open(&args.request).await?;
     let (view, admin) = (observe::view(&client).await?, client.admin());
+    let mut partitions = view.topics.iter().flat_map(|topic| &topic.partitions);
+    if args.set_aside
+        && partitions.any(|partition| partition.isr.is_empty() && partition.elr.is_empty())
+    {
+        return Err(anyhow::anyhow!(
+            "a partition has no complete replica, so a folder that was set aside may be its last \
+             copy; nothing was erased. `ottla cluster health` says how to continue"
+        )
+        .into());
+    }
     let request = EraseRemovedRequest {
         include_set_aside: args.set_aside,
     };

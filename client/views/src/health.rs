@@ -196,7 +196,8 @@ pub fn verdict(view: &ClusterView, observed: &Observed) -> Verdict {
         "no complete replica: every broker that could lead has lost its data, or was \
          unregistered. To continue with the data that is left, set \
          unclean.leader.election.enable=true on the topic; a partition without any restarts from \
-         offset 0. Otherwise restore or delete the topic",
+         offset 0. Otherwise restore or delete the topic. `ottla log export` saves the records \
+         in broker/log/quarantine",
     );
     partition_finding(
         &mut findings,

@@ -12,6 +12,9 @@ use crate::disk::DiskFile;
 use crate::error::{IoContext as _, ReadError, describe};
 use crate::segment::{Salvager, Segment, base_of, log_path};
 
+/// The size of one read of [`PartitionLog::each_intact_header`], in bytes.
+const VISIT_BYTES: usize = 1024 * 1024;
+
 /// A segment that needs a repair.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CorruptSegment {
@@ -107,6 +110,41 @@ impl PartitionLog {
             return Err(ReadError::Gone);
         }
         Ok(found)
+    }
+
+    /// Visits the intact batches at these offsets, until `visit` returns false. Blocks.
+    pub fn each_intact_header(
+        &self,
+        offsets: Range<Offset>,
+        visit: &mut dyn FnMut(&BatchHeader) -> bool,
+    ) -> Result<(), ReadError> {
+        let mut from = offsets.start.max(self.log_start());
+        let to = offsets.end.min(self.lock().physical.end);
+        while from < to {
+            let epoch = self.lock().epochs.at(from);
+            let end = self
+                .offsets_of_epoch(epoch)
+                .map_or(to, |held| held.end.min(to));
+            let run = self.read_intact(from..end, epoch, VISIT_BYTES)?;
+            if (run.iter()).any(|run| each_batch(&run.batches).any(|(header, _)| !visit(&header))) {
+                break;
+            }
+            from = run.map_or(end, |run| run.offsets.end).max(from.next());
+        }
+        Ok(())
+    }
+
+    /// An offset that lies at least so many bytes before the segment with `offset`, or the log
+    /// start.
+    pub fn offset_before(&self, offset: Offset, bytes: u64) -> Offset {
+        let physical = &self.lock().physical;
+        let before = &physical.segments[..physical.segment_of(offset).unwrap_or(0)];
+        let mut passed = 0;
+        let far_enough = before.iter().rev().find(|segment| {
+            passed += segment.bytes;
+            passed >= bytes
+        });
+        far_enough.map_or(physical.log_start, |segment| segment.base)
     }
 
     /// Searches the segment that has the first wanted offset. Also returns the end of that segment.

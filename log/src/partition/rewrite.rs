@@ -238,14 +238,21 @@ impl SegmentRewrite {
         }
     }
 
-    /// Like [`SegmentRewrite::skip_to`], for records of which no copy is left.
-    pub fn lose_to(&mut self, to: Offset) {
+    /// Like [`SegmentRewrite::skip_to`], for records of which no copy is left. `stand_ins` are
+    /// batches that take the first of their offsets. Blocks.
+    pub fn lose_to(&mut self, to: Offset, stand_ins: Bytes) -> Result<(), LogError> {
         let from = self.next;
-        self.skip_to(to);
+        if !stand_ins.is_empty() {
+            self.append(&super::run_of(from..to, stand_ins))?;
+        }
+        if self.next < to {
+            self.skip_to(to);
+        }
         match self.lost.last_mut() {
             Some(last) if last.end == from => last.end = self.next,
             _ => self.lost.push(from..self.next),
         }
+        Ok(())
     }
 
     /// Replaces the corrupt segment. If records are lost, their offsets and the corrupt bytes are

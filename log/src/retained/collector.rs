@@ -24,7 +24,6 @@ use super::victims::{self, FileUse, SinceCount};
 use crate::disk::{DirEntry, OpenMode};
 use crate::error::{IoContext as _, LogError, ReadError};
 use crate::partition::PartitionLog;
-use crate::planted::{self, Bug};
 use crate::segment::{Segment, log_path};
 use crate::shared::Shared;
 use crate::unit::{Next, Unit};
@@ -271,10 +270,8 @@ impl Collector {
             }
             Ok(())
         })?;
-        if !planted::in_disk(&*self.shared.disk, Bug::LostExtentsAreGarbage) {
-            for (log, segment, listed) in segments.values() {
-                check_list(log, segment, *listed);
-            }
+        for (log, segment, listed) in segments.values() {
+            check_list(log, segment, *listed);
         }
         let use_of = |(number, bytes): (&u64, &u64)| FileUse {
             number: *number,
@@ -308,9 +305,7 @@ impl Collector {
         find_lost_extents(&self.shared);
         self.check_open()?;
         self.awaited_repairs = self.awaited_repairs();
-        if self.awaited_repairs.is_empty()
-            || planted::in_disk(&*self.shared.disk, Bug::LostExtentsAreGarbage)
-        {
+        if self.awaited_repairs.is_empty() {
             return Ok(files.to_vec());
         }
         let mut dispensable = Vec::new();

@@ -101,6 +101,8 @@ def test_the_operator_says_that_a_cluster_is_new(nodes):
     first.format("--standalone").start().logs("--new-cluster")
     first.format("--standalone", "--new-cluster")
     await_voters(first, [1])
+    with pytest.raises(AssertionError, match="already belongs to a cluster"):
+        first.format("--standalone", "--new-cluster")
     assert not (first.data / "new-cluster").exists()
 
 

@@ -4,12 +4,15 @@
 //! A follower states the highest high watermark that it has known. A leader that lacks that record
 //! yields to the follower, unless it has committed other records at those offsets since. Then both
 //! histories were acknowledged: the follower sets its log aside in place of truncating it.
+//!
+//! A crash makes a follower forget its latest high watermark. So a leader that was elected right
+//! after its start also yields to a follower that has its whole log and more.
 
 use ottla_model::{Instant, LeaderEpoch, Offset};
 
 use super::effect::Effect;
 use super::high_watermark::is_eligible;
-use super::input::{CommittedEnd, FollowerState};
+use super::input::{Assignment, CommittedEnd, FollowerState, Writes};
 use super::{Partition, State};
 
 impl Partition {
@@ -46,13 +49,25 @@ impl Partition {
 
     /// Whether this leader lacks committed records of a follower, and loses none by yielding.
     pub(super) fn must_yield_to(&self, follower: &FollowerState) -> bool {
-        follower.committed.is_some_and(|committed| {
-            let shared = self.end_of_shared_prefix(committed.epoch);
-            let own = self.high_watermark.max(self.earlier_high_watermark);
-            let is_lacking =
-                committed.offset > self.log.start() && shared < (true, committed.offset);
-            is_lacking && own <= shared.1
-        })
+        self.is_continued_by(follower)
+            || follower.committed.is_some_and(|committed| {
+                let shared = self.end_of_shared_prefix(committed.epoch);
+                let own = self.high_watermark.max(self.earlier_high_watermark);
+                let is_lacking =
+                    committed.offset > self.log.start() && shared < (true, committed.offset);
+                is_lacking && own <= shared.1
+            })
+    }
+
+    fn is_continued_by(&self, follower: &FollowerState) -> bool {
+        let takes_more = |assignment: &Assignment| {
+            assignment.writes == Writes::Producers
+                && follower.last_epoch >= assignment.accepts_loss_before
+        };
+        self.began_as_leader_in == Some(self.leader_epoch())
+            && self.assignment.as_ref().is_some_and(takes_more)
+            && follower.durable_end > self.log.end()
+            && self.end_of_shared_prefix(follower.last_epoch) == (true, self.log.end())
     }
 
     /// Asks the controller to elect the follower to which this leader yields. Returns false if

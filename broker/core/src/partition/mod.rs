@@ -99,6 +99,8 @@ pub struct Partition {
     /// The high watermark that an earlier run has saved.
     earlier_high_watermark: Offset,
     has_been_in_sync: bool,
+    /// The leader epoch in which this replica led without having been in sync in this run.
+    began_as_leader_in: Option<LeaderEpoch>,
     /// The end of the last write that this replica has accepted with `acks=1`.
     leader_acked_end: Offset,
     assignment: Option<Assignment>,
@@ -122,6 +124,7 @@ impl Partition {
             high_watermark: log.log_start,
             earlier_high_watermark: Offset::ZERO,
             has_been_in_sync: false,
+            began_as_leader_in: None,
             leader_acked_end: Offset::ZERO,
             log: LocalLog::new(log),
             assignment: None,
@@ -450,6 +453,9 @@ impl Partition {
             if stale {
                 return;
             }
+        }
+        if !self.has_been_in_sync && given.leader == Some(self.setup.local) {
+            self.began_as_leader_in = Some(given.leader_epoch);
         }
         self.has_been_in_sync |= !given.is_from_earlier_run
             && given.leader.is_some()

@@ -49,7 +49,17 @@ pub async fn run(args: &ExportArgs) -> CommandResult {
     let mut files = entries(&args.folder)?;
     files.retain(|path| is_segment(path));
     if files.is_empty() {
-        let reason = anyhow::anyhow!("there is no segment file in {}", args.folder.display());
+        let (folder, logs) = (args.folder.display(), args.folder.join("partitions"));
+        let reason = if logs.is_dir() {
+            anyhow::anyhow!(
+                "{folder} has several logs; give one of the folders in {}",
+                logs.display()
+            )
+        } else if args.folder.is_dir() {
+            anyhow::anyhow!("there is no segment file in {folder}")
+        } else {
+            anyhow::anyhow!("there is no directory {folder}")
+        };
         return Err(CommandError::new(Exit::NotFound, reason));
     }
     let partition = (args.partition.map(PartitionIndex)).or_else(|| partition_of(&args.folder));

@@ -160,8 +160,12 @@ impl Format {
 
     /// Tells the standalone controller of this data directory that there is no cluster yet.
     pub fn declare_new_cluster(dir: &Path) -> Result<(), String> {
+        let disk: std::sync::Arc<dyn Disk> = std::sync::Arc::new(RealDisk);
+        if ottla_controller::has_cluster(&disk, &dir.join("controller")) {
+            return Err(format!("{} already belongs to a cluster", dir.display()));
+        }
         let file = dir.join(ottla_controller::NEW_CLUSTER_FILE);
-        let written = (&RealDisk as &dyn Disk).replace(&file, b"");
+        let written = disk.replace(&file, b"");
         written.map_err(|error| format!("cannot write {}: {error}", file.display()))
     }
 

@@ -19,6 +19,7 @@ fn follower() -> Replica {
 /// The leader of epoch 2 has only 10 of those records.
 fn outdated_leader() -> Replica {
     let mut leader = Replica::with_log(&[(1, 0)], 10);
+    leader.step(Input::Assignment(assignment(3, 1, 1, &[1, 3])));
     leader.step(Input::Assignment(assignment(1, 2, 2, &[1, 3])));
     leader
 }
@@ -103,4 +104,16 @@ fn a_leader_that_has_committed_other_records_since_keeps_them() {
     assert!(!yields(
         &leader.step(state_of_follower(Some(committed(1, 15))))
     ));
+}
+
+#[test]
+fn a_leader_that_has_just_started_yields_to_a_longer_log_until_it_appends() {
+    for has_appended in [false, true] {
+        let mut leader = Replica::with_log(&[(1, 0)], 10);
+        leader.step(Input::Assignment(assignment(1, 2, 2, &[1, 3])));
+        if has_appended {
+            leader.produce(Acks::All, 1);
+        }
+        assert_eq!(yields(&leader.step(state_of_follower(None))), !has_appended);
+    }
 }
