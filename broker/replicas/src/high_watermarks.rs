@@ -1,8 +1,10 @@
 //! The high watermarks that a broker's replicas have known, across restarts. Each is a lower bound
-//! of what is committed, so an old or missing entry does no harm.
+//! of what is committed, so an old or missing entry does no harm. The file also has the offset
+//! below which each log may lack tombstones.
 //!
 //! The file is overwritten in place. Each entry has, big endian: topic id, partition, the leader
-//! epoch of the last committed record, the offset after it, and a CRC-32C of these.
+//! epoch of the last committed record, the offset after it (0 if there is none), the bound of
+//! removed tombstones, and a CRC-32C of these.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -18,14 +20,22 @@ use ottla_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition
 use parking_lot::Mutex;
 
 const FILE: &str = "high-watermarks";
-const ENTRY_BYTES: usize = 36;
+const ENTRY_BYTES: usize = 44;
 
-type Entries = BTreeMap<TopicIdPartition, CommittedEnd>;
+type Entries = BTreeMap<TopicIdPartition, Saved>;
+
+/// What a replica keeps across restarts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Saved {
+    pub committed: Option<CommittedEnd>,
+    pub tombstones_removed_to: Offset,
+}
 
 pub struct HighWatermarks {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     saved: Mutex<Entries>,
+    saving: Mutex<()>,
 }
 
 impl HighWatermarks {
@@ -34,15 +44,22 @@ impl HighWatermarks {
         let path = dir.join(FILE);
         let bytes = disk.read(&path).unwrap_or_default();
         let saved = Mutex::new(bytes.as_chunks().0.iter().filter_map(decode).collect());
-        HighWatermarks { disk, path, saved }
+        HighWatermarks {
+            disk,
+            path,
+            saved,
+            saving: Mutex::default(),
+        }
     }
 
-    pub fn saved(&self, id: TopicIdPartition) -> Option<CommittedEnd> {
-        self.saved.lock().get(&id).copied()
+    pub fn saved(&self, id: TopicIdPartition) -> Saved {
+        self.saved.lock().get(&id).copied().unwrap_or_default()
     }
 
     /// Replaces the entries, unless they are the same. Blocks.
-    pub fn save(&self, entries: Entries) -> io::Result<()> {
+    pub fn save(&self, current: impl FnOnce() -> Entries) -> io::Result<()> {
+        let _one_at_a_time = self.saving.lock();
+        let entries = current();
         if *self.saved.lock() == entries {
             return Ok(());
         }
@@ -61,23 +78,31 @@ impl HighWatermarks {
     }
 }
 
-fn encode(id: TopicIdPartition, end: CommittedEnd) -> Vec<u8> {
+fn encode(id: TopicIdPartition, saved: Saved) -> Vec<u8> {
+    let (epoch, offset) = saved
+        .committed
+        .map_or((0, 0), |end| (end.epoch.0, end.offset.0));
     let mut entry = id.topic.as_bytes().to_vec();
     entry.extend(id.partition.0.to_be_bytes());
-    entry.extend(end.epoch.0.to_be_bytes());
-    entry.extend(end.offset.0.to_be_bytes());
+    entry.extend(epoch.to_be_bytes());
+    entry.extend(offset.to_be_bytes());
+    entry.extend(saved.tombstones_removed_to.0.to_be_bytes());
     entry.extend(crc32c(&entry).to_be_bytes());
     entry
 }
 
-fn decode(entry: &[u8; ENTRY_BYTES]) -> Option<(TopicIdPartition, CommittedEnd)> {
+fn decode(entry: &[u8; ENTRY_BYTES]) -> Option<(TopicIdPartition, Saved)> {
     let (topic, mut rest) = entry.split_first_chunk()?;
     let id = TopicIdPartition::new(TopicId::from_bytes(*topic), PartitionIndex(rest.get_i32()));
     let end = CommittedEnd {
         epoch: LeaderEpoch(rest.get_i32()),
         offset: Offset(rest.get_i64()),
     };
-    (encode(id, end) == entry).then_some((id, end))
+    let saved = Saved {
+        committed: (end.offset > Offset::ZERO).then_some(end),
+        tombstones_removed_to: Offset(rest.get_i64()),
+    };
+    (encode(id, saved) == entry).then_some((id, saved))
 }
 
 #[cfg(test)]
@@ -97,11 +122,17 @@ mod tests {
             epoch: LeaderEpoch(3),
             offset: Offset(70),
         };
-        open().save([(id(0), end), (id(1), end)].into()).unwrap();
+        let saved = Saved {
+            committed: Some(end),
+            tombstones_removed_to: Offset(9),
+        };
+        open()
+            .save(|| [(id(0), saved), (id(1), saved)].into())
+            .unwrap();
         disk.flip_bit(&Path::new("/").join(FILE), 8 * 30).unwrap();
         assert_eq!(
             [0, 1].map(|index| open().saved(id(index))),
-            [None, Some(end)]
+            [Saved::default(), saved]
         );
     }
 }

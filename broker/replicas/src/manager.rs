@@ -410,8 +410,10 @@ impl ReplicaManager {
             producer_expiration_ms: self.setup.producer_expiration_ms,
         };
         let mut core = Partition::new(setup, state);
-        if let Some(saved) = self.high_watermarks.saved(id) {
-            core.restore_committed_end(saved);
+        let saved = self.high_watermarks.saved(id);
+        core.note_tombstones_removed_to(saved.tombstones_removed_to);
+        if let Some(committed) = saved.committed {
+            core.restore_committed_end(committed);
         }
         let stored = Stored { dir, log };
         let replica = Arc::new(Replica::new(id, stored, core, Arc::clone(&self.context)));

@@ -153,7 +153,7 @@ impl Compaction {
                 let producers = KnownProducers {
                     remembered,
                     aborted: aborted.collect(),
-                    others_compacted_to: replica.with_core(Partition::others_compacted_to),
+                    others_compacted_to: self.manager.allow_tombstone_removal(replica),
                     keeps_tombstones_from: kept_from.into_iter().flatten().min(),
                 };
                 // Later records must not replace those that a restore point has yet to upload.

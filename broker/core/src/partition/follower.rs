@@ -177,6 +177,10 @@ impl Partition {
         let realigning = matches!(following.phase, Phase::Realigning { .. });
         following.leader_log_start = following.leader_log_start.max(data.log_start);
         following.compacted_to = data.compacted_to;
+        if self.has_missed_tombstones(data) {
+            self.restart_log_at(data.log_start, effects);
+            return self.realign(now, effects);
+        }
         let mut fit = self.fit(data);
         if let Fit::RestartAt(offset) = fit {
             self.restart_log_at(offset, effects);

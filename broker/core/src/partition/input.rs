@@ -276,4 +276,6 @@ pub struct LeaderData {
     pub log_start: Offset,
     /// All replicas have compacted their logs below this offset.
     pub compacted_to: Offset,
+    /// The leader's log may lack tombstones below this offset.
+    pub tombstones_removed_to: Offset,
 }

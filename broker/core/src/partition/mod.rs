@@ -23,6 +23,7 @@ mod parked;
 mod produce;
 mod replica_progress;
 mod tier;
+mod tombstones;
 mod transactions;
 mod trim;
 
@@ -98,6 +99,7 @@ pub struct Partition {
     high_watermark: Offset,
     /// The high watermark that an earlier run has saved.
     earlier_high_watermark: Offset,
+    tombstones_removed_to: Offset,
     has_been_in_sync: bool,
     /// The leader epoch in which this replica led without having been in sync in this run.
     began_as_leader_in: Option<LeaderEpoch>,
@@ -123,6 +125,7 @@ impl Partition {
             setup,
             high_watermark: log.log_start,
             earlier_high_watermark: Offset::ZERO,
+            tombstones_removed_to: Offset::ZERO,
             has_been_in_sync: false,
             began_as_leader_in: None,
             leader_acked_end: Offset::ZERO,

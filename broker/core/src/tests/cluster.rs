@@ -427,6 +427,7 @@ impl Cluster {
                 push.next = to;
                 push.told = Some(positions);
                 stream.to_follower.push_back(Input::LeaderData(LeaderData {
+                    tombstones_removed_to: Offset(0),
                     leader_epoch: core.leader_epoch(),
                     from,
                     to: to.max(from),

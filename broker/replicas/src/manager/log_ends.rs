@@ -8,6 +8,8 @@ use ottla_metadata::MetadataImage;
 use ottla_model::{LeaderEpoch, Offset, TopicIdPartition};
 
 use super::ReplicaManager;
+use crate::high_watermarks::Saved;
+use crate::replica::Replica;
 
 /// The most leader epochs that a log reports.
 const EPOCHS_MAX: usize = 16;
@@ -60,17 +62,30 @@ impl ReplicaManager {
 
     /// Saves the high watermarks of the replicated partitions. Blocks.
     pub fn save_high_watermarks(&self) {
-        let entry = |id: TopicIdPartition| {
-            let committed = match self.get(id) {
-                Some(replica) => replica
-                    .with_core(|core| core.committed_end().filter(|_| core.replicas().len() > 1)),
-                None => self.high_watermarks.saved(id),
-            };
-            Some((id, committed?))
+        let of_core = |core: &Partition| Saved {
+            committed: core.committed_end().filter(|_| core.replicas().len() > 1),
+            tombstones_removed_to: core.tombstones_removed_to(),
         };
-        let entries = self.dirs.ids().into_iter().filter_map(entry).collect();
+        let entry = |id: TopicIdPartition| {
+            let current = self.get(id).map(|replica| replica.with_core(of_core));
+            let saved = current.unwrap_or_else(|| self.high_watermarks.saved(id));
+            (saved != Saved::default()).then_some((id, saved))
+        };
+        let entries = || self.dirs.ids().into_iter().filter_map(entry).collect();
         if let Err(error) = self.high_watermarks.save(entries) {
             tracing::debug!(%error, "could not save the high watermarks");
         }
+    }
+
+    /// The offset below which a compaction may remove tombstones, as far as the other replicas are
+    /// concerned. It is saved first, so that no restart forgets it. Blocks.
+    pub fn allow_tombstone_removal(&self, replica: &Replica) -> Option<Offset> {
+        replica.with_core(Partition::others_compacted_to)?;
+        let wanted = replica.all_compacted_to();
+        if self.high_watermarks.saved(replica.id).tombstones_removed_to < wanted {
+            replica.note_tombstones_removed_to(wanted);
+            self.save_high_watermarks();
+        }
+        Some(wanted.min(self.high_watermarks.saved(replica.id).tombstones_removed_to))
     }
 }

@@ -46,6 +46,10 @@ impl Replica {
         others.map_or(own, |others| others.min(own))
     }
 
+    pub fn note_tombstones_removed_to(&self, to: Offset) {
+        self.inner.lock().core.note_tombstones_removed_to(to);
+    }
+
     /// Reads for a follower at `from`, only while this broker leads in `epoch`: records of a later
     /// leader must not be sent under an earlier epoch.
     pub fn read_for_follower(

@@ -418,6 +418,7 @@ impl FollowerLink {
             from_offset: Some(from.0),
             to_offset: Some(next.0),
             compacted_offset: replica.all_compacted_to().0,
+            tombstones_removed_offset: replica.with_core(|core| core.tombstones_removed_to().0),
             ..item(id, cursor.epoch)
         };
         message.push(Part { data, batches });

@@ -437,6 +437,7 @@ impl LeaderLink {
                 high_watermark: Offset(data.high_watermark),
                 log_start: Offset(data.log_start_offset),
                 compacted_to: Offset(data.compacted_offset),
+                tombstones_removed_to: Offset(data.tombstones_removed_offset),
             })),
             Err(error) => {
                 // Damaged in transit or on the leader's disk. It is not appended, and this replica

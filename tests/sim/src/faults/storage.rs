@@ -99,7 +99,8 @@ pub fn lose_file(run: &Run, host: Host) {
     let mut machine = run.world.machine(host);
     let (disk, readable) = (machine.disk.clone(), machine.disk.fork());
     let mut all = files(&readable, DATA_DIR.as_ref());
-    all.retain(|path| path.iter().any(|part| part == "broker"));
+    let is_in = |path: &Path, dir: &str| path.iter().any(|part| part == dir);
+    all.retain(|path| is_in(path, "broker") && !is_in(path, "discarded"));
     let kinds = Vec::from_iter(BTreeSet::from_iter(all.iter().map(|path| kind_of(path))));
     let Some(kind) = (!kinds.is_empty()).then(|| pick(&kinds)) else {
         return;
@@ -110,7 +111,7 @@ pub fn lose_file(run: &Run, host: Host) {
     let mut others = run.plan.brokers.iter().filter(|other| **other != host);
     let foreign = others.find_map(|other| read(&run.world.machine(*other).disk.fork(), &path).ok());
     // A file outside the logs would make the node another one.
-    let foreign = foreign.filter(|_| path.iter().any(|part| part == "log"));
+    let foreign = foreign.filter(|_| is_in(&path, "log"));
     let (how, lost) = match (dice::range(0..4), foreign) {
         (0, Some(bytes)) => ("overwritten", write(&disk, &path, &bytes)),
         (1, _) if twin != path => {

@@ -117,3 +117,19 @@ fn a_leader_that_has_just_started_yields_to_a_longer_log_until_it_appends() {
         assert_eq!(yields(&leader.step(state_of_follower(None))), !has_appended);
     }
 }
+
+#[test]
+fn a_log_that_ends_before_removed_tombstones_is_copied_anew_once() {
+    let data = |removed_to| LeaderData {
+        tombstones_removed_to: Offset(removed_to),
+        ..push(5, &[], 0)
+    };
+    let restart = Effect::RestartAt { offset: Offset(0) };
+    assert!(!follower().data(data(20)).contains(&restart));
+    let mut follower = follower();
+    assert!(follower.data(data(21)).contains(&restart));
+    follower.flush(1);
+    follower.data(push(5, &[(0, 1, 5)], 5));
+    assert_eq!(follower.core.log_end(), Offset(5));
+    assert!(!follower.data(data(21)).contains(&restart));
+}

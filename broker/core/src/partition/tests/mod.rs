@@ -74,6 +74,7 @@ pub(super) fn push(leader_epoch: i32, batches: &[(i64, i32, i32)], hw: i64) -> L
         .collect();
     let headers: Vec<BatchHeader> = batches.iter().map(header).collect();
     LeaderData {
+        tombstones_removed_to: Offset(0),
         leader_epoch: LeaderEpoch(leader_epoch),
         from: headers.first().map_or(Offset(0), |first| first.base_offset),
         to: headers.last().map_or(Offset(0), BatchHeader::next_offset),
