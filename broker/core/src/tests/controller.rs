@@ -135,6 +135,13 @@ impl Controller {
             }
         }
         image.isr = request.isr.iter().map(|(node, _)| *node).collect();
+        if !image.isr.contains(&request.from) {
+            // The leader yields.
+            image.leader = image.isr.first().copied();
+            image.leader_epoch = image.leader_epoch.next();
+            self.publish(image);
+            return Err(ErrorCode::NewLeaderElected);
+        }
         self.publish(image);
         Ok(())
     }

@@ -20,6 +20,7 @@ fn diverged(follower: i32, epoch: i32, end_offset: i64) -> Effect {
 /// The leader of epoch 7 over a log of the epochs 1, 3 and 5, ending at 30.
 fn seasoned_leader() -> Replica {
     let mut leader = Replica::with_log(&[(1, 0), (3, 10), (5, 20)], 30);
+    leader.step(Input::Assignment(assignment(2, 5, 5, &[1, 2, 3])));
     leader.step(Input::Assignment(assignment(1, 7, 7, &[1, 2, 3])));
     leader
 }
@@ -59,6 +60,7 @@ fn a_follower_with_an_epoch_the_leader_never_had_is_told_the_one_below() {
 #[test]
 fn a_diverged_follower_does_not_count_until_its_log_matches() {
     let mut leader = Replica::with_log(&[(1, 0)], 10);
+    leader.step(Input::Assignment(assignment(2, 1, 1, &[1, 2])));
     leader.step(Input::Assignment(assignment(1, 2, 2, &[1, 2])));
     leader.state(2, 20, 1);
     assert_eq!(leader.ack(2, 10), vec![]);
