@@ -14,6 +14,9 @@ from harness.storage import corrupt, files_with
 
 pytestmark = pytest.mark.shape("--nodes", "3")
 
+# Positions in the header of a batch. The lowest bit of a marker's sequence tells an abort from a commit.
+CHECKSUM, END_OF_SEQUENCE = 17, 56
+
 
 def values(tag, count=100):
     return [f"{tag}-{number:03}" for number in range(count)]
@@ -23,15 +26,19 @@ def consume(cluster, topic="orders", *options):
     return cluster.run("consume", topic, "--from-beginning", "--until-end", *options).split()
 
 
+def health(cluster):
+    return cluster.attempt("cluster", "health").stdout
+
+
 def log_of(node):
     return Path(node["data_dir"], "broker/log")
 
 
-def corrupt_batch(cluster, node, value, index):
-    """Changes the checksum of a batch in the segment with this value. Returns the segment."""
+def corrupt_batch(cluster, node, value, index, position=CHECKSUM):
+    """Changes one bit of a batch in the segment with this value. Returns the segment."""
     [segment] = files_with(log_of(node) / "partitions", value)
     batch = json.loads(cluster.local("log", "dump", segment, "-o", "json").splitlines()[index])
-    corrupt(node, segment.read_bytes()[batch["position"]:][17:batch["size"]])
+    corrupt(node, segment.read_bytes()[batch["position"]:][position:batch["size"]])
     return segment
 
 
@@ -59,6 +66,36 @@ def test_a_broker_from_a_snapshot_truncates_no_intact_replica(cluster, directory
         wait_for("its registration", lambda log=log: "registered controller=" in log.read_text())
     cluster.healthy()
     assert consume(cluster) == values("early") + values("late")
+
+
+@pytest.mark.shape("--controllers", "1", "--brokers", "3")
+def test_records_of_the_last_second_are_kept_from_two_snapshots_that_took_writes(cluster, directory):
+    cluster.run("topic", "create", "orders", "--partitions", "1")
+    cluster.produce("orders", values("early"))
+    intact, *restored = cluster.with_role("broker")
+    for node in restored:
+        os.kill(node["pid"], signal.SIGSTOP)
+        shutil.copytree(Path(node["data_dir"], "broker"), directory / f"snapshot-{node['id']}")
+        os.kill(node["pid"], signal.SIGCONT)
+    cluster.healthy()
+    saved = Path(intact["data_dir"], "broker/high-watermarks")
+    wait_for("a saved high watermark", saved.exists)
+    cluster.produce("orders", values("late"))
+    time.sleep(1)
+    for node in [*cluster.with_role("controller"), *cluster.with_role("broker")]:
+        cluster.kill(node["id"])
+    cluster.restart(*cluster.with_role("controller"))
+    for node in restored:
+        shutil.rmtree(Path(node["data_dir"], "broker"))
+        shutil.move(directory / f"snapshot-{node['id']}", Path(node["data_dir"], "broker"))
+        cluster.restart(node)
+    cluster.produce("orders", values("other"))
+    cluster.restart(intact)
+    wait_for("the report", lambda: "offsets 100 to 199 of orders-0" in health(cluster))
+    cluster.run("topic", "create", "rescued", "--partitions", "1")
+    [folder] = (log_of(intact) / "quarantine").iterdir()
+    cluster.run("log", "export", folder, "--topic", "rescued")
+    assert consume(cluster, "rescued") == values("late")
 
 
 @pytest.mark.smoke
@@ -125,6 +162,27 @@ def test_a_lost_commit_marker_aborts_nothing_when_the_producer_state_is_rebuilt(
         cluster.stop_node(1)
         for state in segment.parent.glob("*.producers"):
             state.unlink()
+
+
+@pytest.mark.shape("--nodes", "1")
+@pytest.mark.parametrize(("is_first_committed", "position"), [(False, END_OF_SEQUENCE), (True, CHECKSUM)])
+def test_a_transaction_whose_outcome_is_lost_is_reported_and_merges_with_no_other(cluster, is_first_committed, position):
+    cluster.run("topic", "create", "orders", "--partitions", "1")
+    producer = Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": "writer"})
+    producer.init_transactions(60)
+    for value, is_committed in ("unknown", is_first_committed), ("committed", True):
+        producer.begin_transaction()
+        producer.produce("orders", value)
+        assert producer.flush(30) == 0
+        (producer.commit_transaction if is_committed else producer.abort_transaction)(60)
+    cluster.transactions_end()
+    node = cluster.node(1)
+    cluster.stop_node(1)
+    for state in corrupt_batch(cluster, node, b"unknown", 1, position).parent.glob("*.producers"):
+        state.unlink()
+    cluster.restart_broker(node)
+    assert consume(cluster, "orders", "--read-committed") == ["committed"]
+    assert "records are lost: offsets 0 to 1 of orders-0" in health(cluster)
 
 
 @pytest.mark.shape("--nodes", "1")

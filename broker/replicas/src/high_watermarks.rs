@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Buf as _;
 use ottla_broker_core::partition::CommittedEnd;
@@ -18,6 +19,7 @@ use ottla_log::disk::OpenMode;
 use ottla_model::checksum::crc32c;
 use ottla_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 const FILE: &str = "high-watermarks";
 const ENTRY_BYTES: usize = 44;
@@ -29,6 +31,28 @@ type Entries = BTreeMap<TopicIdPartition, Saved>;
 pub struct Saved {
     pub committed: Option<CommittedEnd>,
     pub tombstones_removed_to: Offset,
+}
+
+/// Tells that a high watermark has advanced. It costs a replica one load while a save is due.
+#[derive(Debug, Default)]
+pub struct Unsaved {
+    is_due: AtomicBool,
+    became_due: Notify,
+}
+
+impl Unsaved {
+    pub fn note(&self) {
+        if !self.is_due.load(Ordering::SeqCst) {
+            self.is_due.store(true, Ordering::SeqCst);
+            self.became_due.notify_one();
+        }
+    }
+
+    /// Waits for the first advance since the last call.
+    pub async fn wait(&self) {
+        self.became_due.notified().await;
+        self.is_due.store(false, Ordering::SeqCst);
+    }
 }
 
 pub struct HighWatermarks {

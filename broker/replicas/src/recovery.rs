@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 use crate::DamageFound;
 use crate::clean_shutdown::CleanShutdown;
 use crate::dirs::{LogDirs, Opening};
+use crate::high_watermarks::Unsaved;
 use crate::isr::IsrUpdates;
 use crate::manager::ReplicaManager;
 use crate::replica::{Alarms, ReplicaContext};
@@ -106,6 +107,7 @@ impl Recovery {
             leader_links: Arc::clone(leader_links),
             damage,
             alarms: Alarms::default(),
+            unsaved: Unsaved::default(),
             measures: Arc::clone(measures),
             fatal: Arc::clone(&self.fatal),
         })

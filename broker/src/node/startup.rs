@@ -91,6 +91,7 @@ impl Startup {
             Task::lasting("repairs", repairs.run(caught_up.clone())),
             Task::lasting("erasure", erasure),
             Task::lasting("storage-notes", periodic::keep_notes(manager())),
+            Task::lasting("high-watermarks", manager().keep_high_watermarks_saved()),
             Task::lasting("corruption-reports", damage.run()),
             Task::lasting("throughput", throughput),
             Task::lasting("grpc-health", self.health.clone().follow(registration())),

@@ -7,12 +7,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::join_all;
 use ottla_broker_admin::Broker;
 use ottla_broker_base::Caller;
 use ottla_broker_cluster::peers::{Peer, Reading};
-use ottla_broker_core::repair::markers::{LostCommits, first_abort_marker};
+use ottla_broker_core::repair::markers::{LostMarkers, StandIns, first_abort_marker};
 use ottla_broker_core::repair::{Lack, Verdict, judge};
 use ottla_broker_replicas::DamageFound;
 use ottla_broker_replicas::replica::Replica;
@@ -241,19 +240,23 @@ impl Repair<'_> {
         }
         while let Some(wanted) = self.rewrite.as_ref().and_then(SegmentRewrite::wanted) {
             let step = self.find(&wanted).await;
-            let (replica, lost) = (self.broker.manager.get(self.log.id()), wanted.clone());
+            let (log, lost) = (Arc::clone(&self.log), wanted.clone());
+            let replica = self.broker.manager.get(log.id());
+            let leader = (self.broker.image.current().partition(log.id())).and_then(|it| it.leader);
+            let follows = leader.is_some_and(|leader| leader != self.broker.config.node_id);
             let written = self.with_rewrite(move |rewrite| {
                 match step {
                     Ok(run) => return rewrite.append(&run),
                     Err(Verdict::Wait) => return Ok(false),
                     Err(Verdict::SkipTo(to)) => rewrite.skip_to(to),
                     Err(Verdict::LoseTo(to)) => {
-                        let markers =
-                            replica.map(|it| commit_markers(&it, lost.0.start..to, lost.1));
-                        let Ok(markers) = markers.transpose() else {
+                        let found = stand_ins(&log, replica.as_deref(), lost.0.start..to, lost.1);
+                        // The leader may know the outcomes, and then supplies the markers.
+                        let is_final = |found: &StandIns| !follows || found.unknown_from.is_none();
+                        let Some(found) = found.ok().filter(is_final) else {
                             return Ok(false);
                         };
-                        rewrite.lose_to(to, markers.unwrap_or_default())?;
+                        rewrite.lose_to(to, found.markers, found.unknown_from)?;
                     }
                 }
                 Ok(true)
@@ -385,27 +388,25 @@ impl Repair<'_> {
     }
 }
 
-/// The markers of the committed transactions that may have ended among the lost offsets. Blocks.
-fn commit_markers(
-    replica: &Replica,
+/// The markers of the transactions that may have ended among the lost offsets. Blocks.
+fn stand_ins(
+    log: &PartitionLog,
+    replica: Option<&Replica>,
     lost: Range<Offset>,
     epoch: LeaderEpoch,
-) -> Result<Bytes, ReadError> {
-    let (log, mut commits) = (replica.log(), LostCommits::new(lost.clone()));
+) -> Result<StandIns, ReadError> {
+    let mut markers = LostMarkers::new(lost.clone());
     let before = log.offset_before(lost.start, TRANSACTION_SEARCH_BYTES)..lost.start;
     log.each_intact_header(before, &mut |header| {
-        commits.observe_before(header);
+        markers.observe_before(header);
         true
     })?;
-    if replica
-        .with_core(|core| core.producers().map(|known| commits.keep_committed(known)))
-        .is_none()
-    {
-        return Ok(Bytes::new());
+    if let Some(replica) = replica {
+        replica.with_core(|core| core.producers().map(|known| markers.keep_committed(known)));
     }
     log.each_intact_header(lost.end..log.log_end(), &mut |header| {
-        commits.observe_after(header);
-        commits.is_undecided()
+        markers.observe_after(header);
+        markers.is_undecided()
     })?;
-    Ok(commits.markers(epoch))
+    Ok(markers.stand_ins(epoch))
 }

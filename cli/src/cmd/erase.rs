@@ -62,9 +62,16 @@ pub async fn run(args: EraseArgs) -> CommandResult {
     let erasures = join_all(view.brokers.iter().map(async |broker| {
         let target = BrokerTarget::Node(NodeId(broker.node_id));
         let erased = admin.erase_removed(target, request).await;
+        let reason = |error: &ottla_client::ClientError| {
+            if broker.fenced {
+                "it is down; start it, and repeat this command".to_owned()
+            } else {
+                error.to_string()
+            }
+        };
         Erasure {
             broker: broker.node_id,
-            error: erased.as_ref().err().map(ToString::to_string),
+            error: erased.as_ref().err().map(reason),
             kept_folders: erased.map(|done| done.kept_folders).unwrap_or_default(),
         }
     }));

@@ -383,7 +383,7 @@ fn log_directory(named: &Path) -> Result<PathBuf, CommandError> {
         let way_out = if let Some(log) = log_around(named) {
             format!("it is part of one: use {}", log.display())
         } else if is_of_a_controller(named) {
-            "this is a controller's directory, which the controller checks at every start"
+            "it has only a controller's files, which the controller checks at every start"
                 .to_owned()
         } else {
             "use a node's data directory, or the directory in it that contains partitions/"

@@ -18,9 +18,10 @@ use ottla_model::batch::{BatchHeader, next_batch};
 use super::PartitionLog;
 use super::state::State;
 use crate::disk::{DiskFile, OpenMode};
-use crate::error::{LogError, ReadError};
+use crate::error::{IoContext as _, LogError, ReadError};
 use crate::segment::{
-    Floor, Scanner, Segment, SegmentFile, SegmentIndex, Source, SparseIndex, log_path, read_batches,
+    Floor, Scanner, Segment, SegmentFile, SegmentIndex, Source, SparseIndex, check_batch, log_path,
+    read_batches,
 };
 
 /// The number of headers that are read between two checks of the generation.
@@ -286,7 +287,7 @@ impl PartitionLog {
     }
 
     /// Calls `visit` with the headers of all batches, from the one that contains `from` to the
-    /// log's end. Blocks.
+    /// log's end. Verifies the checksums of the batches that have a producer. Blocks.
     pub fn for_each_header(
         &self,
         from: Offset,
@@ -347,7 +348,14 @@ impl PartitionLog {
         while headers.len() < HEADERS_AT_A_TIME {
             match scanner.next()? {
                 Some((_, header)) if header.base_offset >= place.limit => break,
-                Some((_, header)) if header.next_offset() > from => headers.push(header),
+                Some((at, header)) if header.next_offset() > from => {
+                    // One wrong bit here could turn an abort into a commit, or fence a producer.
+                    if header.is_idempotent() || header.attributes.is_transactional() {
+                        let batch = file.read_to_vec(at, header.size).or_read("read", &path)?;
+                        check_batch(&path, at, &batch)?;
+                    }
+                    headers.push(header);
+                }
                 Some(_) => {}
                 None => break,
             }

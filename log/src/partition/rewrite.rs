@@ -239,8 +239,14 @@ impl SegmentRewrite {
     }
 
     /// Like [`SegmentRewrite::skip_to`], for records of which no copy is left. `stand_ins` are
-    /// batches that take the first of their offsets. Blocks.
-    pub fn lose_to(&mut self, to: Offset, stand_ins: Bytes) -> Result<(), LogError> {
+    /// batches that take the first of their offsets. The report begins at `affected_from`, if
+    /// earlier records depend on the lost ones. Blocks.
+    pub fn lose_to(
+        &mut self,
+        to: Offset,
+        stand_ins: Bytes,
+        affected_from: Option<Offset>,
+    ) -> Result<(), LogError> {
         let from = self.next;
         if !stand_ins.is_empty() {
             self.append(&super::run_of(from..to, stand_ins))?;
@@ -248,10 +254,11 @@ impl SegmentRewrite {
         if self.next < to {
             self.skip_to(to);
         }
-        match self.lost.last_mut() {
-            Some(last) if last.end == from => last.end = self.next,
-            _ => self.lost.push(from..self.next),
+        let mut from = affected_from.unwrap_or(from);
+        while let Some(touched) = self.lost.pop_if(|last| last.end >= from) {
+            from = from.min(touched.start);
         }
+        self.lost.push(from..self.next);
         Ok(())
     }
 

@@ -1,11 +1,13 @@
 //! What elections need to know of this broker's logs, and what it keeps of that across restarts.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_broker_core::partition::Partition;
 use ottla_log::PartitionLog;
 use ottla_metadata::MetadataImage;
 use ottla_model::{LeaderEpoch, Offset, TopicIdPartition};
+use ottla_shell::tasks;
 
 use super::ReplicaManager;
 use crate::high_watermarks::Saved;
@@ -13,6 +15,10 @@ use crate::replica::Replica;
 
 /// The most leader epochs that a log reports.
 const EPOCHS_MAX: usize = 16;
+/// The pause between two saves of the high watermarks, for each [`REPLICAS_PER_PAUSE`]. Each save
+/// is a sync beside the journal's.
+const SAVE_PAUSE: Duration = Duration::from_millis(250);
+const REPLICAS_PER_PAUSE: usize = 500;
 
 /// Where a log ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,6 +64,18 @@ impl ReplicaManager {
             .broker(self.node_id)
             .is_some_and(|it| it.began_unclean)
             && (image.partitions_with_replica(self.node_id)).any(is_unverified)
+    }
+
+    /// Saves the high watermarks soon after they advance. After a crash, nothing else tells a
+    /// committed record from one that was in flight.
+    pub async fn keep_high_watermarks_saved(self: Arc<Self>) {
+        loop {
+            self.context.unsaved.wait().await;
+            let manager = Arc::clone(&self);
+            tasks::blocking(move || manager.save_high_watermarks()).await;
+            let pauses = self.replicas.read().len().div_ceil(REPLICAS_PER_PAUSE);
+            tokio::time::sleep(SAVE_PAUSE * pauses as u32).await;
+        }
     }
 
     /// Saves the high watermarks of the replicated partitions. Blocks.

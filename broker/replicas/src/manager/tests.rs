@@ -47,6 +47,7 @@ fn manager_with(
         leader_links: Arc::new(LeaderLinks::new(vec![Handle::current()], 1)),
         damage: Arc::new(DamageFound::default()),
         alarms: Alarms::default(),
+        unsaved: crate::high_watermarks::Unsaved::default(),
         measures: Arc::new(Measures::new(&Metrics::new())),
         fatal: Arc::new(|why| panic!("the broker ends: {why}")),
     };

@@ -226,6 +226,7 @@ impl Replica {
                     links
                         .iter()
                         .for_each(|link| link.high_watermark_advanced(self.id));
+                    self.context.unsaved.note();
                     self.waiters.wake();
                 }
                 Effect::LogStartAdvanced { .. } => {

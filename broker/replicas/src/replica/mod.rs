@@ -61,6 +61,7 @@ pub struct ReplicaContext {
     pub leader_links: Arc<LeaderLinks>,
     pub damage: Arc<DamageFound>,
     pub alarms: Alarms,
+    pub(crate) unsaved: crate::high_watermarks::Unsaved,
     pub measures: Arc<Measures>,
     /// Called when storage has failed permanently.
     pub fatal: Fatal,

@@ -16,8 +16,8 @@ pub(super) fn findings(observed: &Observed) -> impl Iterator<Item = Finding> {
     let kind = FindingKind::CorruptSegments;
     let corrupt = finding(kind, &observed.corrupt_ranges, |ranges| {
         format!(
-            "segments are corrupt: {ranges}. Their repair waits until a copy is found, or all \
-             replicas and the object store have answered"
+            "segments are corrupt: {ranges}. The broker repairs them by itself. If this lasts, it \
+             waits for a replica that is down, or for the object store"
         )
     });
     lost.into_iter().chain(corrupt)

@@ -64,11 +64,11 @@ fn repair(log: &Arc<PartitionLog>, sources: &[&PartitionLog]) -> Vec<Range<Offse
                 .collect();
             runs.extend(rewrite.read_from_journal(8_000).unwrap());
             match runs.into_iter().min_by_key(|run| run.offsets.start) {
-                Some(run) if run.offsets.start > wanted.start => {
-                    rewrite.lose_to(run.offsets.start, Bytes::new()).unwrap()
-                }
+                Some(run) if run.offsets.start > wanted.start => rewrite
+                    .lose_to(run.offsets.start, Bytes::new(), None)
+                    .unwrap(),
                 Some(run) => assert!(rewrite.append(&run).unwrap()),
-                None => rewrite.lose_to(wanted.end, Bytes::new()).unwrap(),
+                None => rewrite.lose_to(wanted.end, Bytes::new(), None).unwrap(),
             }
         }
         lost.extend(rewrite.finish_repair().unwrap().unwrap());
