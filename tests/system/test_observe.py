@@ -331,6 +331,9 @@ def test_damaged_copy(cluster, prometheus):
     os.truncate(path, path.stat().st_size // 2)
     cluster.restart(node)
     prometheus.fires("OttlaReplicaDamaged")
+    # Its only replica may be on the same disk.
+    if "alone" in cluster.topics():
+        cluster.run("topic", "delete", "alone")
     cluster.kill(node["id"])
     shutil.rmtree(Path(node["data_dir"], "broker"))
     cluster.restart(node)

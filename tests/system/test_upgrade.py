@@ -5,6 +5,7 @@ is refused afterwards. No record may be lost or doubled, and committed offsets a
 A cluster that runs below feature level 4 is not upgraded node by node, and the attempt changes nothing."""
 
 import json
+import re
 import subprocess
 from pathlib import Path
 
@@ -81,11 +82,13 @@ def refused(cluster, node, program):
     def said():
         return log.read_text()[before:]
 
-    wait_for("the old node is refused with a clear error",
-             lambda: "version" in said() and "feature level" in said(), 30, detail=lambda: said()[-1500:])
+    # The node finds a newer checkpoint, or, before the first one is written, the controllers refuse it.
+    refusal = re.compile(r".*(written by a newer version|feature level).*")
+    wait_for("the old node is refused with a clear error", lambda: refusal.search(said()), 30,
+             detail=lambda: said()[-1500:])
     if is_running(process.pid):
         cluster.kill(node["id"])
-    return next(line for line in said().splitlines() if "feature level" in line)
+    return refusal.search(said())[0]
 
 
 def upgrade(cluster, option):

@@ -124,6 +124,8 @@ def test_aborted_records_stay_hidden_while_a_trim_deletes_them(single_node, seed
     # After a restart, the records are only on the disk.
     single_node.stop_node(1)
     single_node.restart_broker(single_node.node(1))
+    # An admin client that saw the partition without a leader refuses a trim.
+    clients = single_node.enter_context(Clients(single_node.bootstrap))
     assert clients.read(topic) == []
 
     readers = [clients.consumer("readers", {"isolation.level": "read_committed", "auto.offset.reset": "error",
