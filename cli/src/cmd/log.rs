@@ -795,10 +795,6 @@ mod tests {
         let controller = directory.path().join("controller");
         std::fs::create_dir_all(controller.join("snapshots")).unwrap();
         std::fs::write(controller.join("meta.json"), "{}").unwrap();
-        assert!(
-            told().contains("this is a controller's directory"),
-            "{}",
-            told()
-        );
+        assert!(told().contains("only a controller's files"), "{}", told());
     }
 }
