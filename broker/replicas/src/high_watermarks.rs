@@ -33,7 +33,7 @@ pub struct Saved {
     pub tombstones_removed_to: Offset,
 }
 
-/// Tells that a high watermark has advanced. It costs a replica one load while a save is due.
+/// Tells that a high watermark has advanced. While a save is due, a note writes nothing.
 #[derive(Debug, Default)]
 pub struct Unsaved {
     is_due: AtomicBool,

@@ -18,7 +18,7 @@ use tokio::time::{MissedTickBehavior, interval};
 /// How often retention runs while the disk is full.
 const SHORT_OF_ROOM_PAUSE: Duration = Duration::from_secs(1);
 
-/// How often what changes without a commit is saved, and old folders are given up.
+/// How often the tombstone bounds are saved, and the folders that were set aside are checked.
 const NOTES_INTERVAL: Duration = Duration::from_secs(5);
 /// How often the traffic of clients is noted.
 const THROUGHPUT_PERIOD: Duration = Duration::from_secs(1);
@@ -98,7 +98,7 @@ pub async fn set_strays_aside(
     tasks::blocking(move || manager.set_strays_aside(&image)).await;
 }
 
-/// Saves the notes on the replicas, and looks after the folders that were set aside.
+/// Saves the tombstone bounds, and looks after the folders that were set aside.
 pub async fn keep_notes(manager: Arc<ReplicaManager>) {
     loop {
         tokio::time::sleep(NOTES_INTERVAL).await;

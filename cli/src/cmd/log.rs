@@ -790,11 +790,19 @@ mod tests {
     #[test]
     fn a_controllers_directory_is_recognised() {
         let directory = tempfile::tempdir().unwrap();
-        let told = || log_directory(directory.path()).unwrap_err().to_string();
-        assert!(told().contains("use a node's data directory"), "{}", told());
+        let refusal = || log_directory(directory.path()).unwrap_err().to_string();
+        assert!(
+            refusal().contains("use a node's data directory"),
+            "{}",
+            refusal()
+        );
         let controller = directory.path().join("controller");
         std::fs::create_dir_all(controller.join("snapshots")).unwrap();
         std::fs::write(controller.join("meta.json"), "{}").unwrap();
-        assert!(told().contains("only a controller's files"), "{}", told());
+        assert!(
+            refusal().contains("only a controller's files"),
+            "{}",
+            refusal()
+        );
     }
 }
