@@ -15,7 +15,7 @@ from harness.storage import corrupt, files_with
 pytestmark = pytest.mark.shape("--nodes", "3")
 
 # Positions in the header of a batch. The lowest bit of a marker's sequence tells an abort from a commit.
-CHECKSUM, END_OF_SEQUENCE = 17, 56
+CHECKSUM, TIMESTAMP, END_OF_SEQUENCE = 17, 34, 56
 
 
 def values(tag, count=100):
@@ -34,11 +34,11 @@ def log_of(node):
     return Path(node["data_dir"], "broker/log")
 
 
-def corrupt_batch(cluster, node, value, index, position=CHECKSUM):
-    """Changes one bit of a batch in the segment with this value. Returns the segment."""
+def corrupt_batch(cluster, node, value, index, positions=(CHECKSUM, TIMESTAMP)):
+    """Changes bits of a batch in the segment with this value. Returns the segment."""
     [segment] = files_with(log_of(node) / "partitions", value)
     batch = json.loads(cluster.local("log", "dump", segment, "-o", "json").splitlines()[index])
-    corrupt(node, segment.read_bytes()[batch["position"]:][position:batch["size"]])
+    corrupt(node, segment.read_bytes()[batch["position"]:][:batch["size"]], positions)
     return segment
 
 
@@ -178,11 +178,52 @@ def test_a_transaction_whose_outcome_is_lost_is_reported_and_merges_with_no_othe
     cluster.transactions_end()
     node = cluster.node(1)
     cluster.stop_node(1)
-    for state in corrupt_batch(cluster, node, b"unknown", 1, position).parent.glob("*.producers"):
+    for state in corrupt_batch(cluster, node, b"unknown", 1, (position, TIMESTAMP)).parent.glob("*.producers"):
         state.unlink()
     cluster.restart_broker(node)
     assert consume(cluster, "orders", "--read-committed") == ["committed"]
     assert "records are lost: offsets 0 to 1 of orders-0" in health(cluster)
+    cluster.kill(1)
+    cluster.restart_broker(node)
+    assert consume(cluster, "orders", "--read-committed") == ["committed"]
+
+
+@pytest.mark.shape("--nodes", "1")
+@pytest.mark.parametrize(("index", "position", "report"), [
+    pytest.param(2, CHECKSUM, "records are lost: offsets 2 to 2 of orders-0", id="a record"),
+    pytest.param(3, END_OF_SEQUENCE, " healthy", id="a marker"),
+])
+def test_one_wrong_bit_changes_no_outcome_when_the_producer_state_is_lost(cluster, index, position, report):
+    cluster.run("topic", "create", "orders", "--partitions", "1")
+    long, short = (Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": it}) for it in ("long", "short"))
+
+    def write(producer, value):
+        producer.produce("orders", value)
+        assert producer.flush(30) == 0
+
+    for producer in long, short:
+        producer.init_transactions(60)
+        producer.begin_transaction()
+    write(long, "first")
+    write(short, "aborted")
+    write(short, "aborted too")
+    short.abort_transaction(60)
+    short.begin_transaction()
+    write(short, "second")
+    write(long, "third")
+    for producer in long, short:
+        producer.commit_transaction(60)
+    cluster.transactions_end()
+    node = cluster.node(1)
+    cluster.stop_node(1)
+    for state in corrupt_batch(cluster, node, b"first", index, [position]).parent.glob("*.producers"):
+        state.unlink()
+    cluster.restart_broker(node)
+    assert consume(cluster, "orders", "--read-committed") == ["first", "second", "third"]
+    wait_for("the report", lambda: report in health(cluster), detail=lambda: health(cluster))
+    cluster.kill(1)
+    cluster.restart_broker(node)
+    assert consume(cluster, "orders", "--read-committed") == ["first", "second", "third"]
 
 
 @pytest.mark.shape("--nodes", "1")
@@ -235,3 +276,14 @@ def test_removed_records_leave_all_files_by_the_deadline_beside_a_busy_topic(clu
 
     wait_for("the erasure", are_erased, 60)
     assert consume(cluster, "trimmed") == ["kept"]
+
+
+@pytest.mark.shape("--controllers", "1", "--brokers", "2")
+def test_erase_names_a_broker_that_it_could_not_reach(cluster):
+    running, stopped = cluster.with_role("broker")
+    cluster.stop_node(stopped["id"])
+    erased = cluster.attempt("cluster", "erase", "--timeout", "5s")
+    assert (erased.returncode, erased.stdout.splitlines()) == (3, [
+        f"broker {running['id']}: erased",
+        f"broker {stopped['id']}: not erased: it is fenced; repeat this command when it has joined again",
+    ])

@@ -6,6 +6,7 @@ A cluster that runs below feature level 4 is not upgraded node by node, and the 
 
 import json
 import re
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -72,9 +73,8 @@ def roll(cluster, program):
         cluster.healthy()
 
 
-def refused(cluster, node, program):
-    """The old program must say why it cannot take part any more, and change nothing."""
-    cluster.stop_node(node["id"])
+def refusal(cluster, node, program):
+    """Starts a stopped node with the old program. Returns why it cannot take part any more."""
     log = cluster.data_dir / f"restarted-{node['id']}.log"
     before = log.stat().st_size
     process = cluster.restart(node, program)
@@ -82,13 +82,23 @@ def refused(cluster, node, program):
     def said():
         return log.read_text()[before:]
 
-    # The node finds a newer checkpoint, or, before the first one is written, the controllers refuse it.
-    refusal = re.compile(r".*(written by a newer version|feature level).*")
-    wait_for("the old node is refused with a clear error", lambda: refusal.search(said()), 30,
+    reason = re.compile("written by a newer version|feature level")
+    wait_for("the old node is refused with a clear error", lambda: reason.search(said()), 30,
              detail=lambda: said()[-1500:])
     if is_running(process.pid):
         cluster.kill(node["id"])
-    return refusal.search(said())[0]
+    return reason.search(said())[0]
+
+
+def check_refusals(cluster, node, program):
+    """The old program changes nothing. If no newer checkpoint stops it, the controllers do."""
+    cluster.stop_node(node["id"])
+    refusal(cluster, node, program)
+    data_dir = Path(node["data_dir"])
+    own = data_dir.rename(data_dir.with_name("set-aside"))
+    assert refusal(cluster, node, program) == "feature level"
+    shutil.rmtree(data_dir)
+    own.rename(data_dir)
 
 
 def upgrade(cluster, option):
@@ -128,7 +138,7 @@ def test_upgrade(start_cluster, ottla, pytestconfig):
     check(f"the feature level is {newest}")
     if level < newest:
         node = cluster.nodes[0]
-        print(refused(cluster, node, old))
+        check_refusals(cluster, node, old)
         cluster.restart(node)
         cluster.healthy()
     # The coordinators load what both versions wrote. At the same level, the way back stays open.

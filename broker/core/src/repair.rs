@@ -4,6 +4,7 @@
 //! them.
 
 pub mod markers;
+pub mod remains;
 
 use std::ops::Range;
 

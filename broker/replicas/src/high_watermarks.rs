@@ -59,7 +59,8 @@ pub struct HighWatermarks {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     saved: Mutex<Entries>,
-    saving: Mutex<()>,
+    /// Held during a save.
+    has_failed: Mutex<bool>,
 }
 
 impl HighWatermarks {
@@ -72,7 +73,7 @@ impl HighWatermarks {
             disk,
             path,
             saved,
-            saving: Mutex::default(),
+            has_failed: Mutex::default(),
         }
     }
 
@@ -80,10 +81,18 @@ impl HighWatermarks {
         self.saved.lock().get(&id).copied().unwrap_or_default()
     }
 
-    /// Replaces the entries, unless they are the same. Blocks.
-    pub fn save(&self, current: impl FnOnce() -> Entries) -> io::Result<()> {
-        let _one_at_a_time = self.saving.lock();
-        let entries = current();
+    /// Replaces the entries, unless they are the same. Warns of the first failure in a row. Blocks.
+    pub fn save(&self, current: impl FnOnce() -> Entries) {
+        let mut has_failed = self.has_failed.lock();
+        let written = self.write(current());
+        if let (Err(error), false) = (&written, *has_failed) {
+            tracing::warn!(path = %self.path.display(), %error,
+                "could not save the high watermarks; will try again");
+        }
+        *has_failed = written.is_err();
+    }
+
+    fn write(&self, entries: Entries) -> io::Result<()> {
         if *self.saved.lock() == entries {
             return Ok(());
         }
@@ -150,9 +159,7 @@ mod tests {
             committed: Some(end),
             tombstones_removed_to: Offset(9),
         };
-        open()
-            .save(|| [(id(0), saved), (id(1), saved)].into())
-            .unwrap();
+        open().save(|| [(id(0), saved), (id(1), saved)].into());
         disk.flip_bit(&Path::new("/").join(FILE), 8 * 30).unwrap();
         assert_eq!(
             [0, 1].map(|index| open().saved(id(index))),

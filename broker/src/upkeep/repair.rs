@@ -12,6 +12,7 @@ use ottla_broker_admin::Broker;
 use ottla_broker_base::Caller;
 use ottla_broker_cluster::peers::{Peer, Reading};
 use ottla_broker_core::repair::markers::{LostMarkers, StandIns, first_abort_marker};
+use ottla_broker_core::repair::remains::Remains;
 use ottla_broker_core::repair::{Lack, Verdict, judge};
 use ottla_broker_replicas::DamageFound;
 use ottla_broker_replicas::replica::Replica;
@@ -244,22 +245,17 @@ impl Repair<'_> {
             let replica = self.broker.manager.get(log.id());
             let leader = (self.broker.image.current().partition(log.id())).and_then(|it| it.leader);
             let follows = leader.is_some_and(|leader| leader != self.broker.config.node_id);
-            let written = self.with_rewrite(move |rewrite| {
-                match step {
-                    Ok(run) => return rewrite.append(&run),
-                    Err(Verdict::Wait) => return Ok(false),
-                    Err(Verdict::SkipTo(to)) => rewrite.skip_to(to),
-                    Err(Verdict::LoseTo(to)) => {
-                        let found = stand_ins(&log, replica.as_deref(), lost.0.start..to, lost.1);
-                        // The leader may know the outcomes, and then supplies the markers.
-                        let is_final = |found: &StandIns| !follows || found.unknown_from.is_none();
-                        let Some(found) = found.ok().filter(is_final) else {
-                            return Ok(false);
-                        };
-                        rewrite.lose_to(to, found.markers, found.unknown_from)?;
-                    }
+            let written = self.with_rewrite(move |rewrite| match step {
+                Ok(run) => rewrite.append(&run),
+                Err(Verdict::Wait) => Ok(false),
+                Err(Verdict::SkipTo(to)) => {
+                    rewrite.skip_to(to);
+                    Ok(true)
                 }
-                Ok(true)
+                Err(Verdict::LoseTo(to)) => {
+                    let lost = (lost.0.start..to, lost.1);
+                    give_up(rewrite, &log, replica.as_deref(), lost, follows)
+                }
             });
             if written.await.transpose()? != Some(true) {
                 return Ok(Attempt::Waits(wanted));
@@ -386,6 +382,29 @@ impl Repair<'_> {
         self.rewrite = Some(rewrite);
         Some(result)
     }
+}
+
+/// Continues the segment behind offsets of which no source has an intact copy. Returns false if
+/// that has to wait. Blocks.
+fn give_up(
+    rewrite: &mut SegmentRewrite,
+    log: &PartitionLog,
+    replica: Option<&Replica>,
+    (offsets, epoch): Wanted,
+    is_follower: bool,
+) -> Result<bool, LogError> {
+    let to = offsets.end;
+    let bytes = rewrite.corrupt_bytes_to(to)?.unwrap_or_default();
+    let found = match Remains::of(&bytes, &offsets, epoch) {
+        Remains::Marker(batches) => return rewrite.append(&IntactRun { offsets, batches }),
+        Remains::OnlyRecords => Ok(StandIns::default()),
+        Remains::Unknown => stand_ins(log, replica, offsets, epoch),
+    };
+    let Some(found) = found.ok().filter(|it| it.are_final(is_follower)) else {
+        return Ok(false);
+    };
+    rewrite.lose_to(to, found.markers, found.unknown_from)?;
+    Ok(true)
 }
 
 /// The markers of the transactions that may have ended among the lost offsets. Blocks.

@@ -64,7 +64,7 @@ pub async fn run(args: EraseArgs) -> CommandResult {
         let erased = admin.erase_removed(target, request).await;
         let reason = |error: &ottla_client::ClientError| {
             if broker.fenced {
-                "it is down; start it, and repeat this command".to_owned()
+                "it is fenced; repeat this command when it has joined again".to_owned()
             } else {
                 error.to_string()
             }

@@ -3,7 +3,7 @@
 
 use std::io::IoSlice;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,11 +18,13 @@ use crate::disk::{DiskFile, OpenMode, read_readable};
 use crate::entry::Op;
 use crate::error::{IoContext as _, LogError, ReadError};
 use crate::retained::JournalCopies;
-use crate::segment::{Salvager, Scanner, Segment, check_batch, log_path};
+use crate::segment::{Salvager, Scanner, Segment, StoredSegment, check_batch, log_path};
 use crate::set_aside::{self, Loss};
 
 /// The size of one read, in bytes.
 const READ_BYTES: usize = 256 * 1024;
+/// The most corrupt bytes that are held in memory.
+const CORRUPT_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// A segment that is being written anew, from its first offset to its last.
 #[derive(Debug)]
@@ -35,7 +37,15 @@ pub struct SegmentRewrite {
     next: Offset,
     lost: Vec<Range<Offset>>,
     journal_copies: Option<JournalCopies>,
+    corrupt_parts: Option<Vec<CorruptPart>>,
     _claim: SegmentClaim,
+}
+
+/// What lies between two intact batches of a segment.
+#[derive(Debug, Clone)]
+struct CorruptPart {
+    offsets: Range<Offset>,
+    positions: Range<u64>,
 }
 
 impl PartitionLog {
@@ -71,6 +81,7 @@ impl PartitionLog {
             next,
             lost: Vec::new(),
             journal_copies: None,
+            corrupt_parts: None,
             _claim: claim,
         }))
     }
@@ -262,6 +273,25 @@ impl SegmentRewrite {
         Ok(())
     }
 
+    /// The corrupt bytes of exactly the wanted offsets below `to`. The first call reads the whole
+    /// segment. Blocks.
+    pub fn corrupt_bytes_to(&mut self, to: Offset) -> Result<Option<Vec<u8>>, LogError> {
+        let Some(file) = self.open_corrupt()? else {
+            return Ok(None);
+        };
+        let offsets = self.next..to;
+        let mut parts = self.corrupt_parts(&file)?.into_iter();
+        let part = parts
+            .find(|it| it.offsets == offsets)
+            .map(|it| it.positions);
+        let Some(Range { start, end }) = part.filter(|it| it.end - it.start <= CORRUPT_BYTES_MAX)
+        else {
+            return Ok(None);
+        };
+        let bytes = read_readable(&file, start, (end - start) as usize);
+        bytes.or_log("read", &self.path()).map(Some)
+    }
+
     /// Replaces the corrupt segment. If records are lost, their offsets and the corrupt bytes are
     /// set aside first. Returns those offsets; `None` if the log has changed meanwhile. Blocks.
     pub fn finish_repair(mut self) -> Result<Option<Vec<Range<Offset>>>, LogError> {
@@ -287,29 +317,56 @@ impl SegmentRewrite {
         self.output.swap_in(&self.log, &self.seen, 0..1, reason)
     }
 
-    /// Keeps the corrupt bytes at their positions, in a file with the segment's name. A file that
-    /// has taken that name is kept whole.
-    fn copy_corrupt_bytes(&self, folder: &Path) -> Result<(), LogError> {
-        let (shared, segment) = (&self.log.shared, &self.seen.segments[0]);
-        let path = log_path(&self.log.dir, segment.base);
-        let file = match shared.handles.open_anew(&path, OpenMode::Existing) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-            opened => opened.or_log("open", &path)?,
-        };
-        let size = file.size().or_log("get the size of", &path)?;
-        let (has_right_epoch, mut corrupt) = (self.log.epoch_check(), Vec::new());
-        let offsets = segment.base..self.seen.end;
-        let mut salvager = Salvager::new(&file, 0..size, offsets, &has_right_epoch);
-        if segment.check_identity(&file, &path).is_ok() {
-            while let Some(batch) = salvager.next().or_log("read", &path)? {
-                corrupt.extend(Some(batch.skipped).filter(|it| !it.is_empty()));
-            }
+    fn path(&self) -> PathBuf {
+        log_path(&self.log.dir, self.seen.segments[0].base)
+    }
+
+    /// `None` if the segment's file is missing.
+    fn open_corrupt(&self) -> Result<Option<StoredSegment>, LogError> {
+        let path = self.path();
+        match self.log.shared.handles.open_anew(&path, OpenMode::Existing) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            opened => opened.or_log("open", &path).map(Some),
         }
-        corrupt.push(salvager.positions);
-        let target = log_path(folder, segment.base);
+    }
+
+    /// A file that has taken the segment's name is corrupt as a whole.
+    fn corrupt_parts(&mut self, file: &StoredSegment) -> Result<Vec<CorruptPart>, LogError> {
+        if let Some(known) = &self.corrupt_parts {
+            return Ok(known.clone());
+        }
+        let (segment, path) = (&self.seen.segments[0], self.path());
+        let size = file.size().or_log("get the size of", &path)?;
+        let (has_right_epoch, mut parts) = (self.log.epoch_check(), Vec::new());
+        let mut from = segment.base;
+        let mut salvager = Salvager::new(file, 0..size, from..self.seen.end, &has_right_epoch);
+        if segment.check_identity(file, &path).is_err() {
+            let (offsets, positions) = (from..from, 0..size);
+            return Ok(vec![CorruptPart { offsets, positions }]);
+        }
+        while let Some(batch) = salvager.next().or_log("read", &path)? {
+            let (offsets, positions) = (from..batch.header.base_offset, batch.skipped);
+            if !positions.is_empty() {
+                parts.push(CorruptPart { offsets, positions });
+            }
+            from = batch.header.next_offset();
+        }
+        let (offsets, positions) = (salvager.offsets, salvager.positions);
+        parts.push(CorruptPart { offsets, positions });
+        Ok(self.corrupt_parts.insert(parts).clone())
+    }
+
+    /// Keeps the corrupt bytes at their positions, in a file with the segment's name.
+    fn copy_corrupt_bytes(&mut self, folder: &Path) -> Result<(), LogError> {
+        let Some(file) = self.open_corrupt()? else {
+            return Ok(());
+        };
+        let parts = self.corrupt_parts(&file)?;
+        let (shared, path) = (&self.log.shared, self.path());
+        let target = log_path(folder, self.seen.segments[0].base);
         let copy = shared.impatient_disk.open(&target, OpenMode::CreateEmpty);
         let copy = copy.or_log("create", &target)?;
-        for range in corrupt {
+        for range in parts.into_iter().map(|part| part.positions) {
             for at in range.clone().step_by(READ_BYTES) {
                 let bytes = (range.end - at).min(READ_BYTES as u64) as usize;
                 let bytes = read_readable(&file, at, bytes).or_log("read", &path)?;

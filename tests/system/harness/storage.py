@@ -14,12 +14,13 @@ def files_with(directory, content):
     return found
 
 
-def corrupt(node, content):
-    """Changes one bit of every copy that a stopped node has of these bytes."""
+def corrupt(node, content, positions=(0,)):
+    """Changes one bit at each of these positions, in every copy that a stopped node has of these bytes."""
     paths = files_with(Path(node["data_dir"]) / "broker", content)
     assert paths, f"no file has {content}"
     for path in paths:
-        position = path.read_bytes().index(content)
+        start = path.read_bytes().index(content)
         with path.open("r+b") as file:
-            file.seek(position)
-            file.write(bytes([content[0] ^ 1]))
+            for position in positions:
+                file.seek(start + position)
+                file.write(bytes([content[position] ^ 1]))

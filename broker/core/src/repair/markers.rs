@@ -54,6 +54,14 @@ pub struct StandIns {
     pub unknown_from: Option<Offset>,
 }
 
+impl StandIns {
+    /// Whether a replica may write them. A follower gives up no outcome, because its leader may
+    /// know it, and then supplies the marker.
+    pub fn are_final(&self, is_follower: bool) -> bool {
+        !is_follower || self.unknown_from.is_none()
+    }
+}
+
 impl LostMarkers {
     pub fn new(lost: Range<Offset>) -> LostMarkers {
         LostMarkers {
@@ -208,6 +216,14 @@ mod tests {
     fn a_new_epoch_shows_whose_marker_was_lost() {
         let later = [records(1, 0, 6), records(2, 1, 7)];
         assert_eq!(without_state(&later), aborts(2, 2));
+    }
+
+    #[test]
+    fn a_follower_leaves_an_unknown_outcome_to_its_leader() {
+        let unknown = without_state(&[end(1, Ending::Committed, 6)]);
+        assert!(unknown.are_final(false) && !unknown.are_final(true));
+        let known = without_state(&[end(1, Ending::Committed, 6), end(2, Ending::Aborted, 7)]);
+        assert!(known.are_final(true));
     }
 
     #[test]

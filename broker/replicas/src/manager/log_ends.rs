@@ -90,9 +90,7 @@ impl ReplicaManager {
             (saved != Saved::default()).then_some((id, saved))
         };
         let entries = || self.dirs.ids().into_iter().filter_map(entry).collect();
-        if let Err(error) = self.high_watermarks.save(entries) {
-            tracing::debug!(%error, "could not save the high watermarks");
-        }
+        self.high_watermarks.save(entries);
     }
 
     /// The offset below which a compaction may remove tombstones, as far as the other replicas are
