@@ -31,8 +31,8 @@ use crate::transport::{Transport, Unserved, canonical};
 const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a Kafka client may wait before its first request.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
-/// Idle connections get a keepalive ping this often, and are closed if there is no answer in time,
-/// so that peers that disappeared do not take up places.
+/// With [`PortLimits::pings`], an idle connection gets a ping this often, and is closed if there is
+/// no answer in time.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest headers of one call, in bytes.
@@ -75,6 +75,9 @@ pub struct PortPurpose {
 pub struct PortLimits {
     pub connections: usize,
     pub streams_per_connection: u32,
+    /// Whether gRPC peers must answer pings. A client cannot while it computes, and a ping waits
+    /// behind the records on a slow link.
+    pub pings: bool,
 }
 
 /// An accepted connection, counted as long as it lives.
@@ -164,7 +167,7 @@ fn serve_grpc(
         .initial_connection_window_size(H2_CONNECTION_WINDOW)
         .max_frame_size(H2_FRAME_SIZE)
         .max_concurrent_streams(limits.streams_per_connection)
-        .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
+        .http2_keepalive_interval(limits.pings.then_some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
         .http2_max_header_list_size(HEADER_BYTES_MAX)
         .add_routes(routes);
@@ -346,6 +349,11 @@ async fn to_grpc(
     purpose: &PortPurpose,
     on_open: Option<OnOpen>,
 ) {
+    if purpose.kafka.is_some()
+        && let Err(error) = stream.tcp().watch_host()
+    {
+        return tracing::debug!(%error, "a client's connection ended before its first call");
+    }
     let mut said = Vec::new();
     if !purpose.replication.all.is_empty() {
         // Under TLS the opening cannot be peeked at. A failure recurs in the server.

@@ -91,7 +91,7 @@ impl Transport {
         Ok(self)
     }
 
-    fn tcp(&self) -> &dyn Socket {
+    pub(crate) fn tcp(&self) -> &dyn Socket {
         match self {
             Transport::Plain(stream) => &**stream,
             Transport::Encrypted(stream, _) => &**stream.get_ref().0,

@@ -17,6 +17,7 @@ use crate::config::NodeConfig;
 const EXPORTER_LIMITS: PortLimits = PortLimits {
     connections: 16,
     streams_per_connection: 1,
+    pings: true,
 };
 
 impl Node {
@@ -43,6 +44,7 @@ impl Node {
         let limits = PortLimits {
             connections: self.files.internal,
             streams_per_connection: limits::STREAMS_PER_CONNECTION_MAX,
+            pings: true,
         };
         let (mut routes, stop) = (routes.routes(), self.stop.subscribe());
         if let Some(links) = &security.links {
@@ -78,6 +80,7 @@ impl Node {
         let limits = PortLimits {
             connections: self.files.clients,
             streams_per_connection: config.limits.streams_per_connection,
+            pings: false,
         };
         let (Some(broker), Some(threads)) = (&self.broker, &self.threads.broker) else {
             return;

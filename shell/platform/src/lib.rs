@@ -84,6 +84,11 @@ pub trait Platform: Sync {
     ) -> io::Result<usize> {
         Err(io::ErrorKind::Unsupported.into())
     }
+    /// Closes a connection whose peer has taken none of the sent bytes for so long. Without this,
+    /// the system's limit of retransmissions applies.
+    fn limit_unacknowledged(&self, _socket: BorrowedFd<'_>, _time: Duration) -> io::Result<()> {
+        Ok(())
+    }
     /// Whether [`Platform::sync_file_system`] waits for all writes, and reports every loss since
     /// the file was opened.
     fn can_sync_file_system(&self, file: &File) -> io::Result<bool>;

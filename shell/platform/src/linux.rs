@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::os::fd::{AsRawFd as _, BorrowedFd};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use rustix::fs::{Advice, FallocateFlags, OFlags};
 use rustix::process::Signal;
@@ -134,6 +135,11 @@ impl Platform for Linux {
             is_known
         };
         is_known && pages.iter().all(|it| it & 1 == 1)
+    }
+
+    fn limit_unacknowledged(&self, socket: BorrowedFd<'_>, time: Duration) -> io::Result<()> {
+        let ms = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+        Ok(rustix::net::sockopt::set_tcp_user_timeout(socket, ms)?)
     }
 
     fn send_file(

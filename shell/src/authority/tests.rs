@@ -114,6 +114,7 @@ async fn a_client_that_names_several_addresses_is_served() {
     let limits = PortLimits {
         connections: 10,
         streams_per_connection: 10,
+        pings: true,
     };
     let (_running, stop) = tokio::sync::watch::channel(false);
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");

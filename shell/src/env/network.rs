@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::os::fd::AsFd as _;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use ottla_log::disk::DiskFile;
@@ -16,6 +17,10 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// The number of connections that may wait to be accepted.
 const BACKLOG: i32 = 1_024;
+/// How long a watched host may be silent: Kafka's default session timeout.
+const HOST_TIMEOUT: Duration = Duration::from_secs(45);
+/// The pause before each TCP keepalive probe.
+const PROBE_PAUSE: Duration = Duration::from_secs(5);
 
 pub trait Network: Debug + Send + Sync + 'static {
     fn bind(&self, address: SocketAddr) -> io::Result<Detached<dyn Acceptor>>;
@@ -70,6 +75,11 @@ pub trait Socket: AsyncRead + AsyncWrite + Debug + Unpin + Send + Sync + 'static
         _range: Range<u64>,
     ) -> Poll<io::Result<usize>> {
         Poll::Ready(Err(io::ErrorKind::Unsupported.into()))
+    }
+
+    /// Makes it fail when the peer's host is gone. The host also answers for a busy process.
+    fn watch_host(&self) -> io::Result<()> {
+        Ok(())
     }
 
     /// Takes it from its runtime, so that another can serve it.
@@ -168,6 +178,15 @@ impl Socket for TcpStream {
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         TcpStream::peer_addr(self)
+    }
+
+    fn watch_host(&self) -> io::Result<()> {
+        let keepalive = socket2::TcpKeepalive::new()
+            .with_time(PROBE_PAUSE)
+            .with_interval(PROBE_PAUSE)
+            .with_retries((HOST_TIMEOUT.as_secs() / PROBE_PAUSE.as_secs()) as u32 - 1);
+        socket2::SockRef::from(self).set_tcp_keepalive(&keepalive)?;
+        platform().limit_unacknowledged(self.as_fd(), HOST_TIMEOUT)
     }
 
     fn reattach(&mut self) -> io::Result<()> {

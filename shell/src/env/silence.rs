@@ -217,6 +217,10 @@ impl Socket for Gated<dyn Socket> {
         self.inner.poll_send_file(context, file, range)
     }
 
+    fn watch_host(&self) -> io::Result<()> {
+        self.inner.watch_host()
+    }
+
     fn reattach(&mut self) -> io::Result<()> {
         self.inner.reattach()
     }
