@@ -16,6 +16,7 @@ use ottla_shell::Connection;
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor, SerializeOptions};
 use serde_json::json;
+use tokio::time::{Instant, timeout_at};
 use tonic::body::Body;
 use tonic::service::Routes;
 use tonic::{Code, Status};
@@ -24,6 +25,7 @@ use tower::ServiceExt as _;
 use crate::admission::{Admission, is_small};
 use crate::answer::Answer;
 use crate::door::Site;
+use crate::json_nulls;
 use crate::visitor::{Denied, Visitor};
 
 const JSON: &str = "application/json";
@@ -105,25 +107,26 @@ impl Connect {
             let status = Status::unimplemented("streams need gRPC; use Publish or Read instead");
             return failure(StatusCode::NOT_IMPLEMENTED, &status);
         }
-        let named = header(&head, CONTENT_TYPE.as_str())
-            .and_then(|it| it.split(';').next())
-            .unwrap_or_default()
-            .trim();
-        let Some(format) = [JSON, PROTOBUF]
-            .into_iter()
-            .find(|it| it.eq_ignore_ascii_case(named))
-        else {
-            let status =
-                Status::invalid_argument(format!("Content-Type must be {JSON} or {PROTOBUF}"));
-            return failure(StatusCode::UNSUPPORTED_MEDIA_TYPE, &status);
+        let Some(format) = header(&head, CONTENT_TYPE.as_str()).and_then(format_of) else {
+            let message = format!("Content-Type must be {JSON} in UTF-8, or {PROTOBUF}");
+            return failure(
+                StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                &Status::invalid_argument(message),
+            );
+        };
+        let Some(timeout) = timeout_of(&head) else {
+            let status = Status::invalid_argument("Connect-Timeout-Ms must be a number");
+            return failure(StatusCode::BAD_REQUEST, &status);
         };
         let call = UnaryCall {
             head,
             connection,
             method,
             is_json: format == JSON,
+            deadline: Instant::now() + timeout,
         };
-        match self.serve(site, &call, body).await {
+        let served = timeout_at(call.deadline, self.serve(site, &call, body)).await;
+        match served.unwrap_or_else(|_| Err(deadline_exceeded())) {
             Ok(message) => Answer::new(StatusCode::OK, format, message),
             Err(status) => failure(http_status(status.code()), &status),
         }
@@ -170,6 +173,7 @@ struct UnaryCall {
     connection: Connection,
     method: MethodDescriptor,
     is_json: bool,
+    deadline: Instant,
 }
 
 impl UnaryCall {
@@ -209,16 +213,13 @@ impl UnaryCall {
                 ))
             })?;
         }
-        let timeout_ms =
-            header(&self.head, "connect-timeout-ms").map_or(Ok(TIMEOUT_MS_MAX), str::parse);
-        let timeout_ms = timeout_ms
-            .map_err(|_| Status::invalid_argument("Connect-Timeout-Ms must be a number"))?;
+        let left_ms = self.deadline.duration_since(Instant::now()).as_millis();
+        if left_ms == 0 {
+            return Err(deadline_exceeded());
+        }
         let mut request = http::Request::post(self.head.uri.path())
             .header(CONTENT_TYPE, "application/grpc")
-            .header(
-                "grpc-timeout",
-                format!("{}m", timeout_ms.min(TIMEOUT_MS_MAX)),
-            )
+            .header("grpc-timeout", format!("{left_ms}m"))
             .extension(self.connection.clone());
         for name in [AUTHORIZATION.as_str(), USER_AGENT.as_str(), "traceparent"] {
             for value in self.head.headers.get_all(name) {
@@ -233,11 +234,15 @@ impl UnaryCall {
 
     /// An unknown field is an error: a misspelt `producer` must not make a call unsafe to repeat.
     fn parse_json(&self, json: &[u8]) -> serde_json::Result<Bytes> {
-        let mut reader = serde_json::Deserializer::from_slice(
-            json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json),
-        );
-        let message = DynamicMessage::deserialize(self.method.input(), &mut reader)?;
+        let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
+        let mut reader = serde_json::Deserializer::from_slice(json);
+        let mut message = DynamicMessage::deserialize(self.method.input(), &mut reader)?;
         reader.end()?;
+        if json.windows(4).any(|it| it == b"null") {
+            let mut marked = serde_json::from_slice(json)?;
+            json_nulls::mark(&self.method.input(), &mut marked);
+            message = DynamicMessage::deserialize(self.method.input(), marked)?;
+        }
         Ok(message.encode_to_vec().into())
     }
 
@@ -257,6 +262,39 @@ impl UnaryCall {
         json.push(b'\n');
         Ok(json.into())
     }
+}
+
+fn deadline_exceeded() -> Status {
+    Status::deadline_exceeded("the call did not finish within its timeout")
+}
+
+/// `None` if the type or the character set is not served.
+fn format_of(content_type: &str) -> Option<&'static str> {
+    let mut parts = content_type.split(';').map(str::trim);
+    let named = parts.next()?;
+    let is_other_charset = |(name, value): (&str, &str)| {
+        let is_utf8 = |it: &&str| it.eq_ignore_ascii_case(value.trim_matches('"'));
+        name.eq_ignore_ascii_case("charset") && !["utf-8", "utf8"].iter().any(is_utf8)
+    };
+    let format = [JSON, PROTOBUF]
+        .into_iter()
+        .find(|it| it.eq_ignore_ascii_case(named));
+    format.filter(|it| {
+        *it != JSON
+            || !parts
+                .filter_map(|it| it.split_once('='))
+                .any(is_other_charset)
+    })
+}
+
+/// `None` if the header is malformed.
+fn timeout_of(head: &Parts) -> Option<Duration> {
+    let ms = match header(head, "connect-timeout-ms") {
+        Some(text) if text.starts_with('+') => return None,
+        Some(text) => text.parse().ok()?,
+        None => TIMEOUT_MS_MAX,
+    };
+    Some(Duration::from_millis(ms.min(TIMEOUT_MS_MAX)))
 }
 
 fn internal(error: impl ToString) -> Status {
@@ -308,6 +346,7 @@ fn http_status(code: Code) -> StatusCode {
         Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
         Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
         Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+        Code::Cancelled => StatusCode::from_u16(499).expect("it has three digits"),
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }

@@ -11,6 +11,7 @@ mod console;
 mod door;
 mod drills;
 mod hosts;
+mod json_nulls;
 mod login;
 mod node;
 mod pages;
