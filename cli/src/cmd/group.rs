@@ -58,6 +58,9 @@ pub struct ResetArgs {
     /// Only this topic; may be given several times. By default all topics that the group has read
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
+    /// Only this partition of each --topic; may be given several times
+    #[arg(long = "partition", value_name = "N", requires = "topics")]
+    partitions: Vec<i32>,
     /// Where to continue: an offset, start, end, +N, -N, or @ and a time, as for `ottla consume
     /// --offset`
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
@@ -219,6 +222,14 @@ async fn reset(args: ResetArgs) -> CommandResult {
     let topics = args.topics.into_iter().collect();
     let plan = reset::plan(&client, args.name, topics, args.to, args.share).await;
     let mut plan = plan.map_err(groups::reset::failed)?;
+    let is_planned = |wanted: &&i32| plan.offsets.iter().any(|it| it.partition == **wanted);
+    if let Some(missing) = args.partitions.iter().find(|it| !is_planned(it)) {
+        let reason = anyhow::anyhow!("there is no partition {missing} in these topics");
+        return Err(CommandError::new(Exit::NotFound, reason));
+    }
+    if !args.partitions.is_empty() {
+        (plan.offsets).retain(|it| args.partitions.contains(&it.partition));
+    }
     if args.execute {
         reset::execute(&client, &mut plan)
             .await
