@@ -16,8 +16,8 @@ pub use batch::MetadataBatch;
 pub use delta::{MetadataDelta, ReplayError};
 pub use image::{
     Activation, Activations, BrokerRegistration, ControllerRegistration, LEVEL_BEST_COPY,
-    LEVEL_FEATURE, LEVEL_NEWEST, LEVEL_OLDEST, LEVELS, Level, LevelTooOld, MetadataImage,
-    MirrorImage, PartitionImage, TopicImage, Topics, overrides, release,
+    LEVEL_FEATURE, LEVEL_NEWEST, LEVEL_OLDEST, LEVEL_WHOLE_GRPC, LEVELS, Level, LevelTooOld,
+    MetadataImage, MirrorImage, PartitionImage, TopicImage, Topics, overrides, release,
 };
 pub use record::{
     AccessChanged, BackupChanged, BrokerChanged, BrokerRegistered, BrokerUnregistered, Cause,

@@ -53,7 +53,7 @@ impl From<v1::SubscribedRecord> for Record {
     fn from(it: v1::SubscribedRecord) -> Record {
         let header = |it: v1::PlainHeader| Header {
             key: it.key,
-            value: it.value_bytes.or(Some(it.value.into())),
+            value: (!it.null_value).then(|| it.value_bytes.unwrap_or(it.value.into())),
         };
         Record {
             offset: Offset(it.offset),

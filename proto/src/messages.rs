@@ -11,12 +11,14 @@ use std::task::{Context, Poll};
 use bytes::{Buf, BufMut as _, Bytes, BytesMut};
 use http::{HeaderValue, Request, Response, Uri, header};
 use http_body::Body as _;
+use ottla_model::compression::{Compression, DecompressError};
 use parking_lot::Mutex;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 use prost::{DecodeError, Message};
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::body::Body;
 use tonic::codec::{Codec as _, EncodeBody};
+use tonic::metadata::MetadataMap;
 use tonic::server::NamedService;
 use tonic::{Code, Status};
 use tonic_prost::ProstCodec;
@@ -43,6 +45,28 @@ pub fn encoded(message: &impl Message) -> Bytes {
     // Encoding fails only if the buffer is too small, and this one grows.
     let _ = message.encode(&mut out);
     out.freeze()
+}
+
+/// The header that names the codec of a stream's compressed messages.
+pub const ENCODING_HEADER: &str = "grpc-encoding";
+
+/// The codec that a request names.
+pub fn encoding(metadata: &MetadataMap) -> Option<Compression> {
+    let named = metadata.get(ENCODING_HEADER)?;
+    let mut codecs = [Compression::Gzip, Compression::Zstd].into_iter();
+    codecs.find(|codec| *named == codec.name())
+}
+
+/// Like [`encoded`], at the codec's fastest level.
+///
+/// # Errors
+/// If the encoder fails.
+pub fn compressed(message: &impl Message, codec: Compression) -> Result<Bytes, Status> {
+    let mut out = vec![1, 0, 0, 0, 0];
+    codec.compress_at(Some(1), &message.encode_to_vec(), &mut out)?;
+    let length = u32::try_from(out.len() - PREFIX_BYTES).unwrap_or(u32::MAX);
+    out[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+    Ok(out.into())
 }
 
 /// The limits of a message.
@@ -92,6 +116,7 @@ pub struct Messages<M, R: Room = NoBounds> {
     body: Body,
     received: Rope,
     limits: MessageLimits,
+    codec: Option<Compression>,
     room: R,
     /// The reservation for the message that is arriving.
     part: Option<R::Part>,
@@ -112,6 +137,7 @@ impl<M: Message + Default, R: Room> Messages<M, R> {
             body,
             received: Rope::default(),
             limits,
+            codec: None,
             room,
             part: None,
             _message: PhantomData,
@@ -130,7 +156,10 @@ impl<M: Message + Default, R: Room> Messages<M, R> {
         let body = request.extensions_mut().remove::<RawBody>();
         let body = body.and_then(|body| body.0.lock().take());
         let body = body.ok_or_else(|| Status::internal("the request's messages were taken"))?;
-        Ok(Messages::within(body, limits, room))
+        Ok(Messages {
+            codec: encoding(request.metadata()),
+            ..Messages::within(body, limits, room)
+        })
     }
 
     /// The next message; `None` at the end of the stream. Cancel safe: no data is lost if the
@@ -178,9 +207,10 @@ impl<M: Message + Default, R: Room> Messages<M, R> {
         let Some([compressed, ..]) = self.received.peek::<PREFIX_BYTES>() else {
             return Ok(None);
         };
-        if compressed != 0 {
+        let codec = self.codec.filter(|_| compressed != 0);
+        if compressed != 0 && codec.is_none() {
             return Err(Status::unimplemented(
-                "this call does not support compressed messages",
+                "a compressed message needs the header grpc-encoding with gzip or zstd",
             ));
         }
         let length = self.length().unwrap_or(0);
@@ -193,6 +223,11 @@ impl<M: Message + Default, R: Room> Messages<M, R> {
         }
         if self.received.remaining() < PREFIX_BYTES + length {
             return Ok(None);
+        }
+        if let Some(codec) = codec {
+            self.received.advance(PREFIX_BYTES);
+            let message = self.received.copy_to_bytes(length);
+            return decode_compressed(&message, codec, self.limits).map(Some);
         }
         if self.limits.fields < usize::MAX {
             let mut look = self.received.look(PREFIX_BYTES + length);
@@ -209,6 +244,21 @@ impl<M: Message + Default, R: Room> Messages<M, R> {
         let [_, length @ ..] = self.received.peek::<PREFIX_BYTES>()?;
         Some(u32::from_be_bytes(length) as usize)
     }
+}
+
+fn decode_compressed<M: Message + Default>(
+    message: &[u8],
+    codec: Compression,
+    limits: MessageLimits,
+) -> Result<M, Status> {
+    let message = codec
+        .decompress(message, limits.bytes)
+        .map_err(|error| match error {
+            DecompressError::TooLarge { .. } => Status::out_of_range(error.to_string()),
+            DecompressError::Damaged { .. } => Status::internal(error.to_string()),
+        })?;
+    check_fields(&*message, limits.fields)?;
+    M::decode(Bytes::from(message)).map_err(malformed)
 }
 
 fn malformed(error: DecodeError) -> Status {
@@ -428,6 +478,18 @@ mod tests {
             assert!(messages.part.is_none(), "it is given back");
         }
         assert_eq!(asked.lock()[..], [92]);
+    }
+
+    #[tokio::test]
+    async fn a_compressed_message_is_held_to_the_limit_after_its_decompression() {
+        for codec in [Compression::Gzip, Compression::Zstd] {
+            let message = |bytes| compressed(&"x".repeat(bytes), codec).unwrap();
+            let mut stream = messages(vec![message(90), encoded(&["plain"]), message(900)], None);
+            stream.codec = Some(codec);
+            assert_eq!(stream.next().await.unwrap(), Some("x".repeat(90)));
+            assert_eq!(stream.next().await.unwrap().as_deref(), Some("plain"));
+            assert_eq!(stream.next().await.unwrap_err().code(), Code::OutOfRange);
+        }
     }
 
     #[tokio::test]

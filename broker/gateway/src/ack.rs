@@ -10,8 +10,9 @@ use ottla_broker_core::groups::{Commit, MemberRef, Name, NewOffset};
 use ottla_broker_core::transactions::{Producer, Version};
 use ottla_broker_service::joining::InTransaction;
 use ottla_broker_service::{DataPlane, groups};
-use ottla_model::ErrorCode;
+use ottla_metadata::LEVEL_WHOLE_GRPC;
 use ottla_model::error::ApiError;
+use ottla_model::{ErrorCode, Offset};
 
 use crate::coordinator::CoordinatorCall;
 use crate::invalid;
@@ -19,13 +20,21 @@ use crate::invalid;
 const TOKENS_MAX: usize = 10_000;
 const FIELD: &str = "ack_tokens";
 
+/// What a client acknowledges.
+#[derive(Debug, Clone, Default)]
+pub struct Acknowledgement {
+    pub tokens: Vec<String>,
+    /// Limits the only token to the records before this offset.
+    pub before: Option<Offset>,
+}
+
 pub async fn ack(
     broker: &DataPlane,
     caller: &Caller,
-    texts: &[String],
+    acknowledgement: &Acknowledgement,
     timeout: Duration,
 ) -> Result<(), ApiError> {
-    let tokens = checked_tokens(broker, caller, texts)?;
+    let tokens = checked_tokens(broker, caller, acknowledgement)?;
     CoordinatorCall::Commit {
         tokens,
         transaction: None,
@@ -38,8 +47,9 @@ pub async fn ack(
 pub(crate) fn checked_tokens(
     broker: &DataPlane,
     caller: &Caller,
-    texts: &[String],
+    acknowledgement: &Acknowledgement,
 ) -> Result<Vec<AckToken>, ApiError> {
+    let texts = &acknowledgement.tokens;
     if !(1..=TOKENS_MAX).contains(&texts.len()) {
         return Err(invalid(
             FIELD,
@@ -68,9 +78,38 @@ pub(crate) fn checked_tokens(
     }
     broker.permit(caller, Operation::Read, Resource::group(&first.group))?;
     broker.permit(caller, Operation::Read, Resource::topic(&first.topic))?;
+    if let Some(before) = acknowledgement.before {
+        limit_token(broker, &mut tokens, before)?;
+    }
     tokens.sort_by_key(|it| (it.partition, Reverse(it.next)));
     tokens.dedup_by_key(|it| it.partition);
     Ok(tokens)
+}
+
+fn limit_token(
+    broker: &DataPlane,
+    tokens: &mut [AckToken],
+    before: Offset,
+) -> Result<(), ApiError> {
+    let problem = match tokens {
+        // A broker of an earlier version would acknowledge the whole response.
+        _ if broker.image.current().level() < LEVEL_WHOLE_GRPC => {
+            format!("needs feature level {LEVEL_WHOLE_GRPC}; run `ottla cluster upgrade`")
+        }
+        [token] if (Offset::ZERO..=token.next).contains(&before) => {
+            token.next = before;
+            return Ok(());
+        }
+        [token] => format!(
+            "is {before}, but the token's response ends before {}",
+            token.next
+        ),
+        _ => "needs exactly one ack token".to_owned(),
+    };
+    Err(invalid(
+        "ack_before_offset",
+        format!("ack_before_offset {problem}"),
+    ))
 }
 
 /// Commits at this broker, which coordinates the group. A commit names one member epoch.
@@ -80,6 +119,16 @@ pub(crate) async fn commit(
     tokens: &[AckToken],
     transaction: Option<&(String, Producer)>,
 ) -> Result<(), ApiError> {
+    let image = broker.image.current();
+    let is_of_earlier_topic = |token: &&AckToken| {
+        let current = image.topic_by_name(&token.topic).map(|it| it.id);
+        token
+            .topic_id
+            .is_some_and(|id| current.is_some_and(|it| it != id))
+    };
+    if let Some(token) = tokens.iter().find(is_of_earlier_topic) {
+        return Err(topic_deleted(&token.topic));
+    }
     let mut tokens = Vec::from_iter(tokens);
     tokens.sort_by_key(|it| it.epoch);
     for of_epoch in Vec::from_iter(tokens.chunk_by(|a, b| a.epoch == b.epoch)) {
@@ -103,15 +152,16 @@ pub(crate) async fn commit(
         };
         match results.map(|it| it.into_iter().collect()) {
             Ok(Ok(())) => {}
-            Ok(Err(code @ ErrorCode::UnknownTopicOrPartition)) => {
-                return Err(
-                    ApiError::new(code, format!("the topic '{topic}' was deleted")).in_field(FIELD),
-                );
-            }
+            Ok(Err(ErrorCode::UnknownTopicOrPartition)) => return Err(topic_deleted(topic)),
             Ok(Err(code)) | Err(code) => return Err(group_error(group, code, code.name())),
         }
     }
     Ok(())
+}
+
+fn topic_deleted(topic: &str) -> ApiError {
+    let message = format!("the topic '{topic}' was deleted");
+    ApiError::new(ErrorCode::UnknownTopicOrPartition, message).in_field(FIELD)
 }
 
 fn commit_of(tokens: &[&AckToken]) -> Commit {

@@ -53,6 +53,8 @@ pub(crate) struct SubscriberHeartbeat {
     pub topic_id: TopicId,
     pub owned: BTreeSet<PartitionIndex>,
     pub rebalance_timeout_ms: i32,
+    /// In the leave of a member whose stream has failed.
+    pub removal: Option<String>,
 }
 
 impl CoordinatorCall {
@@ -237,6 +239,7 @@ async fn heartbeat(
                 .collect(),
         ),
         classic: None,
+        removal: request.removal.clone(),
     };
     let decided = groups::decided(
         &broker.groups,

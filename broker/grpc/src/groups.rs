@@ -93,6 +93,7 @@ fn beat(
         .iter()
         .map(|topic| Name::from(topic.as_str()));
     Ok(Beat {
+        removal: None,
         group: Name::from(request.group.as_str()),
         member: Name::from(request.member.as_str()),
         epoch: request.epoch,

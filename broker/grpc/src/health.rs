@@ -43,6 +43,7 @@ impl Health {
     /// Adds the service to the routes of a port.
     pub fn add_to(&self, routes: &mut RoutesBuilder) {
         let service = HealthServer::new(HealthService::from_health_reporter(self.reporter.clone()));
+        let service = ottla_broker_grpc_data::decompressing!(service);
         routes.add_service(service.max_decoding_message_size(SMALL_MESSAGE_BYTES_MAX));
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_broker_admin::BrokerCell;
 use ottla_broker_base::Listener;
+use ottla_broker_grpc_data::decompressing;
 use ottla_broker_grpc_data::held_body::HoldUntilSent;
 use ottla_broker_grpc_data::replica::ProbeIdentity;
 use ottla_broker_grpc_data::services::{self, ClientLayers};
@@ -46,13 +47,11 @@ pub fn client_routes(layers: &ClientLayers, health: &Health) -> Routes {
         .max_decoding_message_size(ADMIN_MESSAGE_BYTES_MAX);
     let groups = GroupServiceServer::new(GroupRpc(cell.clone()))
         .max_decoding_message_size(CLUSTER_MESSAGE_BYTES_MAX);
-    let cluster = HoldUntilSent::new(
-        ClusterServiceServer::new(ClusterRpc {
-            cell: cell.clone(),
-            watches: Arc::new(Watches::default()),
-        })
-        .max_decoding_message_size(CLUSTER_MESSAGE_BYTES_MAX),
-    );
+    let cluster = ClusterServiceServer::new(ClusterRpc {
+        cell: cell.clone(),
+        watches: Arc::new(Watches::default()),
+    })
+    .max_decoding_message_size(CLUSTER_MESSAGE_BYTES_MAX);
     let operations = OperationsServiceServer::new(OperationsRpc(cell.clone()))
         .max_decoding_message_size(CLUSTER_MESSAGE_BYTES_MAX);
     let drills = DrillServiceServer::new(DrillRpc(cell.clone()))
@@ -62,15 +61,15 @@ pub fn client_routes(layers: &ClientLayers, health: &Health) -> Routes {
     let schemas = SchemaServiceServer::new(SchemaRpc(cell.clone()))
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX / 2);
     routes
-        .add_service(layers.wrap(admin))
-        .add_service(layers.wrap(access))
-        .add_service(layers.wrap(cluster))
-        .add_service(layers.wrap(drills))
-        .add_service(layers.wrap(groups))
-        .add_service(layers.wrap(mirrors))
-        .add_service(layers.wrap(schemas))
-        .add_service(layers.wrap(transactions(cell, Listener::Client)))
-        .add_service(layers.wrap(operations));
+        .add_service(layers.wrap(decompressing!(admin)))
+        .add_service(layers.wrap(decompressing!(access)))
+        .add_service(layers.wrap(HoldUntilSent::new(decompressing!(cluster))))
+        .add_service(layers.wrap(decompressing!(drills)))
+        .add_service(layers.wrap(decompressing!(groups)))
+        .add_service(layers.wrap(decompressing!(mirrors)))
+        .add_service(layers.wrap(decompressing!(schemas)))
+        .add_service(layers.wrap(decompressing!(transactions(cell, Listener::Client))))
+        .add_service(layers.wrap(decompressing!(operations)));
     add_reflection(&mut routes);
     routes.routes()
 }

@@ -163,6 +163,7 @@ pub async fn beat(call: Call, request: ConsumerGroupHeartbeatRequest) -> Answer 
     };
     let topics = request.subscribed_topic_names.as_ref();
     let beat = Beat {
+        removal: None,
         group: name(&request.group_id),
         member: name(&member),
         epoch: request.member_epoch,

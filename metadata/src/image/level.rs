@@ -19,6 +19,9 @@ pub const LEVEL_NEWEST: u16 = LEVELS[LEVELS.len() - 1].number;
 
 /// Elections compare logs, and replicas repair each other.
 pub const LEVEL_BEST_COPY: u16 = 5;
+/// Subscribers acknowledge parts of responses, and brokers commit their progress over markers.
+/// Publishers write records that fit only when compressed.
+pub const LEVEL_WHOLE_GRPC: u16 = 5;
 
 /// What comes with a level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,6 +47,7 @@ pub const LEVELS: &[Level] = &[
             "elections that compare logs after a crash",
             "the repair of corrupt segments from other replicas",
             "checkpoints that detect lost and exchanged files",
+            "partial acknowledgements and compressed large records over gRPC",
         ],
     },
 ];

@@ -30,7 +30,8 @@ pub use activations::{Activation, Activations};
 pub use broker::{BrokerRegistration, ControllerRegistration, release};
 pub(crate) use index::PartitionIndexes;
 pub use level::{
-    LEVEL_BEST_COPY, LEVEL_FEATURE, LEVEL_NEWEST, LEVEL_OLDEST, LEVELS, Level, LevelTooOld,
+    LEVEL_BEST_COPY, LEVEL_FEATURE, LEVEL_NEWEST, LEVEL_OLDEST, LEVEL_WHOLE_GRPC, LEVELS, Level,
+    LevelTooOld,
 };
 pub use mirror::MirrorImage;
 pub use partition::PartitionImage;

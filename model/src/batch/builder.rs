@@ -103,7 +103,8 @@ impl BatchBuilder {
         if self.count == 0 {
             self.base_timestamp = record.timestamp;
         }
-        let timestamp_delta = record.timestamp.0 - self.base_timestamp.0;
+        // Validation refuses a batch whose timestamps are so far apart that this wraps.
+        let timestamp_delta = record.timestamp.0.wrapping_sub(self.base_timestamp.0);
         let offset_delta = i64::from(self.count);
         let length = record_bytes(timestamp_delta, offset_delta, record);
         if self.bytes.len() + length + 10 > i32::MAX as usize {

@@ -17,10 +17,10 @@ TIMEOUT = 60
 class Log:
     """`LogService` of one broker. A call takes the fields of its request."""
 
-    def __init__(self, address, credentials=None):
+    def __init__(self, address, credentials=None, compression=None):
         options = [("grpc.use_local_subchannel_pool", 1)]
-        self.stub = services.LogServiceStub(
-            grpc.secure_channel(address, credentials, options) if credentials else grpc.insecure_channel(address, options))
+        self.stub = services.LogServiceStub(grpc.secure_channel(address, credentials, options, compression) if credentials
+                                            else grpc.insecure_channel(address, options, compression))
 
     def __getattr__(self, call):
         return lambda **fields: getattr(self.stub, call)(getattr(pb, f"{call}Request")(**fields), timeout=TIMEOUT)

@@ -35,7 +35,22 @@ def test_the_commands_of_the_page_print_what_it_shows(cluster):
     cluster.run("topic", "create", "greetings", "--partitions", "1")
     cluster.healthy()
     printed = run("bash", "-ec", block("sh", "curl").replace("127.0.0.1:9092", cluster.nodes[0]["client"]))
-    assert re.sub(r"\d{13}", "", printed) == re.sub(r"\d{13}", "", block("json", "positions"))
+    varying = re.compile(r'\d{13}|(?<="topicId":")[^"]+')
+    assert varying.sub("", printed) == varying.sub("", block("json", "positions"))
+
+
+def test_null_in_json_is_stored_as_null(cluster, side, topic):
+    headers = [{"key": "null", "value": None}, {"key": "empty"}]
+    sent = [{"value": None, "headers": headers}, {"valueBytes": None}, {"value": "null", "valueBytes": None}, {}]
+    assert curl(f"http://{cluster.nodes[0]['client']}", "Publish", {"topic": topic, "records": sent}, *JSON)[0] == 200
+    stored = side.read(topic)
+    assert ([it[4] for it in stored], stored[0][5]) == ([None, None, b"null", b""], [("null", None), ("empty", b"")])
+
+
+def test_a_call_ends_at_its_timeout(cluster, side, topic):
+    fetch = {"fetch": {"maxWaitMs": 20_000, "partitions": [{"partition": {"topic": topic}}]}}
+    leader = cluster.node(side.partitions(topic)[0].leader)
+    assert curl(f"http://{leader['client']}", "FetchOnce", fetch, *JSON, "-H", "Connect-Timeout-Ms: 500")[0] == 504
 
 
 @pytest.mark.parametrize("version", ["--http1.1", "--http2-prior-knowledge"])
@@ -47,6 +62,9 @@ def test_a_bad_request_stores_nothing(cluster, side, topic, version):
         ("Publish", body, (*JSON, "-H", "Host: example.com"), 403, "console.hosts"),
         ("Publish", body | {"prodcuer": "x"}, JSON, 400, "prodcuer"), ("Publish", json.dumps(body) * 2, JSON, 400, "trailing"),
         ("Publish", " " * ((2 << 20) + 1), JSON, 400, "at most"), ("Publish", body | {"topic": "missing"}, JSON, 404, "UNKNOWN_TOPIC"),
+        ("Publish", body, (*JSON, "-H", "Connect-Timeout-Ms: 0"), 504, "timeout"),
+        ("Publish", body, (*JSON, "-H", "Connect-Timeout-Ms: +500"), 400, "number"),
+        ("Publish", body, ("-H", "Content-Type: application/json; charset=iso-8859-1"), 415, "UTF-8"),
         ("Subscribe", {}, JSON, 501, "Read"), ("Missing", {}, JSON, 404, "unimplemented"),
     ]:
         answer = curl(url, call, sent, version, *options)

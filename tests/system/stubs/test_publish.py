@@ -30,6 +30,17 @@ def test_a_repeated_call_has_the_same_offsets_whatever_has_changed(cluster, logs
     assert stored == {(at.partition, at.offset): it.value for at, it in zip(first.records, call["records"])}
 
 
+def test_a_repeated_call_gets_no_offsets_of_a_deleted_topic(cluster, logs, side, topic, producer):
+    call = {"topic": topic, "producer": producer, "records": records("mine")}
+    logs[0].Publish(**call, sequence=1)
+    cluster.run("topic", "delete", topic)
+    cluster.run("topic", "create", topic)
+    cluster.healthy()
+    assert "UNKNOWN_TOPIC_ID" in refusal(logs[1].Publish, **call, sequence=1)
+    logs[1].Publish(**call, sequence=2)
+    assert side.values(topic) == ["mine"]
+
+
 def test_a_wrong_producer_or_sequence_stores_nothing(logs, side, topic, producer):
     call = {"topic": topic, "producer": producer, "records": records("right")}
     for sequence in range(1, 34):

@@ -1,5 +1,7 @@
 """Subscriptions with a group and with positions, beside librdkafka's consumers."""
 
+import itertools
+import json
 import re
 import time
 import urllib.request
@@ -71,7 +73,7 @@ def test_a_group_that_starts_at_the_end_misses_no_later_record(cluster, logs, si
     assert "NOT_FOUND" in refusal(lambda: stream)
 
 
-def test_a_member_that_does_not_acknowledge_gets_ten_responses_and_is_removed(logs, side, topic):
+def test_a_member_that_does_not_acknowledge_gets_ten_responses_and_is_removed(cluster, logs, side, topic):
     fill(logs[0], topic, *range(100))
     subscriber = Subscriber(logs[0], topic=topic, group=topic, earliest=True, max_response_records=2, ack_timeout_ms=1_000)
     responses = []
@@ -79,6 +81,7 @@ def test_a_member_that_does_not_acknowledge_gets_ten_responses_and_is_removed(lo
         responses.append(response)
     assert 10 <= len(responses) <= 11 and "ack_timeout_ms" in response.details()
     wait_for("the leave", lambda: not assignments(side, topic), 20)
+    assert "was removed: records were not acknowledged" in cluster.run("group", "describe", topic, "--history")
 
 
 def test_positions_resume_a_stream_and_a_read(logs, side, topic):
@@ -92,9 +95,98 @@ def test_positions_resume_a_stream_and_a_read(logs, side, topic):
         assert sorted(found) == [it[:2] for it in side.read(topic)]
     assert logs[0].Read(topic=topic, max_wait_ms=50).positions == {0: 10, 1: 10}
     assert not logs[0].Read(topic=topic, earliest=False).records
+    assert not list(logs[0].Subscribe(topic=topic, earliest=False, until_end=True))
     assert "OUT_OF_RANGE" in refusal(logs[0].Subscribe, topic=topic, positions={0: 11})
     assert "partition 2" in refusal(logs[0].Read, topic=topic, positions={2: 0})
     assert "until_end" in refusal(logs[0].Subscribe, topic=topic, group=topic, until_end=True)
+
+
+@pytest.mark.smoke
+@pytest.mark.parametrize("has_group", [False, True])
+def test_a_record_that_is_published_after_the_response_headers_is_delivered(logs, side, has_group):
+    topic = f"started-{has_group}"
+    side.create(topic, 12)
+    for number in range(10):
+        stream = logs[number % 3].Subscribe(topic=topic, group=f"{topic}-{number}" if has_group else "")
+        stream.initial_metadata()
+        logs[0].Publish(topic=topic, partition=number, records=[{"value": "new", "timestamp_ms": 1}])
+        assert [it.partition for it in next(stream).records] == [number]
+        stream.cancel()
+
+
+def test_a_stream_reads_an_added_partition_and_says_where_it_is(cluster, logs, topic):
+    stream = logs[0].Subscribe(topic=topic, status_interval_ms=100)
+    assert next(stream).status.partitions == [0, 1]
+    cluster.run("topic", "alter", topic, "--partitions", "3")
+    cluster.produce(topic, ["added"], "--partition", "2")
+    responses = list(itertools.takewhile(lambda it: not it.records, stream))
+    assert responses[-1].status.partitions == [0, 1, 2]
+    assert next(stream).status.partitions == [0, 1, 2]
+    assert "status_interval_ms" in refusal(logs[0].Subscribe, topic=topic, status_interval_ms=1)
+
+
+def test_a_member_is_told_of_its_partitions(logs, topic):
+    def reach(stream, count):
+        return next(it.status.partitions for it in stream if len(it.status.partitions) == count)
+
+    first = logs[0].Subscribe(topic=topic, group=topic, status_interval_ms=600_000)
+    reach(first, 2)
+    second = logs[1].Subscribe(topic=topic, group=topic, status_interval_ms=600_000)
+    assert sorted([*reach(first, 1), *reach(second, 1)]) == [0, 1]
+    second.cancel()
+    reach(first, 2)
+
+
+def test_short_reads_serve_the_partitions_of_every_leader(logs, side):
+    side.create("fair", 6)
+    for partition in range(6):
+        side.write("fair", range(10), partition=partition)
+    for read in lambda **it: next(logs[0].Subscribe(**it)), logs[0].Read:
+        firsts = {read(topic="fair", earliest=True, max_records=5).records[0].partition for _ in range(150)}
+        assert firsts == set(range(6))
+
+
+def test_positions_and_tokens_of_a_deleted_topic_are_refused(cluster, logs, topic):
+    fill(logs[0], topic, "old")
+    read = logs[0].Read(topic=topic, earliest=True)
+    stream = logs[0].Subscribe(topic=topic, group=topic, earliest=True)
+    token = next(stream).ack_token
+    cluster.run("topic", "delete", topic)
+    cluster.run("topic", "create", topic, "--partitions", "2")
+    cluster.healthy()
+    fill(logs[0], topic, "new", "newer")
+    for call in logs[1].Read, logs[1].Subscribe:
+        assert "created again" in refusal(call, topic=topic, positions=read.positions, topic_id=read.topic_id)
+    assert "was deleted" in refusal(logs[1].Ack, ack_tokens=[token])
+
+
+@pytest.mark.parametrize("read_committed", [False, True])
+def test_a_group_passes_markers_and_aborted_records(logs, side, topic, read_committed):
+    subscriber = Subscriber(logs[0], topic=topic, group=topic, earliest=True, read_committed=read_committed)
+    producer = side.producer(topic)
+    for end in producer.commit_transaction, producer.abort_transaction:
+        producer.begin_transaction()
+        side.write(topic, ["x"], producer, partition=0)
+        end(60)
+        if end == producer.commit_transaction or not read_committed:
+            logs[1].Ack(ack_tokens=[subscriber.next().ack_token])
+    wait_for("the progress", lambda: side.committed(topic, topic).offset == 4, 30)
+    subscriber.stream.cancel()
+
+
+def test_a_group_gets_past_a_bad_record(cluster, logs, side, topic):
+    logs[0].Publish(topic=topic, partition=0, records=records("good", "bad", "later"))
+    stream = logs[0].Subscribe(topic=topic, group=topic, earliest=True)
+    token = next(stream).ack_token
+    assert "ends before 3" in refusal(logs[1].Ack, ack_tokens=[token], ack_before_offset=4)
+    assert "exactly one" in refusal(logs[1].Ack, ack_tokens=[token, token], ack_before_offset=1)
+    logs[1].Ack(ack_tokens=[token], ack_before_offset=1)
+    stream.cancel()
+    wait_for("the leave", lambda: not assignments(side, topic), 20)
+    reset = "group", "reset", topic, "--topic", topic, "--to", "2", "--execute", "-o", "json", "--partition"
+    assert "no partition 7" in cluster.attempt(*reset, "7").stderr
+    assert json.loads(cluster.run(*reset, "0"))["offsets"] == [{"topic": topic, "partition": 0, "from": 1, "to": 2}]
+    assert next(logs[2].Subscribe(topic=topic, group=topic)).records[0].value == "later"
 
 
 def test_a_stalled_reader_of_many_partitions_holds_little_memory(cluster, logs, side):

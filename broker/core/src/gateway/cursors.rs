@@ -59,6 +59,15 @@ impl Cursor {
         };
     }
 
+    /// Whether a record that is appended from now on is read, also by the group's next member.
+    pub fn is_start_fixed(&self, has_group: bool) -> bool {
+        match self.position {
+            Position::Unresolved(start) => start != Start::Latest,
+            Position::Unsaved(_) => !has_group,
+            Position::At(_) => true,
+        }
+    }
+
     pub fn on_fetched(&mut self) {
         self.is_fetched = true;
     }

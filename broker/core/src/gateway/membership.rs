@@ -9,13 +9,14 @@ use ottla_model::error::ApiError;
 use ottla_model::{Backoff, ErrorCode, Instant, Offset, PartitionIndex};
 use serde::{Deserialize, Serialize};
 
+use super::window::{Wait, Window};
 use super::{Cursor, Cursors, Position, Start};
 
-/// So many full responses may always be unacknowledged.
-const RESPONSES_AHEAD: usize = 10;
-/// As many records as were acknowledged within this time may be unacknowledged, too.
-const WINDOW_TIME: Duration = Duration::from_secs(1);
-const POLL: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(100));
+/// The longest pause between two heartbeats while responses are unacknowledged.
+pub const ACK_POLL_MAX: Duration = Duration::from_millis(100);
+const POLL: Backoff = Backoff::new(Duration::from_millis(2), ACK_POLL_MAX);
+/// The pause between two commits of offsets that had no records.
+const PROGRESS_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatReply {
@@ -30,7 +31,9 @@ pub struct HeartbeatReply {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NextHeartbeat {
     After(Duration),
-    /// When the assignment changes or the window is full, and at least after the group's interval.
+    /// After [`ACK_POLL_MAX`], or when a response has to wait long.
+    Soon,
+    /// When the assignment changes, soon after a delivery, and at least after the group's interval.
     OnChange,
 }
 
@@ -39,7 +42,10 @@ struct OwnedPartition {
     /// The member's epoch when it got the partition.
     epoch: i32,
     /// The next offset and the number of records of each unacknowledged response.
-    unacknowledged: VecDeque<(Offset, usize)>,
+    unacknowledged: VecDeque<(Offset, u32)>,
+    committed: Option<Offset>,
+    /// The position, if only offsets without records lie between the last response and it.
+    passed: Option<Offset>,
     /// Present once the coordinator has asked for the partition.
     revoke_until: Option<Instant>,
 }
@@ -50,14 +56,13 @@ pub struct Membership {
     start: Start,
     /// The topic's partitions when the subscription began. Later ones are read from their start.
     first_partitions: i32,
-    response_records: usize,
     ack_timeout: Duration,
     owned: BTreeMap<PartitionIndex, OwnedPartition>,
-    unacknowledged: usize,
-    recently_acknowledged: VecDeque<(Instant, usize)>,
+    window: Window,
     /// Since when the subscriber has records, and has acknowledged none.
     waiting_since: Option<Instant>,
     poll: Backoff,
+    next_progress: Instant,
 }
 
 impl Membership {
@@ -71,13 +76,12 @@ impl Membership {
             epoch: 0,
             start,
             first_partitions: partitions,
-            response_records,
             ack_timeout,
             owned: BTreeMap::new(),
-            unacknowledged: 0,
-            recently_acknowledged: VecDeque::new(),
+            window: Window::new(response_records as u32, ack_timeout),
             waiting_since: None,
             poll: POLL,
+            next_progress: Instant::ZERO,
         }
     }
 
@@ -90,17 +94,42 @@ impl Membership {
         self.owned.get(&partition).map(|it| it.epoch)
     }
 
-    /// The window keeps a slow subscriber from holding up a rebalance with its buffered records.
-    pub fn is_window_full(&self) -> bool {
-        let recent: usize = self.recently_acknowledged.iter().map(|it| it.1).sum();
-        self.unacknowledged >= RESPONSES_AHEAD * self.response_records + recent
+    pub fn wait(&self, now: Instant) -> Wait {
+        self.window.wait(now)
     }
 
-    pub fn on_delivered(&mut self, partition: PartitionIndex, next: Offset, records: usize) {
+    pub fn on_delivered(
+        &mut self,
+        now: Instant,
+        partition: PartitionIndex,
+        next: Offset,
+        records: usize,
+    ) {
         if let Some(owned) = self.owned.get_mut(&partition) {
-            owned.unacknowledged.push_back((next, records));
-            self.unacknowledged += records;
+            owned.unacknowledged.push_back((next, records as u32));
+            owned.passed = None;
+            self.window.on_delivered(now, records as u32);
         }
+    }
+
+    /// The cursor has moved over markers, or over records that were aborted or deleted.
+    pub fn on_passed(&mut self, partition: PartitionIndex, next: Offset) {
+        if let Some(owned) = self.owned.get_mut(&partition) {
+            owned.passed = Some(next);
+        }
+    }
+
+    /// The offsets that the broker commits itself, because no ack token has them.
+    pub fn progress_to_commit(&mut self, now: Instant) -> Vec<(PartitionIndex, Offset)> {
+        let is_due = |owned: &OwnedPartition| {
+            owned.unacknowledged.is_empty() && owned.passed > owned.committed
+        };
+        let due = (self.owned.iter()).filter(|(_, it)| now >= self.next_progress && is_due(it));
+        let due = Vec::from_iter(due.filter_map(|(partition, it)| Some((*partition, it.passed?))));
+        if !due.is_empty() {
+            self.next_progress = now + PROGRESS_PAUSE;
+        }
+        due
     }
 
     /// # Errors
@@ -127,8 +156,8 @@ impl Membership {
         });
         if deadlines.iter().any(|it| *it <= now) {
             let message = format!(
-                "records were not acknowledged within {} ms, so the member has left its group; \
-                 acknowledge each response, raise ack_timeout_ms, or lower max_response_records",
+                "records were not acknowledged within {} ms; acknowledge each response, raise \
+                 ack_timeout_ms, or lower max_response_records",
                 self.ack_timeout.as_millis()
             );
             return Err(ApiError::new(ErrorCode::FencedMemberEpoch, message));
@@ -138,6 +167,8 @@ impl Membership {
             let new = OwnedPartition {
                 epoch: reply.epoch,
                 unacknowledged: VecDeque::new(),
+                committed: reply.committed.get(partition).copied(),
+                passed: None,
                 revoke_until: None,
             };
             let is_revoked = self
@@ -152,38 +183,37 @@ impl Membership {
                     .or_insert_with(|| self.first_cursor(*partition, reply));
             }
         }
-        Ok(if has_released {
-            NextHeartbeat::After(Duration::ZERO)
-        } else if cursors.len() < self.owned.len() || self.is_window_full() {
-            NextHeartbeat::After(self.poll.on_failure())
-        } else {
-            self.poll.on_success();
-            NextHeartbeat::OnChange
+        Ok(match has_released {
+            true => NextHeartbeat::After(Duration::ZERO),
+            false => self.next_heartbeat(now, cursors),
         })
     }
 
+    fn next_heartbeat(&mut self, now: Instant, cursors: &Cursors) -> NextHeartbeat {
+        if cursors.len() < self.owned.len() || self.window.wait(now).is_long() {
+            NextHeartbeat::After(self.poll.on_failure())
+        } else if self.window.is_empty() {
+            self.poll.on_success();
+            NextHeartbeat::OnChange
+        } else {
+            NextHeartbeat::Soon
+        }
+    }
+
     fn take_acknowledgements(&mut self, now: Instant, reply: &HeartbeatReply) {
-        let mut records = 0;
+        let mut responses = Vec::new();
         for (partition, owned) in &mut self.owned {
-            let done = owned
-                .unacknowledged
-                .partition_point(|it| Some(&it.0) <= reply.committed.get(partition));
-            records += owned
-                .unacknowledged
-                .drain(..done)
-                .map(|it| it.1)
-                .sum::<usize>();
+            let committed = reply.committed.get(partition).copied();
+            // A part of a response counts, too.
+            if committed > owned.committed && !owned.unacknowledged.is_empty() {
+                self.waiting_since = None;
+            }
+            owned.committed = committed;
+            let done = (owned.unacknowledged).partition_point(|it| Some(it.0) <= committed);
+            responses.extend(owned.unacknowledged.drain(..done).map(|it| it.1));
         }
-        self.unacknowledged -= records;
-        self.recently_acknowledged
-            .retain(|it| it.0 + WINDOW_TIME > now);
-        if records > 0 {
-            self.recently_acknowledged.push_back((now, records));
-            self.waiting_since = None;
-        }
-        if self.unacknowledged > 0 {
-            self.waiting_since.get_or_insert(now);
-        }
+        self.window.on_acknowledged(now, &responses);
+        self.waiting_since = (!self.window.is_empty()).then(|| self.waiting_since.unwrap_or(now));
     }
 
     fn first_cursor(&self, partition: PartitionIndex, reply: &HeartbeatReply) -> Cursor {

@@ -13,6 +13,7 @@ mod pipeline;
 #[cfg(test)]
 mod tests;
 mod tokens;
+mod window;
 
 pub use call::{
     BATCHES_MAX, CallReport, CallState, CreatePublisher, Layout, PlannedBatch, PublishCall,
@@ -20,11 +21,12 @@ pub use call::{
 };
 pub use cursors::{Cursor, Cursors, Position, Start};
 pub use ledger::{CALLS_KEPT, Ledger, LedgerRecord, PublisherValue};
-pub use membership::{HeartbeatReply, Membership, NextHeartbeat};
+pub use membership::{ACK_POLL_MAX, HeartbeatReply, Membership, NextHeartbeat};
 use ottla_model::ErrorCode;
 use ottla_model::error::ApiError;
 pub use pipeline::{AppendResults, BatchPlace, Pipeline};
 pub use tokens::{AckToken, PublisherId, SubscriberId};
+pub use window::Wait;
 
 /// Whether waiting ends an error. The broker retries such errors, and its clients get UNAVAILABLE.
 pub fn is_transient(error: &ApiError) -> bool {

@@ -40,9 +40,9 @@ impl Member {
 
     /// Returns the offset at which the window is full.
     fn fill_window(&mut self, mut next: i64) -> i64 {
-        while !self.0.is_window_full() {
+        while self.0.wait(Instant::ZERO) != Wait::ForAcknowledgement {
             next += 10;
-            self.0.on_delivered(FIRST, Offset(next), 10);
+            self.0.on_delivered(Instant::ZERO, FIRST, Offset(next), 10);
         }
         next
     }
@@ -72,8 +72,36 @@ fn the_window_and_the_timeout_follow_the_acknowledgements() {
     assert_eq!(member.fill_window(100), 300);
     member.heartbeat(550, true, 200).unwrap();
     member.heartbeat(609, true, 200).unwrap();
-    assert!(member.0.is_window_full());
+    assert_eq!(member.0.wait(Instant::ZERO), Wait::ForAcknowledgement);
     assert_eq!(member.heartbeat(610, true, 200), None);
+}
+
+#[test]
+fn a_part_of_a_response_restarts_the_timeout() {
+    let mut member = Member::new();
+    member.heartbeat(0, true, 0);
+    member.0.on_delivered(Instant::ZERO, FIRST, Offset(10), 10);
+    for (second, committed) in [(1, 0), (50, 4), (109, 4)] {
+        member.heartbeat(second, true, committed).unwrap();
+    }
+    assert_eq!(member.heartbeat(110, true, 4), None);
+}
+
+#[test]
+fn progress_over_markers_is_committed_after_the_records_before_them() {
+    let mut member = Member::new();
+    member.heartbeat(0, true, 0);
+    member.0.on_delivered(Instant::ZERO, FIRST, Offset(10), 10);
+    member.0.on_passed(FIRST, Offset(11));
+    let mut due_at = |second, committed| {
+        member.heartbeat(second, true, committed).unwrap();
+        (member.0).progress_to_commit(Instant::ZERO + Duration::from_secs(second))
+    };
+    assert_eq!(due_at(1, 9), []);
+    assert_eq!(due_at(2, 10), [(FIRST, Offset(11))]);
+    assert_eq!(due_at(2, 10), []);
+    assert_eq!(due_at(3, 10), [(FIRST, Offset(11))], "that commit was lost");
+    assert_eq!(due_at(4, 11), []);
 }
 
 #[test]
@@ -98,8 +126,11 @@ fn an_unstable_offset_is_waited_for_and_a_new_partition_is_read_from_its_start()
 fn tokens_keep_any_name() {
     let id = PublisherId::new(7, Some("a:b/ü".into()));
     assert_eq!(PublisherId::parse(&id.to_string()), Some(id));
-    let text = "ottla-subscriber.1.2.0000000000000003/4/a.b/5/6/a/ü/";
-    assert_eq!(AckToken::parse(text).unwrap().to_string(), text);
+    for topic in ["a.b", "a.b:AQEBAQEBAQEBAQEBAQEBAQ"] {
+        let text = format!("ottla-subscriber.1.2.0000000000000003/4/{topic}/5/6/a/ü/");
+        let token = AckToken::parse(&text).unwrap();
+        assert_eq!((&*token.topic, token.to_string()), ("a.b", text));
+    }
     for malformed in ["", "7", &"€".repeat(20)] {
         assert!(PublisherId::parse(malformed).is_none() && AckToken::parse(malformed).is_none());
     }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ottla_model::{BrokerEpoch, NodeId, Offset, PartitionIndex};
+use ottla_model::{BrokerEpoch, NodeId, Offset, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
 
 /// No token has a longer text: a group id has at most 32,767 bytes.
@@ -94,6 +94,8 @@ pub struct AckToken {
     /// The member's epoch when it got the partition.
     pub epoch: i32,
     pub topic: String,
+    /// Absent at feature level 4.
+    pub topic_id: Option<TopicId>,
     pub partition: PartitionIndex,
     pub next: Offset,
     pub group: String,
@@ -102,10 +104,16 @@ pub struct AckToken {
 impl AckToken {
     pub fn parse(text: &str) -> Option<AckToken> {
         let mut parts = (text.len() <= TEXT_BYTES_MAX).then(|| text.splitn(6, '/'))?;
+        let (member, epoch, topic) = (parts.next()?, parts.next()?, parts.next()?);
+        let (topic, topic_id) = match topic.split_once(':') {
+            Some((name, id)) => (name, Some(id.parse().ok()?)),
+            None => (topic, None),
+        };
         Some(AckToken {
-            member: SubscriberId::parse(parts.next()?)?,
-            epoch: parts.next()?.parse().ok().filter(|it| *it > 0)?,
-            topic: parts.next()?.to_owned(),
+            member: SubscriberId::parse(member)?,
+            epoch: epoch.parse().ok().filter(|it| *it > 0)?,
+            topic: topic.to_owned(),
+            topic_id,
             partition: PartitionIndex(parts.next()?.parse().ok()?),
             next: Offset(parts.next()?.parse().ok().filter(|it| *it >= 0)?),
             group: parts.next()?.to_owned(),
@@ -119,10 +127,15 @@ impl fmt::Display for AckToken {
             member,
             epoch,
             topic,
+            topic_id,
             partition,
             next,
             group,
         } = self;
-        write!(f, "{member}/{epoch}/{topic}/{partition}/{next}/{group}")
+        write!(f, "{member}/{epoch}/{topic}")?;
+        if let Some(id) = topic_id {
+            write!(f, ":{id}")?;
+        }
+        write!(f, "/{partition}/{next}/{group}")
     }
 }

@@ -64,9 +64,12 @@ impl Groups {
         let name = &commit.at.group;
         let results = commit.offsets.iter().map(|new| {
             let value = new.checked(context)?;
-            if !self.is_acknowledged(commit, new) {
-                self.write_offset(name, &new.topic, new.partition, Some(value), effects);
+            if self.is_acknowledged(commit, new) {
+                return Ok(());
+            } else if self.overtakes_transaction(commit, new) {
+                return Err(ErrorCode::UnstableOffsetCommit);
             }
+            self.write_offset(name, &new.topic, new.partition, Some(value), effects);
             Ok(())
         });
         let results: Vec<_> = results.collect();

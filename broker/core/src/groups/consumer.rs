@@ -393,7 +393,11 @@ impl ConsumerGroup {
             }
         } else {
             self.remove(name, effects);
-            self.raise_epoch(format!("member {name} left"), effects);
+            let why = match &beat.removal {
+                Some(reason) => format!("member {name} was removed: {reason:.200}"),
+                None => format!("member {name} left"),
+            };
+            self.raise_epoch(why, effects);
         }
         Ok(Beaten {
             member: name.clone(),

@@ -119,6 +119,8 @@ pub struct Beat {
     pub owned: Option<Partitions>,
     /// Present if the member joins by the classic protocol.
     pub classic: Option<ClassicSession>,
+    /// Why a broker makes its subscriber leave.
+    pub removal: Option<String>,
 }
 
 impl Beat {

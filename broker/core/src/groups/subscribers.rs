@@ -21,6 +21,14 @@ impl Groups {
                 >= Some(Offset(new.offset))
     }
 
+    /// Whether a subscriber's commit would supersede the offset of an open transaction. The commit
+    /// may be a late one, and the transaction's records would then be processed again.
+    pub(super) fn overtakes_transaction(&self, commit: &Commit, new: &NewOffset) -> bool {
+        self.unstable
+            .has(&commit.at.group, &new.topic, new.partition)
+            && SubscriberId::parse(&commit.at.member).is_some()
+    }
+
     /// Adds the offsets to the result of a subscriber's heartbeat.
     pub fn heartbeat_reply(
         &self,

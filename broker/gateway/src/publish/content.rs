@@ -13,12 +13,13 @@ use ottla_broker_core::transactions::unknown_publisher;
 use ottla_broker_service::DataPlane;
 use ottla_broker_service::append::precheck;
 use ottla_metadata::MetadataImage;
+use ottla_model::compression::Compression;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, TimestampMs};
 
 use super::split::{RecordGroup, check_count, new_layout, split};
 use super::{PublishRecord, RecordPositions, TopicWrite};
-use crate::ack::checked_tokens;
+use crate::ack::{Acknowledgement, checked_tokens};
 use crate::coordinator::permit_publisher;
 use crate::invalid;
 use crate::retry::wait_for_topics;
@@ -33,7 +34,7 @@ pub struct NumberedCall {
     pub producer: String,
     pub sequence: u64,
     pub writes: Vec<TopicWrite>,
-    pub ack_tokens: Vec<String>,
+    pub acknowledgement: Acknowledgement,
     pub is_atomic: bool,
 }
 
@@ -54,9 +55,10 @@ impl NumberedCall {
         for topic in &topics {
             broker.permit(caller, Operation::Write, Resource::topic(topic))?;
         }
-        let tokens = match self.ack_tokens.is_empty() {
+        let Acknowledgement { tokens, before } = &self.acknowledgement;
+        let tokens = match tokens.is_empty() && before.is_none() {
             true => Vec::new(),
-            false => checked_tokens(broker, caller, &self.ack_tokens)?,
+            false => checked_tokens(broker, caller, &self.acknowledgement)?,
         };
         let id = self.publisher()?;
         permit_publisher(broker, caller, &id)?;
@@ -126,12 +128,13 @@ impl NumberedCall {
                 add(record.value.as_deref(), record.headers.len() as i64);
                 for (name, value) in &record.headers {
                     add(Some(name.as_bytes()), 0);
-                    add(Some(value), 0);
+                    add(value.as_deref(), 0);
                 }
             }
         }
-        for token in &self.ack_tokens {
-            add(Some(token.as_bytes()), -1);
+        let Acknowledgement { tokens, before } = &self.acknowledgement;
+        for token in tokens {
+            add(Some(token.as_bytes()), before.map_or(-1, |it| it.0));
         }
         digest.update(&shape);
         (digest.finalize(), bytes)
@@ -160,7 +163,7 @@ impl AdmittedCall {
         }
         let layouts =
             Result::<Vec<_>, _>::from_iter(self.writes.iter().map(|it| new_layout(&image, it)))?;
-        self.split_by(&layouts)?;
+        self.split_by(&layouts, image.level())?;
         for (index, group) in self.groups.iter().take(BATCHES_MAX) {
             let (write, topic) = (
                 &self.writes[*index],
@@ -168,11 +171,12 @@ impl AdmittedCall {
                     .topic(layouts[*index].topic)
                     .expect("the layout is of this image"),
             );
-            // Without a schema, only a record's timestamp or a missing key can be invalid.
+            // Without a schema or a codec, only a timestamp or a missing key can be invalid.
             let may_be_invalid = |it: &PublishRecord| {
                 it.timestamp.is_some() || (it.key.is_none() && topic.config.cleanup.compact)
             };
             if topic.config.validates_schemas()
+                || group.compression != Compression::None
                 || group
                     .places
                     .iter()
@@ -213,10 +217,14 @@ impl AdmittedCall {
         }
     }
 
-    fn split_by(&mut self, layouts: &[Layout]) -> Result<(), ApiError> {
+    fn split_by(&mut self, layouts: &[Layout], level: u16) -> Result<(), ApiError> {
         let mut groups = Vec::new();
         for (index, (layout, write)) in layouts.iter().zip(&self.writes).enumerate() {
-            groups.extend(split(layout, write)?.into_iter().map(|it| (index, it)));
+            groups.extend(
+                split(layout, write, level)?
+                    .into_iter()
+                    .map(|it| (index, it)),
+            );
         }
         self.groups = groups;
         self.layouts = layouts.to_vec();
@@ -224,9 +232,9 @@ impl AdmittedCall {
     }
 
     /// Takes the layouts of the call's first attempt.
-    pub(super) fn adopt(&mut self, call: &PublishCall) -> Result<(), ApiError> {
+    pub(super) fn adopt(&mut self, call: &PublishCall, level: u16) -> Result<(), ApiError> {
         if self.layouts != call.layouts {
-            self.split_by(&call.layouts)?;
+            self.split_by(&call.layouts, level)?;
         }
         let own = self
             .groups
@@ -264,6 +272,16 @@ impl AdmittedCall {
         group.build(builder, &self.writes[*write], now)
     }
 
+    /// Fails if the topic of a write was deleted. Another topic may have its name now.
+    fn check_topic(&self, image: &MetadataImage, write: usize) -> Result<(), ApiError> {
+        let (layout, topic) = (&self.layouts[write], &self.writes[write].topic);
+        if image.offset >= layout.known_at && image.topic(layout.topic).is_none() {
+            let message = format!("the topic '{topic}' was deleted during the call");
+            return Err(ApiError::new(ErrorCode::UnknownTopicId, message).in_field("topic"));
+        }
+        Ok(())
+    }
+
     /// An unknown topic is a transient error, unless the topic was deleted.
     pub(super) fn explain(
         &self,
@@ -272,14 +290,10 @@ impl AdmittedCall {
         error: ApiError,
     ) -> ApiError {
         let write = self.groups[place.batch].0;
-        let (layout, topic) = (&self.layouts[write], &self.writes[write].topic);
-        if image.offset >= layout.known_at && image.topic(layout.topic).is_none() {
-            return ApiError::new(
-                ErrorCode::UnknownTopicId,
-                format!("the topic '{topic}' was deleted"),
-            )
-            .in_field("topic");
+        if let Err(deleted) = self.check_topic(image, write) {
+            return deleted;
         }
+        let topic = &self.writes[write].topic;
         let is_partial = self.id.transactional_id.is_none() && !error.code.is_retriable();
         let note = if is_partial {
             "; other records of the call may be stored"
@@ -295,8 +309,13 @@ impl AdmittedCall {
         )
     }
 
-    /// The positions of a stored call, for each write.
-    pub(super) fn positions(&self, call: &PublishCall) -> Vec<RecordPositions> {
+    /// The positions of a stored call, for each write, unless a topic was deleted since.
+    pub(super) fn positions(
+        &self,
+        image: &MetadataImage,
+        call: &PublishCall,
+    ) -> Result<Vec<RecordPositions>, ApiError> {
+        (0..self.writes.len()).try_for_each(|write| self.check_topic(image, write))?;
         let mut positions = Vec::from_iter(
             self.writes
                 .iter()
@@ -308,7 +327,7 @@ impl AdmittedCall {
                 &mut positions[*write],
             );
         }
-        positions
+        Ok(positions)
     }
 }
 
@@ -322,9 +341,14 @@ mod tests {
 
     #[test]
     fn every_part_of_a_call_is_in_its_digest() {
-        let changes: [fn(&mut NumberedCall); 11] = [
+        let changes: [fn(&mut NumberedCall); 13] = [
             |_| {},
-            |it| it.ack_tokens.push("x".into()),
+            |it| it.acknowledgement.tokens.push("x".into()),
+            |it| {
+                it.acknowledgement.tokens.push("x".into());
+                it.acknowledgement.before = Some(ottla_model::Offset(0));
+            },
+            |it| it.writes[0].records[0].headers = vec![("x".into(), None)],
             |it| it.writes[0].topic = "x".into(),
             |it| it.writes[0].partition = Some(PartitionIndex(0)),
             |it| it.writes[0].records.push(PublishRecord::default()),
@@ -332,8 +356,8 @@ mod tests {
             |it| it.writes[0].records[0].key = Some("x".into()),
             |it| it.writes[0].records[0].value = Some("x".into()),
             |it| it.writes[0].records[0].timestamp = Some(TimestampMs(0)),
-            |it| it.writes[0].records[0].headers = vec![("x".into(), "".into())],
-            |it| it.writes[0].records[0].headers = vec![(String::new(), "x".into())],
+            |it| it.writes[0].records[0].headers = vec![("x".into(), Some("".into()))],
+            |it| it.writes[0].records[0].headers = vec![(String::new(), Some("x".into()))],
         ];
         let digests = changes.map(|change| {
             let write = TopicWrite {

@@ -23,7 +23,7 @@ pub use publisher::{PublishedCall, Publisher, create_publisher};
 pub struct PublishRecord {
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
-    pub headers: Vec<(String, Bytes)>,
+    pub headers: Vec<(String, Option<Bytes>)>,
     /// `None` means now.
     pub timestamp: Option<TimestampMs>,
 }
@@ -36,7 +36,7 @@ impl PublishRecord {
             headers: self
                 .headers
                 .iter()
-                .map(|(name, value)| (&**name, Some(&**value)))
+                .map(|(name, value)| (&**name, value.as_deref()))
                 .collect(),
             timestamp: self.timestamp,
         }
@@ -63,13 +63,14 @@ pub fn publish<'a>(
 ) -> BoxFuture<'a, Result<RecordPositions, ApiError>> {
     Box::pin(async move {
         broker.permit(caller, Operation::Write, Resource::topic(&write.topic))?;
-        let layout = split::new_layout(&broker.image.current(), write)?;
+        let image = broker.image.current();
+        let layout = split::new_layout(&image, write)?;
         split::check_count(write.records.len(), RECORDS_PER_BATCH_MAX)?;
         let mut positions = vec![Default::default(); write.records.len()];
         broker
             .pause_before(caller, LimitKey::ProducerByteRate, options.timeout)
             .await;
-        for group in split::split(&layout, write)? {
+        for group in split::split(&layout, write, image.level())? {
             let id = TopicIdPartition::new(layout.topic, group.partition);
             let batch = group.build(group.builder(), write, broker.clock.wall())?;
             group.set_positions(

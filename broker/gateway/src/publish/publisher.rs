@@ -167,7 +167,7 @@ impl Publisher {
             Some(error) => Err(error.clone()),
             None => Ok(PublishedCall {
                 sequence: call.sequence,
-                writes: content.positions(call),
+                writes: content.positions(&self.broker.image.current(), call)?,
             }),
         }
     }
@@ -188,7 +188,7 @@ impl Publisher {
             .zip(&reply.calls)
             .filter(|it| it.1.error().is_none())
         {
-            content.adopt(call)?;
+            content.adopt(call, self.broker.image.current().level())?;
         }
         Ok(self.pipeline.on_reply(reply))
     }

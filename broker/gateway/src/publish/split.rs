@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ottla_broker_core::gateway::Layout;
 use ottla_broker_service::append::{PlainRecord, batch, bytes_at_most, room_in_batch};
 use ottla_broker_service::lookup::{PartitionError, TopicRef, no_partition, topic};
-use ottla_metadata::MetadataImage;
+use ottla_metadata::{LEVEL_WHOLE_GRPC, MetadataImage};
 use ottla_model::batch::{BatchBuilder, HEADER_BYTES};
 use ottla_model::compression::Compression;
 use ottla_model::error::ApiError;
@@ -23,11 +23,12 @@ pub struct RecordGroup {
     /// The records' indexes in their write.
     pub places: Vec<usize>,
     bytes: usize,
+    pub compression: Compression,
 }
 
 impl RecordGroup {
     pub fn builder(&self) -> BatchBuilder {
-        BatchBuilder::with_room(Compression::None, HEADER_BYTES + self.bytes)
+        BatchBuilder::with_room(self.compression, HEADER_BYTES + self.bytes)
     }
 
     pub fn build(
@@ -88,13 +89,22 @@ pub fn new_layout(image: &MetadataImage, write: &TopicWrite) -> Result<Layout, A
     })
 }
 
-/// Invalid records are refused here, before anything is appended.
-pub fn split(layout: &Layout, write: &TopicWrite) -> Result<Vec<RecordGroup>, ApiError> {
+/// Records that are too large are refused here, before anything is appended. `level` is the
+/// cluster's feature level.
+pub fn split(
+    layout: &Layout,
+    write: &TopicWrite,
+    level: u16,
+) -> Result<Vec<RecordGroup>, ApiError> {
     let mut groups = BTreeMap::<_, Vec<RecordGroup>>::new();
     for (place, record) in write.records.iter().enumerate() {
         let record = record.plain();
         let bytes = bytes_at_most(&record);
-        check(place, &record, bytes, layout.batch_bytes)?;
+        let compression = match bytes <= layout.batch_bytes {
+            true => Compression::None,
+            false => fitting_codec(&record, layout.batch_bytes, level)
+                .ok_or_else(|| too_large(place, bytes, layout.batch_bytes))?,
+        };
         let partition = match (write.partition, record.key) {
             (Some(index), _) => index,
             (None, Some(key)) => partition_for_key(key, layout.partitions),
@@ -110,53 +120,78 @@ pub fn split(layout: &Layout, write: &TopicWrite) -> Result<Vec<RecordGroup>, Ap
                 partition,
                 places: vec![place],
                 bytes,
+                compression,
             }),
         }
     }
     Ok(groups.into_values().flatten().collect())
 }
 
-fn check(
-    place: usize,
-    record: &PlainRecord<'_>,
-    bytes: usize,
-    limit: usize,
-) -> Result<(), ApiError> {
-    if bytes > limit {
-        let field = format!("records[{place}]");
-        let message = format!(
-            "record {place} takes up to {bytes} bytes in a batch; max.message.bytes leaves room for \
-             {limit}"
-        );
-        return Err(ApiError::new(ErrorCode::MessageTooLarge, message).in_field(field));
-    }
-    if let Some(TimestampMs(timestamp)) = record.timestamp.filter(|time| time.0 < 0) {
-        let message = format!("record {place} has the negative timestamp {timestamp}");
-        let field = format!("records[{place}].timestamp_ms");
-        return Err(ApiError::new(ErrorCode::InvalidTimestamp, message).in_field(field));
-    }
-    Ok(())
+/// The codec with which a record that may be too large fits into a batch of its own. Below the
+/// feature level, another broker would refuse the repetition of the call.
+fn fitting_codec(record: &PlainRecord<'_>, room: usize, level: u16) -> Option<Compression> {
+    let fits = |codec: &Compression| {
+        let alone = batch(BatchBuilder::new(*codec), [record], TimestampMs(0));
+        alone.is_ok_and(|it| it.len() - HEADER_BYTES <= room)
+    };
+    let mut codecs = [Compression::None, Compression::Zstd].into_iter();
+    (level >= LEVEL_WHOLE_GRPC).then(|| codecs.find(fits))?
+}
+
+fn too_large(place: usize, bytes: usize, room: usize) -> ApiError {
+    let message = format!(
+        "record {place} takes up to {bytes} bytes in a batch; max.message.bytes leaves room for \
+         {room}"
+    );
+    ApiError::new(ErrorCode::MessageTooLarge, message).in_field(format!("records[{place}]"))
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_model::{MetadataOffset, TopicId};
+
     use super::*;
+    use crate::publish::PublishRecord;
+
+    /// The places and the codec of each batch, with room for 500 bytes.
+    fn batches(values: &[&[u8]], level: u16) -> Result<Vec<(Vec<usize>, Compression)>, ApiError> {
+        let layout = Layout {
+            topic: TopicId::from_random(1),
+            known_at: MetadataOffset(0),
+            partitions: 1,
+            keyless: PartitionIndex(0),
+            batch_bytes: 500,
+        };
+        let records = values.iter().map(|value| PublishRecord {
+            value: Some(Bytes::copy_from_slice(value)),
+            ..PublishRecord::default()
+        });
+        let write = TopicWrite {
+            records: records.collect(),
+            ..TopicWrite::default()
+        };
+        let groups = split(&layout, &write, level)?.into_iter();
+        Ok(groups.map(|it| (it.places, it.compression)).collect())
+    }
 
     #[test]
-    fn what_can_never_be_appended_is_refused_by_its_place() {
-        let value = vec![b'v'; 1_000];
-        let large = PlainRecord {
-            value: Some(&value),
-            ..PlainRecord::default()
-        };
-        let refused = check(4, &large, bytes_at_most(&large), 500).unwrap_err();
+    fn a_large_record_gets_a_batch_of_its_own_and_is_compressed_if_it_must_be() {
+        let values: [&[u8]; 5] = [b"a", b"b", &[7; 9_000], b"c", &[7; 480]];
+        let expected = [
+            (vec![0, 1], Compression::None),
+            (vec![2], Compression::Zstd),
+            (vec![3], Compression::None),
+            (vec![4], Compression::None),
+        ];
+        assert_eq!(batches(&values, LEVEL_WHOLE_GRPC).unwrap(), expected);
+        assert!(batches(&values, LEVEL_WHOLE_GRPC - 1).is_err());
+    }
+
+    #[test]
+    fn a_record_that_cannot_fit_is_refused_by_its_place() {
+        let noise = Vec::from_iter((0..1_000).map(|_| env::random_range(0..=u8::MAX)));
+        let refused = batches(&[b"a", &noise], LEVEL_WHOLE_GRPC).unwrap_err();
         assert_eq!(refused.code, ErrorCode::MessageTooLarge);
-        assert_eq!(refused.field.as_deref(), Some("records[4]"));
-        let early = PlainRecord {
-            timestamp: Some(TimestampMs(-5)),
-            ..PlainRecord::default()
-        };
-        let refused = check(0, &early, 100, 500).unwrap_err();
-        assert_eq!(refused.code, ErrorCode::InvalidTimestamp);
+        assert_eq!(refused.field.as_deref(), Some("records[1]"));
     }
 }

@@ -5,26 +5,30 @@ use ottla_broker_base::memory::Unread;
 use ottla_broker_core::gateway::Position;
 use ottla_model::error::ApiError;
 use ottla_model::{Offset, PartitionIndex};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::decode::{Decoded, RESPONSE_BYTES, decode, memory_of, response_len};
-use super::reader::MAX_WAIT;
 use super::{Records, Subscription};
 
 impl Subscription {
-    pub(super) async fn wait_for_window(&self) {
-        if let Some(member) = &self.member {
-            member.wait_for_window().await;
+    /// Whether the subscriber can take a response before the deadline.
+    pub(super) async fn has_room_by(&self, deadline: Instant) -> bool {
+        match &self.member {
+            Some(member) => timeout_at(deadline, member.wait_for_window(self))
+                .await
+                .is_ok(),
+            None => true,
         }
     }
 
-    /// Returns false if the subscriber has no room now. The rest is then fetched again, so that it
-    /// does not block the other streams of the connection.
+    /// Returns false if the subscriber has no room before the deadline. The rest is then fetched
+    /// again, so that it blocks neither other partitions nor the other streams of the connection.
     pub(super) async fn deliver(
         &self,
         partition: PartitionIndex,
         batches: &Bytes,
         mut unread: Unread,
+        deadline: Instant,
     ) -> Result<bool, ApiError> {
         while let Some(from) = self.cursor(partition).fetch_offset() {
             let Decoded {
@@ -53,7 +57,7 @@ impl Subscription {
                 decompressed.as_mut().unwrap_or(&mut unread),
             );
             while rest.len() > 0 {
-                if timeout(MAX_WAIT, self.wait_for_window()).await.is_err() {
+                if !self.has_room_by(deadline).await {
                     return Ok(false);
                 }
                 let count = response_len(rest.as_slice(), self.request.response_records());
@@ -81,6 +85,10 @@ impl Subscription {
     }
 
     pub(super) async fn move_to(&self, partition: PartitionIndex, next: Offset) {
+        if let Some(member) = &self.member {
+            self.update(partition, |it| it.position = Position::At(next));
+            return member.on_passed(partition, next);
+        }
         self.send(Records {
             partition,
             records: Vec::new(),
@@ -99,8 +107,8 @@ impl Subscription {
         self.update(records.partition, |it| {
             it.position = Position::At(records.next)
         });
-        if let Some(member) = self.member.as_ref().filter(|_| !records.records.is_empty()) {
-            records.ack_token = Some(member.on_delivered(&records));
+        if let Some(member) = &self.member {
+            records.ack_token = Some(member.on_delivered(self, &records));
         }
         permit.send(Ok(records));
     }

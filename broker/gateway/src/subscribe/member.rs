@@ -1,14 +1,15 @@
 //! Carries out a [`Membership`]: sends its heartbeats while the subscription reads.
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
 use ottla_broker_core::gateway::{
-    AckToken, HeartbeatReply, Membership, NextHeartbeat, Start, SubscriberId,
+    ACK_POLL_MAX, AckToken, HeartbeatReply, Membership, NextHeartbeat, Start, SubscriberId, Wait,
 };
 use ottla_broker_core::groups::{LEAVES, is_group_id};
 use ottla_broker_service::DataPlane;
-use ottla_metadata::TopicImage;
+use ottla_metadata::{LEVEL_WHOLE_GRPC, TopicImage};
 use ottla_model::config::GroupConfig;
 use ottla_model::error::ApiError;
 use ottla_model::{Offset, PartitionIndex};
@@ -26,12 +27,20 @@ use crate::retry::active_epoch;
 const ACK_TIMEOUT: Duration = Duration::from_secs(300);
 /// The coordinator waits so much longer for a revocation than the member does.
 const REBALANCE_MARGIN: Duration = Duration::from_secs(5);
+/// How long a commit of progress may delay the next heartbeat.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The right to deliver. The readers of a member's leaders get it in the order in which they ask.
+pub type Turn<'a> = tokio::sync::MutexGuard<'a, ()>;
 
 pub struct GroupMember {
     /// The heartbeat with which the member joins.
     join: SubscriberHeartbeat,
     core: Mutex<Membership>,
-    window_full: Notify,
+    turn: tokio::sync::Mutex<()>,
+    delivered: Notify,
+    /// Notified when a response has to wait long.
+    stalled: Notify,
     heartbeat_answered: Notify,
 }
 
@@ -47,6 +56,7 @@ impl GroupMember {
             ("positions", !request.positions.is_empty()),
             ("offset", matches!(request.start, Start::Offset(_))),
             ("until_end", request.until_end),
+            ("max_records", request.max_records.is_some()),
         ];
         if let Some((field, _)) = excluded.iter().find(|it| it.1) {
             return Err(invalid(
@@ -71,6 +81,7 @@ impl GroupMember {
             owned: [].into(),
             rebalance_timeout_ms: i32::try_from((ack_timeout + REBALANCE_MARGIN).as_millis())
                 .unwrap_or(i32::MAX),
+            removal: None,
         };
         let core = Membership::new(
             request.start,
@@ -81,7 +92,9 @@ impl GroupMember {
         Ok(GroupMember {
             join,
             core: Mutex::new(core),
-            window_full: Notify::new(),
+            turn: tokio::sync::Mutex::new(()),
+            delivered: Notify::new(),
+            stalled: Notify::new(),
             heartbeat_answered: Notify::new(),
         })
     }
@@ -101,6 +114,7 @@ impl GroupMember {
             loop {
                 self.wait(subscription, next).await;
                 next = self.heartbeat(subscription).await?;
+                self.commit_progress(subscription).await;
             }
         };
         tokio::select! {
@@ -140,30 +154,60 @@ impl GroupMember {
         if *cursors != before {
             subscription.reassigned.notify_one();
         }
+        drop(cursors);
+        subscription.update_status();
         self.heartbeat_answered.notify_waiters();
         next
+    }
+
+    /// Coordinators of an earlier version would let a late commit undo a transaction's offset.
+    async fn commit_progress(&self, subscription: &Subscription) {
+        let Subscription { broker, caller, .. } = subscription;
+        let progress = self.core.lock().progress_to_commit(broker.clock.now());
+        if progress.is_empty() || broker.image.current().level() < LEVEL_WHOLE_GRPC {
+            return;
+        }
+        let token = |(partition, next)| self.token(subscription, partition, next);
+        let commit = CoordinatorCall::Commit {
+            tokens: progress.into_iter().map(token).collect(),
+            transaction: None,
+        };
+        // What has failed is due again after a later heartbeat.
+        let _ = timeout(PROGRESS_TIMEOUT, commit.send::<()>(broker, caller)).await;
     }
 
     async fn wait(&self, subscription: &Subscription, next: NextHeartbeat) {
         if let NextHeartbeat::After(pause) = next {
             return sleep(pause).await;
         }
-        let call = CoordinatorCall::WaitForChange {
-            group: self.join.group.clone(),
-            member: self.join.member,
-        };
-        let changed = call.send::<()>(&subscription.broker, &subscription.caller);
-        tokio::select! {
-            biased;
-            () = self.window_full.notified() => {}
-            // The heartbeat deals with any error.
-            _ = timeout(self.config(subscription).heartbeat_interval, changed) => {}
+        if next == NextHeartbeat::OnChange {
+            let call = CoordinatorCall::WaitForChange {
+                group: self.join.group.clone(),
+                member: self.join.member,
+            };
+            let changed = call.send::<()>(&subscription.broker, &subscription.caller);
+            tokio::select! {
+                biased;
+                () = self.delivered.notified() => {}
+                // The heartbeat deals with any error.
+                _ = timeout(self.config(subscription).heartbeat_interval, changed) => return,
+            }
         }
+        let _ = timeout(ACK_POLL_MAX, self.stalled.notified()).await;
     }
 
-    pub async fn leave(&self, subscription: &Subscription) {
+    pub fn has_joined(&self) -> bool {
+        self.core.lock().epoch > 0
+    }
+
+    pub fn owned(&self) -> BTreeSet<PartitionIndex> {
+        self.core.lock().owned()
+    }
+
+    pub async fn leave(&self, subscription: &Subscription, removal: Option<String>) {
         let leave = SubscriberHeartbeat {
             epoch: LEAVES,
+            removal,
             ..self.join.clone()
         };
         if let Err(error) = self.send(subscription, leave).await {
@@ -171,18 +215,35 @@ impl GroupMember {
         }
     }
 
-    pub async fn wait_for_window(&self) {
+    /// Also waits until the subscriber can take a response.
+    pub async fn take_turn(&self, subscription: &Subscription) -> Turn<'_> {
+        let turn = self.turn.lock().await;
+        self.wait_for_window(subscription).await;
+        turn
+    }
+
+    pub async fn wait_for_window(&self, subscription: &Subscription) {
         loop {
             let answered = pin!(self.heartbeat_answered.notified());
-            if !self.core.lock().is_window_full() {
-                return;
+            let wait = self.core.lock().wait(subscription.broker.clock.now());
+            if wait.is_long() {
+                self.stalled.notify_one();
             }
-            self.window_full.notify_one();
-            answered.await;
+            match wait {
+                Wait::No => return,
+                Wait::For(time) => _ = timeout(time, answered).await,
+                Wait::ForAcknowledgement => answered.await,
+            }
         }
     }
 
-    fn token(&self, partition: PartitionIndex, next: Offset) -> AckToken {
+    fn token(
+        &self,
+        subscription: &Subscription,
+        partition: PartitionIndex,
+        next: Offset,
+    ) -> AckToken {
+        let names_id = subscription.broker.image.current().level() >= LEVEL_WHOLE_GRPC;
         let epoch = self
             .core
             .lock()
@@ -192,17 +253,22 @@ impl GroupMember {
             member: self.join.member,
             epoch,
             topic: self.join.topic.clone(),
+            topic_id: names_id.then_some(self.join.topic_id),
             partition,
             next,
             group: self.join.group.clone(),
         }
     }
 
-    pub fn on_delivered(&self, records: &Records) -> AckToken {
-        self.core
-            .lock()
-            .on_delivered(records.partition, records.next, records.records.len());
-        self.token(records.partition, records.next)
+    pub fn on_delivered(&self, subscription: &Subscription, records: &Records) -> AckToken {
+        let (now, count) = (subscription.broker.clock.now(), records.records.len());
+        (self.core.lock()).on_delivered(now, records.partition, records.next, count);
+        self.delivered.notify_one();
+        self.token(subscription, records.partition, records.next)
+    }
+
+    pub fn on_passed(&self, partition: PartitionIndex, next: Offset) {
+        self.core.lock().on_passed(partition, next);
     }
 
     pub async fn commit_start(
@@ -212,7 +278,7 @@ impl GroupMember {
         start: Offset,
     ) -> Result<(), ApiError> {
         let commit = CoordinatorCall::Commit {
-            tokens: vec![self.token(partition, start)],
+            tokens: vec![self.token(subscription, partition, start)],
             transaction: None,
         };
         let timeout = self.config(subscription).session_timeout;

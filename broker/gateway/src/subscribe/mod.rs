@@ -5,11 +5,13 @@ mod delivery;
 mod member;
 mod read;
 mod reader;
+mod start;
+mod status;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use member::GroupMember;
@@ -22,11 +24,12 @@ use ottla_broker_service::lookup::{TopicRef, no_partition, topic};
 use ottla_metadata::TopicImage;
 use ottla_model::batch::Record;
 use ottla_model::error::ApiError;
-use ottla_model::{Offset, PartitionIndex, TopicId};
+use ottla_model::{ErrorCode, Offset, PartitionIndex, TimestampMs, TopicId};
 use ottla_shell::tasks::Task;
 use parking_lot::Mutex;
 pub use read::{ReadResult, read};
-use tokio::sync::{Notify, mpsc};
+pub use status::Status;
+use tokio::sync::{Notify, mpsc, watch};
 
 use crate::invalid;
 use crate::retry::wait_for_topics;
@@ -41,6 +44,8 @@ const POLL_RECORDS: usize = 500;
 #[derive(Debug, Clone)]
 pub struct Subscribe {
     pub topic: String,
+    /// The topic to which the positions belong.
+    pub topic_id: Option<TopicId>,
     /// Empty means all.
     pub partitions: Vec<PartitionIndex>,
     /// For the partitions without a position or a committed offset.
@@ -48,6 +53,8 @@ pub struct Subscribe {
     pub positions: BTreeMap<PartitionIndex, Offset>,
     /// Whether each partition ends at its current end.
     pub until_end: bool,
+    /// How many records the subscriber takes at most.
+    pub max_records: Option<usize>,
     pub isolation: Isolation,
     pub response_records: Option<usize>,
     pub group: Option<String>,
@@ -84,6 +91,12 @@ impl Records {
 /// What a subscriber gets. The first error is the last answer. Dropping it ends the subscription.
 pub type Answers = mpsc::Receiver<Result<Records, ApiError>>;
 
+pub struct Subscribed {
+    pub topic: TopicId,
+    pub answers: Answers,
+    pub status: watch::Receiver<Status>,
+}
+
 struct Subscription {
     broker: Arc<DataPlane>,
     caller: Caller,
@@ -95,6 +108,9 @@ struct Subscription {
     reassigned: Notify,
     member: Option<GroupMember>,
     sender: mpsc::Sender<Result<Records, ApiError>>,
+    status: watch::Sender<Status>,
+    /// When the subscriber was told that its start is fixed.
+    started_at: OnceLock<TimestampMs>,
 }
 
 /// Starts to read. The answers end as the request says, or at the first error that does not pass by
@@ -103,7 +119,7 @@ pub async fn subscribe(
     broker: &Arc<DataPlane>,
     caller: &Caller,
     request: Subscribe,
-) -> Result<Answers, ApiError> {
+) -> Result<Subscribed, ApiError> {
     broker.permit(caller, Operation::Read, Resource::topic(&request.topic))?;
     if let Some(group) = &request.group {
         broker.permit(caller, Operation::Read, Resource::group(group))?;
@@ -113,6 +129,13 @@ pub async fn subscribe(
     }
     let image = broker.image.current();
     let topic = topic(&image, TopicRef::Name(&request.topic)).map_err(|it| it.in_field("topic"))?;
+    if request.topic_id.is_some_and(|id| id != topic.id) {
+        let message = format!(
+            "the topic '{}' was deleted and created again; discard the positions",
+            request.topic
+        );
+        return Err(ApiError::new(ErrorCode::UnknownTopicId, message).in_field("topic_id"));
+    }
     let (member, cursors) = match &request.group {
         Some(group) => (
             Some(GroupMember::new(broker, topic, group, &request)?),
@@ -120,7 +143,7 @@ pub async fn subscribe(
         ),
         None => (None, first_cursors(topic, &request)?),
     };
-    let (sender, receiver) = mpsc::channel(RESPONSES_AHEAD);
+    let (sender, answers) = mpsc::channel(RESPONSES_AHEAD);
     let subscription = Subscription {
         broker: Arc::clone(broker),
         caller: caller.clone(),
@@ -131,9 +154,16 @@ pub async fn subscribe(
         reassigned: Notify::new(),
         member,
         sender,
+        status: watch::Sender::new(Status::Starting),
+        started_at: OnceLock::new(),
     };
+    let status = subscription.status.subscribe();
     Task::request(subscription.run()).start();
-    Ok(receiver)
+    Ok(Subscribed {
+        topic: topic.id,
+        answers,
+        status,
+    })
 }
 
 fn first_cursors(topic: &TopicImage, request: &Subscribe) -> Result<Cursors, ApiError> {
@@ -174,10 +204,14 @@ fn first_cursors(topic: &TopicImage, request: &Subscribe) -> Result<Cursors, Api
 
 impl Subscription {
     async fn run(self) {
-        let result = match &self.member {
-            Some(member) => member.run(&self).await,
-            None => self.read().await,
+        let work = async {
+            match &self.member {
+                Some(member) => member.run(&self).await,
+                None => self.read().await,
+            }
         };
+        let result = self.starting_in_time(work).await;
+        let removal = result.as_ref().err().map(|it| it.message.clone());
         let tell = async {
             if let Err(error) = result {
                 // The subscriber may be gone.
@@ -186,7 +220,7 @@ impl Subscription {
         };
         let leave = async {
             if let Some(member) = &self.member {
-                member.leave(&self).await;
+                member.leave(&self, removal).await;
             }
         };
         tokio::join!(leave, tell);

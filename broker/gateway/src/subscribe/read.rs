@@ -7,10 +7,11 @@ use std::time::Duration;
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::Caller;
 use ottla_broker_base::memory::{CallBudget, Unread};
+use ottla_broker_core::gateway::Start;
 use ottla_broker_service::DataPlane;
 use ottla_model::batch::Record;
 use ottla_model::error::ApiError;
-use ottla_model::{ErrorCode, Offset, PartitionIndex};
+use ottla_model::{ErrorCode, Offset, PartitionIndex, TopicId};
 use tokio::time::{Instant, timeout_at};
 
 use super::decode::memory_of;
@@ -22,9 +23,11 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
 pub struct ReadResult {
+    pub topic: Option<TopicId>,
     pub records: Vec<(PartitionIndex, Record)>,
     pub positions: BTreeMap<PartitionIndex, Offset>,
     bytes: usize,
+    records_max: usize,
 }
 
 /// Also returns the reservation of the result's memory.
@@ -37,8 +40,10 @@ pub async fn read(
 ) -> Result<(ReadResult, Unread), ApiError> {
     broker.permit(caller, Operation::Read, Resource::topic(&request.topic))?;
     let began = Instant::now();
+    let most = request.max_records.unwrap_or(POLL_RECORDS).min(RECORDS_MAX);
     let mut result = ReadResult {
         positions: request.positions.clone(),
+        records_max: most,
         ..ReadResult::default()
     };
     let stored = Subscribe {
@@ -54,7 +59,12 @@ pub async fn read(
     }
     if result.records.is_empty() && !max_wait.is_zero() {
         let next = Subscribe {
+            topic_id: result.topic,
             positions: result.positions.clone(),
+            // Only a partition that was added meanwhile has no position.
+            start: Start::Earliest,
+            // The first record at any leader ends the wait.
+            max_records: None,
             ..request
         };
         result
@@ -82,16 +92,14 @@ impl ReadResult {
         request: Subscribe,
         mut deadline: Instant,
     ) -> Result<bool, ApiError> {
-        let most = request
-            .response_records
-            .unwrap_or(POLL_RECORDS)
-            .min(RECORDS_MAX);
         let linger = if request.until_end {
             MAX_WAIT
         } else {
             Duration::ZERO
         };
-        let mut answers = subscribe(broker, caller, request).await?;
+        let subscribed = subscribe(broker, caller, request).await?;
+        self.topic = Some(subscribed.topic);
+        let (mut answers, most) = (subscribed.answers, self.records_max);
         while self.records.len() < most && self.bytes < READ_BYTES {
             let mut read = match timeout_at(deadline, answers.recv()).await {
                 Ok(Some(Ok(read))) => read,

@@ -4,9 +4,11 @@
 //! only together with a delivery, so nothing is lost or repeated.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::pin::pin;
 use std::time::Duration;
 
-use futures::future::{join_all, try_join_all};
+use futures::future::try_join_all;
 use ottla_access::{LimitKey, Operation, Resource};
 use ottla_broker_base::OffsetAt;
 use ottla_broker_base::memory::Unread;
@@ -14,14 +16,16 @@ use ottla_broker_cluster::peers::{At, FetchedBatches, Peer};
 use ottla_broker_cluster::router::{Place, by_leader};
 use ottla_broker_core::gateway::{Cursor, Position, Start};
 use ottla_broker_service::fetch::{Fetch, FetchPart, fetch};
-use ottla_broker_service::offsets::{find_offset, search_deadline};
 use ottla_metadata::MetadataImage;
 use ottla_model::batch::joined;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicIdPartition};
-use tokio::time::{sleep, timeout};
+use ottla_shell::env;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Subscription;
+use super::member::Turn;
 use crate::retry::{are_leaders_confirmed, wait_for_metadata};
 
 /// The bytes of one fetch.
@@ -30,14 +34,39 @@ pub const READ_BYTES: usize = 1 << 20;
 pub const MAX_WAIT: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const PARTITIONS_PER_FETCH: usize = 5_000;
-const LOOKUPS_AT_ONCE: usize = 32;
+/// How long a subscription that may end early waits for its first reader. Otherwise the nearest
+/// leader would always fill it.
+const HEAD_START: Duration = Duration::from_millis(250);
+
+type ByLeader = BTreeMap<Option<NodeId>, Vec<PartitionIndex>>;
+
+/// The partitions of each reader. Each partition is as likely as any other to come first.
+fn in_random_order(leaders: &ByLeader) -> Vec<(Option<NodeId>, Vec<PartitionIndex>)> {
+    let mut readers = Vec::new();
+    for (leader, partitions) in leaders {
+        for chunk in partitions.chunks(PARTITIONS_PER_FETCH) {
+            let mut chunk = chunk.to_vec();
+            let first = env::random_range(0..chunk.len());
+            chunk.rotate_left(first);
+            readers.push((*leader, chunk));
+        }
+    }
+    let count: usize = leaders.values().map(Vec::len).sum();
+    let (chosen, mut passed) = (env::random_range(0..count.max(1)), 0);
+    let first = readers.iter().position(|(_, partitions)| {
+        passed += partitions.len();
+        passed > chosen
+    });
+    readers.rotate_left(first.unwrap_or(0));
+    readers
+}
 
 impl Subscription {
-    fn id(&self, partition: PartitionIndex) -> TopicIdPartition {
+    pub(super) fn id(&self, partition: PartitionIndex) -> TopicIdPartition {
         TopicIdPartition::new(self.topic, partition)
     }
 
-    fn at(&self, partition: PartitionIndex) -> At<'_> {
+    pub(super) fn at(&self, partition: PartitionIndex) -> At<'_> {
         At {
             id: self.id(partition),
             topic: &self.request.topic,
@@ -49,10 +78,7 @@ impl Subscription {
     }
 
     /// `None` if the topic was deleted.
-    fn leaders(
-        &self,
-        image: &MetadataImage,
-    ) -> Option<BTreeMap<Option<NodeId>, Vec<PartitionIndex>>> {
+    fn leaders(&self, image: &MetadataImage) -> Option<ByLeader> {
         image.topic(self.topic)?;
         Some(by_leader(
             image,
@@ -61,22 +87,39 @@ impl Subscription {
         ))
     }
 
+    /// The new partitions of a subscription to all. A member gets them from its coordinator.
+    fn added_partitions(&self, image: &MetadataImage) -> Range<i32> {
+        let reads_all =
+            self.member.is_none() && self.request.partitions.is_empty() && !self.request.until_end;
+        let topic = image.topic(self.topic).filter(|_| reads_all);
+        self.cursors.lock().len() as i32..topic.map_or(0, |it| it.partition_count() as i32)
+    }
+
     /// Ends when all partitions have ended, or the subscriber is gone.
     pub(super) async fn read(&self) -> Result<(), ApiError> {
         loop {
-            let Some(leaders) = self.leaders(&self.broker.image.current()) else {
+            let image = self.broker.image.current();
+            let from_start = Cursor::new(Position::Unresolved(Start::Earliest));
+            let added = self.added_partitions(&image);
+            (self.cursors.lock()).extend(added.map(|it| (PartitionIndex(it), from_start)));
+            let Some(leaders) = self.leaders(&image) else {
                 let message = format!("the topic '{}' was deleted", self.request.topic);
                 return Err(ApiError::new(ErrorCode::UnknownTopicId, message));
             };
-            let mut readers = Vec::new();
-            for (leader, partitions) in &leaders {
-                readers.extend(
-                    partitions
-                        .chunks(PARTITIONS_PER_FETCH)
-                        .map(|it| self.read_at(*leader, it.to_vec())),
-                );
+            drop(image);
+            self.update_status();
+            let head_start = Semaphore::new(0);
+            if !self.request.until_end && self.request.max_records.is_none() {
+                head_start.close();
             }
-            let has_moved = |image: &MetadataImage| self.leaders(image).as_ref() != Some(&leaders);
+            let readers = in_random_order(&leaders).into_iter().enumerate();
+            let readers = Vec::from_iter(readers.map(|(rank, (leader, partitions))| {
+                self.read_at(leader, partitions, rank == 0, &head_start)
+            }));
+            let has_moved = |image: &MetadataImage| {
+                self.leaders(image).as_ref() != Some(&leaders)
+                    || !self.added_partitions(image).is_empty()
+            };
             // Biased, so that no reader is polled after its partition was revoked.
             tokio::select! {
                 biased;
@@ -88,23 +131,35 @@ impl Subscription {
         }
     }
 
+    /// `head_start` has no permit, and is closed when all readers may fetch.
     async fn read_at(
         &self,
         leader: Option<NodeId>,
         mut partitions: Vec<PartitionIndex>,
+        is_first: bool,
+        head_start: &Semaphore,
     ) -> Result<(), ApiError> {
         loop {
-            let is_ready = self.prepare_all(&partitions).await?;
+            let is_ready = self.prepare(&partitions).await?;
             let from = Vec::from_iter(
                 partitions
                     .iter()
                     .filter_map(|it| Some((self.at(*it), self.cursor(*it).fetch_offset()?))),
             );
+            if !is_first && !from.is_empty() {
+                let _ = timeout(HEAD_START, head_start.acquire()).await;
+                head_start.close();
+            }
             let (last_read, has_failed) = match from.is_empty() {
-                true if is_ready => return Ok(()),
                 true => (None, true),
                 false => self.read_once(leader, &from).await?,
             };
+            if is_first {
+                head_start.close();
+            }
+            if from.is_empty() && is_ready {
+                return Ok(());
+            }
             match partitions.iter().position(|it| Some(*it) == last_read) {
                 // The partitions that had no room in this fetch come first in the next.
                 Some(last) => partitions.rotate_left(last + 1),
@@ -126,8 +181,7 @@ impl Subscription {
         if !pause.is_zero() {
             sleep(pause).await;
         }
-        self.wait_for_window().await;
-        let (parts, mut unread) = match self.fetch(leader, from).await {
+        let (parts, mut unread, _turn) = match self.fetch_in_turn(leader, from).await {
             Ok(fetched) => fetched,
             Err(error) => return self.check_retriable(error).map(|()| (None, true)),
         };
@@ -136,15 +190,17 @@ impl Subscription {
                 .permit(&self.caller, Operation::Read, Resource::group(group))?;
         }
         let (mut last_read, mut failed) = (None, Vec::new());
+        let deadline = Instant::now() + MAX_WAIT;
         for (partition, batches) in parts {
             match batches {
                 Ok(batches) if batches.is_empty() => {}
                 Ok(batches) => {
+                    if !self.has_room_by(deadline).await {
+                        return Ok((last_read, false));
+                    }
                     last_read = Some(partition);
-                    if !self
-                        .deliver(partition, &batches, unread.split(batches.len()))
-                        .await?
-                    {
+                    let unread = unread.split(batches.len());
+                    if !self.deliver(partition, &batches, unread, deadline).await? {
                         return Ok((last_read, false));
                     }
                 }
@@ -165,8 +221,35 @@ impl Subscription {
         Ok((last_read, !failed.is_empty()))
     }
 
+    /// A member's fetch begins only when the member can take a response, so that records gather.
+    async fn fetch_in_turn(
+        &self,
+        leader: Option<NodeId>,
+        from: &[(At<'_>, Offset)],
+    ) -> Result<(FetchedBatches, Unread, Option<Turn<'_>>), ApiError> {
+        if let Some(member) = &self.member {
+            drop(member.take_turn(self).await);
+        }
+        let (parts, unread) = self.fetch(leader, from).await?;
+        let has_batches = parts.iter().flat_map(|it| &it.1).any(|it| !it.is_empty());
+        let Some(member) = self.member.as_ref().filter(|_| has_batches) else {
+            return Ok((parts, unread, None));
+        };
+        let mut turn = pin!(member.take_turn(self));
+        if let Ok(turn) = timeout(MAX_WAIT, &mut turn).await {
+            return Ok((parts, unread, Some(turn)));
+        }
+        // The reader keeps its place in the queue, but not its memory.
+        drop((parts, unread));
+        let turn = turn.await;
+        let late = |_| ApiError::new(ErrorCode::RequestTimedOut, "a leader is slow");
+        let fetched = timeout(2 * MAX_WAIT, self.fetch(leader, from)).await;
+        let (parts, unread) = fetched.map_err(late)??;
+        Ok((parts, unread, Some(turn)))
+    }
+
     /// To a user who has lost all ACLs, a leader says that the topic is unknown.
-    fn check_retriable(&self, error: ApiError) -> Result<(), ApiError> {
+    pub(super) fn check_retriable(&self, error: ApiError) -> Result<(), ApiError> {
         self.broker.permit(
             &self.caller,
             Operation::Read,
@@ -208,85 +291,6 @@ impl Subscription {
             return Err(error);
         }
         Ok(())
-    }
-
-    /// Returns whether all partitions can be fetched.
-    async fn prepare_all(&self, partitions: &[PartitionIndex]) -> Result<bool, ApiError> {
-        let waiting = Vec::from_iter(
-            partitions
-                .iter()
-                .copied()
-                .filter(|it| !matches!(self.cursor(*it).position, Position::At(_))),
-        );
-        let mut is_ready = true;
-        for some in waiting.chunks(LOOKUPS_AT_ONCE) {
-            for result in join_all(some.iter().map(|it| self.prepare(*it))).await {
-                is_ready &= result.is_ok();
-                result.or_else(|it| self.check_retriable(it))?;
-            }
-        }
-        Ok(is_ready)
-    }
-
-    async fn prepare(&self, partition: PartitionIndex) -> Result<(), ApiError> {
-        if let Position::Unresolved(start) = self.cursor(partition).position {
-            let end = match self.request.until_end {
-                true => Some(self.offset_at(partition, OffsetAt::Latest).await?),
-                false => None,
-            };
-            let start = match start {
-                Start::Offset(offset) => offset,
-                Start::Earliest => self.offset_at(partition, OffsetAt::Earliest).await?,
-                Start::Latest => self.offset_at(partition, OffsetAt::Latest).await?,
-                Start::Time(time) => self.offset_at(partition, OffsetAt::Time(time)).await?,
-            };
-            self.update(partition, |it| it.on_resolved(start, end));
-        }
-        if let Position::Unsaved(start) = self.cursor(partition).position {
-            if let Some(member) = &self.member {
-                member.commit_start(self, partition, start).await?;
-            }
-            self.move_to(partition, start).await;
-        }
-        Ok(())
-    }
-
-    async fn offset_at(
-        &self,
-        partition: PartitionIndex,
-        position: OffsetAt,
-    ) -> Result<Offset, ApiError> {
-        let Subscription { broker, caller, .. } = self;
-        let (id, isolation) = (self.id(partition), self.request.isolation);
-        // If no record has a timestamp or a later one, reading starts at the next new record.
-        for position in [position, OffsetAt::Latest] {
-            let found = match broker.router.to_leader(id, caller)? {
-                Place::At(mut leader) => {
-                    leader
-                        .find_offset(self.at(partition), position, isolation)
-                        .await?
-                }
-                Place::Here => {
-                    let found = find_offset(
-                        broker,
-                        caller,
-                        id.into(),
-                        None,
-                        position,
-                        isolation,
-                        search_deadline(broker),
-                    );
-                    found.await.map_err(|it| it.error)?.offset
-                }
-            };
-            if let Some(offset) = found {
-                return Ok(offset);
-            }
-        }
-        Err(ApiError::new(
-            ErrorCode::OffsetNotAvailable,
-            "the leader knows no end offset",
-        ))
     }
 
     async fn fetch(

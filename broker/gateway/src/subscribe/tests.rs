@@ -12,6 +12,8 @@ use super::*;
 async fn subscribe_to(lone: &LoneBroker<Arc<DataPlane>>, start: Start, until_end: bool) -> Answers {
     let request = Subscribe {
         topic: "t".into(),
+        topic_id: None,
+        max_records: None,
         positions: BTreeMap::new(),
         response_records: None,
         group: None,
@@ -23,7 +25,8 @@ async fn subscribe_to(lone: &LoneBroker<Arc<DataPlane>>, start: Start, until_end
     };
     let mut answers = subscribe(&lone.broker, &caller(), request)
         .await
-        .expect("a subscription");
+        .expect("a subscription")
+        .answers;
     let start = answers
         .recv()
         .await

@@ -7,13 +7,15 @@ use ottla_access::LimitKey;
 use ottla_broker_admin::BrokerCell;
 use ottla_broker_base::Listener;
 use ottla_broker_base::memory::CallBudget;
-use ottla_broker_gateway::ack::ack;
+use ottla_broker_gateway::ack::{Acknowledgement, ack};
 use ottla_broker_service::producers;
+use ottla_model::Offset;
 use ottla_proto::handlers::LogService;
-use ottla_proto::messages::Messages;
+use ottla_proto::messages::{ENCODING_HEADER, Messages, encoding};
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
 use tokio_stream::Stream;
+use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::call::{about, caller, repeatable_status, retry_timeout, time_left, trace};
@@ -188,13 +190,12 @@ impl LogService for LogRpc {
     ) -> Result<Response<v1::AckResponse>, Status> {
         let broker = self.cell.get().map_err(|error| to_status(&error))?;
         let caller = caller(&request, self.listener);
-        let acknowledged = ack(
-            &broker.data,
-            &caller,
-            &request.get_ref().ack_tokens,
-            retry_timeout(&request),
-        )
-        .await;
+        let (timeout, request) = (retry_timeout(&request), request.into_inner());
+        let acknowledgement = Acknowledgement {
+            tokens: request.ack_tokens,
+            before: request.ack_before_offset.map(Offset),
+        };
+        let acknowledged = ack(&broker.data, &caller, &acknowledgement, timeout).await;
         acknowledged.map_err(|error| repeatable_status(&error))?;
         Ok(Response::new(v1::AckResponse {}))
     }
@@ -219,12 +220,18 @@ impl LogService for LogRpc {
         let caller = caller(&request, self.listener);
         let held = Held::default();
         let topic = request.get_ref().topic.clone();
-        let stream = subscribe::subscribe(broker, &caller, held.clone(), request.into_inner());
+        // The responses are compressed like the request.
+        let (codec, request) = (encoding(request.metadata()), request.into_inner());
+        let stream = subscribe::subscribe(broker, &caller, held.clone(), codec, request);
         let stream = stream
             .await
             .map_err(|error| about(&topic, to_status(&error)))?;
         let mut response: Response<Self::SubscribeStream> =
             Response::new(Box::pin(tokio_stream::empty()));
+        if let Some(codec) = codec {
+            let name = MetadataValue::from_static(codec.name());
+            response.metadata_mut().insert(ENCODING_HEADER, name);
+        }
         // tonic would copy a large response each time that its buffer grows.
         Encoded::instead_of(&mut response, stream);
         held.until_sent(&mut response);

@@ -8,6 +8,7 @@ use futures::{Stream, StreamExt as _};
 use ottla_broker_admin::Broker;
 use ottla_broker_base::{Caller, TraceContext};
 use ottla_broker_core::partition::Acks;
+use ottla_broker_gateway::ack::Acknowledgement;
 use ottla_broker_gateway::invalid;
 use ottla_broker_gateway::publish::{
     self as gateway, AdmittedCall, NumberedCall, PublishRecord, Publisher, RecordPositions,
@@ -16,7 +17,7 @@ use ottla_broker_gateway::publish::{
 use ottla_broker_service::append::AppendOptions;
 use ottla_model::error::ApiError;
 use ottla_model::limits::{CLIENT_MESSAGE_BYTES_MAX, RECORDS_PER_BATCH_MAX};
-use ottla_model::{PartitionIndex, TimestampMs};
+use ottla_model::{Offset, PartitionIndex, TimestampMs};
 use ottla_proto::messages::{MessageLimits, Messages};
 use ottla_proto::v1;
 use ottla_shell::tasks::Task;
@@ -128,6 +129,7 @@ pub async fn atomic(
         sequence,
         writes,
         ack_tokens,
+        ack_before_offset,
     } = request.into_inner();
     let writes = writes
         .into_iter()
@@ -138,7 +140,10 @@ pub async fn atomic(
             producer,
             sequence,
             writes,
-            ack_tokens,
+            acknowledgement: Acknowledgement {
+                tokens: ack_tokens,
+                before: ack_before_offset.map(Offset),
+            },
             is_atomic: true,
         })
         .await?;
@@ -252,16 +257,20 @@ fn write(topic: String, partition: Option<i32>, records: Vec<v1::PlainRecord>) -
     }
 }
 
+fn value(is_null: bool, bytes: Option<Bytes>, text: String) -> Option<Bytes> {
+    (!is_null).then(|| bytes.unwrap_or_else(|| text.into()))
+}
+
 fn record(wire: v1::PlainRecord) -> PublishRecord {
     let headers = wire
         .headers
         .into_iter()
-        .map(|it| (it.key, it.value_bytes.unwrap_or(it.value.into())));
+        .map(|it| (it.key, value(it.null_value, it.value_bytes, it.value)));
     PublishRecord {
         key: wire
             .key_bytes
             .or(Some(Bytes::from(wire.key)).filter(|it| !it.is_empty())),
-        value: (!wire.null_value).then(|| wire.value_bytes.unwrap_or(wire.value.into())),
+        value: value(wire.null_value, wire.value_bytes, wire.value),
         headers: headers.collect(),
         timestamp: wire.timestamp_ms.map(TimestampMs),
     }

@@ -26,6 +26,16 @@ use super::replica::{ProbeIdentity, ReplicaRpc};
 use super::share::ShareRpc;
 use super::share_peer::SharePeerRpc;
 
+/// A generated server that also takes compressed requests. A channel compresses all its calls.
+#[macro_export]
+macro_rules! decompressing {
+    ($server:expr) => {
+        $server
+            .accept_compressed(tonic::codec::CompressionEncoding::Gzip)
+            .accept_compressed(tonic::codec::CompressionEncoding::Zstd)
+    };
+}
+
 /// What every service for clients is wrapped in.
 pub struct ClientLayers {
     pub cell: BrokerCell,
@@ -44,7 +54,7 @@ impl ClientLayers {
 
 /// Adds `LogService` and `ShareService`.
 pub fn add_for_clients(routes: &mut RoutesBuilder, layers: &ClientLayers) {
-    let shares = ShareServiceServer::new(ShareRpc(layers.cell.clone()));
+    let shares = decompressing!(ShareServiceServer::new(ShareRpc(layers.cell.clone())));
     routes
         .add_service(layers.wrap(log_service(&layers.cell, Listener::Client)))
         .add_service(layers.wrap(HoldUntilSent::new(shares)));
@@ -71,7 +81,7 @@ fn log_service(
     listener: Listener,
 ) -> HoldUntilSent<ReadByItself<ReadByItself<LogServiceServer<LogRpc>>>> {
     let cell = cell.clone();
-    let service = LogServiceServer::new(LogRpc { cell, listener })
+    let service = decompressing!(LogServiceServer::new(LogRpc { cell, listener }))
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(FETCH_MESSAGE_BYTES_MAX);
     let service = ReadByItself::new(service, PUBLISH_STREAM_PATH);

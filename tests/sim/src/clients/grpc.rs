@@ -48,7 +48,7 @@ impl Client {
             headers: vec![v1::PlainHeader {
                 key: ID_HEADER.to_owned(),
                 value: id.0.to_string(),
-                value_bytes: None,
+                ..Default::default()
             }],
             timestamp_ms: Some(self.run.clock.now().0),
             ..Default::default()

@@ -191,6 +191,7 @@ async fn acknowledge(client: &Client, response: v1::SubscribeResponse) -> Result
         .extend(&positions);
     let request = v1::AckRequest {
         ack_tokens: vec![response.ack_token],
+        ack_before_offset: None,
     };
     repeat(async || {
         client
@@ -227,6 +228,7 @@ async fn copy(
         sequence: copier.sequence,
         writes: writes.into(),
         ack_tokens: vec![response.ack_token],
+        ack_before_offset: None,
     };
     repeat(async || {
         client

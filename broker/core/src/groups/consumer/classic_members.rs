@@ -80,6 +80,7 @@ impl ConsumerGroup {
             known.revoke_until = None;
         }
         let beat = Beat {
+            removal: None,
             group: join.group,
             member,
             epoch,

@@ -69,6 +69,20 @@ fn the_later_of_two_commits_holds_whichever_ends_last() {
 }
 
 #[test]
+fn a_late_commit_of_a_subscriber_does_not_undo_its_transaction() {
+    let id = "ottla-subscriber.1.1.0000000000000001";
+    let (mut coordinator, mut subscriber) = (Coordinator::new(&[("t", 1)]), Client::new(id));
+    settle(&mut coordinator, &mut [&mut subscriber]);
+    let at = || Coordinator::at(id, subscriber.epoch);
+    coordinator.commit_in(1, at(), 20).unwrap();
+    let late = coordinator.commit(at(), 10);
+    assert_eq!(late, Err(ErrorCode::UnstableOffsetCommit));
+    coordinator.end(1, Ending::Committed);
+    coordinator.commit(at(), 10).unwrap();
+    assert_eq!(coordinator.committed(), Some(20));
+}
+
+#[test]
 fn a_marker_does_not_bring_back_what_was_deleted() {
     let deletions: [fn(&mut Coordinator); 3] = [
         |it| it.delete_offset().unwrap(),

@@ -30,6 +30,11 @@ pub fn rows() -> [(&'static str, Row); 8] {
             ..Default::default()
         }],
         ack_tokens: ack_tokens.clone(),
+        ack_before_offset: None,
+    };
+    let ack = v1::AckRequest {
+        ack_tokens,
+        ack_before_offset: None,
     };
     let subscribe = v1::SubscribeRequest {
         topic: "t".into(),
@@ -62,10 +67,7 @@ pub fn rows() -> [(&'static str, Row); 8] {
             "LogService/Subscribe group",
             row(IsRefused, &[read, group], &subscribe),
         ),
-        (
-            "LogService/Ack",
-            row(IsRefused, &[read, group], &v1::AckRequest { ack_tokens }),
-        ),
+        ("LogService/Ack", row(IsRefused, &[read, group], &ack)),
         ("LogService/Read", row(IsRefused, &[read], &once)),
     ]
 }
