@@ -8,7 +8,9 @@
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const FRAME_HEAD_BYTES: usize = 9;
 const HEADERS: u8 = 1;
+const SETTINGS: u8 = 4;
 const CONTINUATION: u8 = 9;
+const ACK: u8 = 0x1;
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 const PRIORITY_BYTES: usize = 5;
@@ -25,6 +27,8 @@ const INTEGER_SHIFT_MAX: u32 = 21;
 pub(crate) struct AuthorityFilter {
     part: Part,
     fields: Fields,
+    /// Whether the peer has acknowledged the server's settings.
+    pub has_answered: bool,
 }
 
 /// Where in the connection the next byte stands.
@@ -64,6 +68,7 @@ impl AuthorityFilter {
         AuthorityFilter {
             part: Part::Preface { seen: 0 },
             fields: Fields::default(),
+            has_answered: false,
         }
     }
 
@@ -97,6 +102,7 @@ impl AuthorityFilter {
                 *seen += taken;
                 if *seen == FRAME_HEAD_BYTES {
                     let head = *head;
+                    self.has_answered |= head[3] == SETTINGS && head[4] & ACK != 0;
                     self.begin(head);
                 }
                 taken

@@ -5,9 +5,11 @@ use std::io;
 use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use ottla_log::disk::DiskFile;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
 use tonic::transport::server::Connected;
 
 use crate::authority::AuthorityFilter;
@@ -15,6 +17,9 @@ use crate::coalesce::FrameCoalescer;
 use crate::connection::Connection;
 use crate::places::{ListenerName, Place};
 use crate::transport::Transport;
+
+/// How long a peer may take to acknowledge the settings of HTTP/2 (RFC 9113, section 6.5.3).
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A connection, and the value that is dropped with it.
 #[derive(Debug)]
@@ -27,6 +32,8 @@ pub struct HeldStream<H> {
     authorities: Option<AuthorityFilter>,
     /// Only for HTTP/2.
     frames: Option<FrameCoalescer>,
+    /// Only for HTTP/2, until the peer has acknowledged the settings.
+    settings_due: Option<Pin<Box<Sleep>>>,
     _held: H,
 }
 
@@ -51,6 +58,7 @@ impl HeldStream<Place> {
             said,
             authorities: Some(AuthorityFilter::new()),
             frames: Some(FrameCoalescer::default()),
+            settings_due: Some(Box::pin(sleep(SETTINGS_TIMEOUT))),
             ..HeldStream::accepted(stream, place)
         }
     }
@@ -71,6 +79,7 @@ impl<H> HeldStream<H> {
             connection: Connection::from_peer(peer, identity, listener),
             authorities: None,
             frames: None,
+            settings_due: None,
             _held: held,
         }
     }
@@ -156,6 +165,13 @@ impl<H: Unpin> AsyncRead for HeldStream<H> {
         }
         if let Some(authorities) = &mut self.authorities {
             authorities.pass(&mut buffer.filled_mut()[before..]);
+            if authorities.has_answered {
+                self.settings_due = None;
+            }
+        }
+        if let Some(due) = self.settings_due.as_mut().filter(|_| read.is_pending()) {
+            ready!(due.as_mut().poll(context));
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         read
     }

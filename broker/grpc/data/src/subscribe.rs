@@ -38,8 +38,8 @@ fn options(request: v1::SubscribeRequest) -> Result<Subscribe, ApiError> {
         topic_id: topic_id.transpose().map_err(malformed)?,
         partitions: request.partitions.into_iter().map(PartitionIndex).collect(),
         start: match request.from {
-            Some(From::Earliest(true)) => Start::Earliest,
-            Some(From::Earliest(false) | From::Latest(_)) | None => Start::Latest,
+            Some(From::Earliest(_)) => Start::Earliest,
+            Some(From::Latest(_)) | None => Start::Latest,
             Some(From::Offset(offset)) => Start::Offset(Offset(offset)),
             Some(From::TimestampMs(time)) => Start::Time(TimestampMs(time)),
         },
@@ -146,7 +146,8 @@ pub async fn subscribe(
                     held.hold(unread);
                     let plain = |record| plain(read.partition, record, as_bytes);
                     response.records = read.records.into_iter().map(plain).collect();
-                    response.ack_token = read.ack_token.map(|it| it.to_string()).unwrap_or_default();
+                    let token = read.ack_token.map(|it| it.to_string());
+                    response.ack_token = token.unwrap_or_default();
                 }
             }
             response.topic_id.clone_from(&topic_id);
