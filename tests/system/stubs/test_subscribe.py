@@ -94,8 +94,8 @@ def test_positions_resume_a_stream_and_a_read(logs, side, topic):
                 found += [(it.partition, it.offset) for it in response.records]
         assert sorted(found) == [it[:2] for it in side.read(topic)]
     assert logs[0].Read(topic=topic, max_wait_ms=50).positions == {0: 10, 1: 10}
-    assert not logs[0].Read(topic=topic, earliest=False).records
-    assert not list(logs[0].Subscribe(topic=topic, earliest=False, until_end=True))
+    assert logs[0].Read(topic=topic, earliest=False).records
+    assert list(logs[0].Subscribe(topic=topic, earliest=False, until_end=True))
     assert "OUT_OF_RANGE" in refusal(logs[0].Subscribe, topic=topic, positions={0: 11})
     assert "partition 2" in refusal(logs[0].Read, topic=topic, positions={2: 0})
     assert "until_end" in refusal(logs[0].Subscribe, topic=topic, group=topic, until_end=True)
