@@ -1,16 +1,23 @@
 """Members that need time for their responses."""
 
+import re
 import signal
 import subprocess
+import sys
 import time
 
-from harness import wait_for
-from stubs.build import BUILT, python
+import pytest
+from harness import run, wait_for
+from stubs.build import BUILT, PROGRAMS, python
 from stubs.calls import Subscriber, records
 
 
 def prepare(_):
     python()
+
+
+def members(side, group):
+    return [it.member_id for it in side.call("describe_consumer_groups", [group])[0].members]
 
 
 def test_records_gather_while_a_member_works(logs, side, topic):
@@ -58,15 +65,33 @@ def test_a_member_that_answers_no_ping_stays_in_its_group(cluster, side):
     member = cluster.spawn([*python()("consumer"), cluster.nodes[0]["client"], "paused"], cwd=BUILT,
                            stdout=subprocess.DEVNULL)
 
-    def members():
-        return [it.member_id for it in side.call("describe_consumer_groups", ["paused"])[0].members]
-
     side.write("orders", ["first"])
     wait_for("the first acknowledgement", lambda: side.committed("paused", "orders").offset == 1)
-    before = members()
+    before = members(side, "paused")
     member.send_signal(signal.SIGSTOP)
     time.sleep(20)
     member.send_signal(signal.SIGCONT)
     side.write("orders", ["second"])
     wait_for("the second acknowledgement", lambda: side.committed("paused", "orders").offset == 2)
-    assert members() == before
+    assert members(side, "paused") == before
+    member.kill()
+
+
+@pytest.mark.long("grpc")
+@pytest.mark.parametrize("gets_records", [False, True])
+def test_a_member_whose_host_is_gone_is_removed_long_before_its_ack_timeout(cluster, side, topic, gets_records):
+    program = (PROGRAMS / "consumer.py").read_text().replace('"orders"', f'"{topic}"').replace("10_000", "0")
+    python()
+    member = cluster.spawn([sys.executable, "-c", program, cluster.nodes[0]["client"], topic], cwd=BUILT)
+    wait_for("the member", lambda: members(side, topic))
+    [port] = re.findall(rf":(\d+) +\S+ +users.*pid={member.pid},", run("ss", "-Htnp"))
+    table = f"inet lost_host_{port}"
+    run("nft", f"table {table} {{ chain lost {{ type filter hook input priority 0; iif lo tcp dport {port} drop; "
+               f"iif lo tcp sport {port} drop; }}; }}")
+    try:
+        member.kill()
+        if gets_records:
+            side.write(topic, ["unread"])
+        wait_for("the removal", lambda: not members(side, topic), 90, 1)
+    finally:
+        run("nft", f"delete table {table}")
