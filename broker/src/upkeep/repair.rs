@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use ottla_broker_admin::Broker;
-use ottla_broker_base::Caller;
-use ottla_broker_cluster::peers::{Peer, Reading};
+use ottla_broker_base::{Caller, Isolation};
+use ottla_broker_cluster::peers::{At, Peer, Reading};
 use ottla_broker_core::repair::markers::{LostMarkers, StandIns, first_abort_marker};
 use ottla_broker_core::repair::remains::Remains;
 use ottla_broker_core::repair::{Lack, Verdict, judge};
@@ -20,9 +20,9 @@ use ottla_log::{
     CorruptSegment, IntactRun, LogError, Loss, PartitionLog, ReadError, SegmentRewrite,
 };
 use ottla_metadata::{LEVEL_BEST_COPY, MetadataImage};
-use ottla_model::{Backoff, LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use ottla_model::{Backoff, ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use ottla_shell::{error_chain, tasks};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::periodic::CaughtUp;
 
@@ -134,7 +134,7 @@ impl Repairs {
         if is_first {
             self.broker.measures.damage_found(self.broker.clock.wall());
         }
-        if let Some(mut repair) = self.prepare(log, segment) {
+        if let Some(mut repair) = self.prepare(log, segment).await {
             match repair
                 .attempt(segment.offsets.start, retry.awaited.take())
                 .await
@@ -155,7 +155,11 @@ impl Repairs {
     }
 
     /// `None` if the log is no replica's, or is rebuilt as a whole.
-    fn prepare(&self, log: &Arc<PartitionLog>, segment: &CorruptSegment) -> Option<Repair<'_>> {
+    async fn prepare(
+        &self,
+        log: &Arc<PartitionLog>,
+        segment: &CorruptSegment,
+    ) -> Option<Repair<'_>> {
         let (broker, id) = (&*self.broker, log.id());
         let (image, local) = (broker.image.current(), broker.config.node_id);
         let own = broker.manager.usable_log(id);
@@ -163,8 +167,10 @@ impl Repairs {
         let partition = image.partition(id)?;
         // Replicas of an earlier version serve no repair.
         if image.level() < LEVEL_BEST_COPY && partition.is_complete_without(local) {
-            let (offsets, why) = (Vec::new(), segment.why.clone());
-            self.beyond_repair.add(id, Loss { offsets, why });
+            if can_copy_anew(broker, &image, id, segment.offsets.start).await == Some(true) {
+                let (offsets, why) = (Vec::new(), segment.why.clone());
+                self.beyond_repair.add(id, Loss { offsets, why });
+            }
             return None;
         }
         let others = partition.replicas.iter().copied();
@@ -206,6 +212,30 @@ impl Repairs {
         })
         .await;
     }
+}
+
+/// Whether a replica that is corrupt at this offset would be refilled. The metadata alone may name
+/// a replica whose disk is gone, or that is being set aside as well.
+async fn can_copy_anew(
+    broker: &Broker,
+    image: &MetadataImage,
+    id: TopicIdPartition,
+    offset: Offset,
+) -> Option<bool> {
+    let (partition, local) = (image.partition(id)?, broker.config.node_id);
+    if partition.leader? == local {
+        let is_up = |node: &NodeId| image.broker(*node).is_some_and(|it| !it.fenced);
+        let mut candidates = partition.isr.iter().chain(&partition.elr);
+        return Some(candidates.any(|it| *it != local && is_up(it)));
+    }
+    let caller = Caller::this_broker("repair");
+    let mut leader = broker.router.connect(partition.leader, &caller).ok()?;
+    let topic = image.topic(id.topic)?.name.as_str();
+    let from = [(At { id, topic }, offset)];
+    let fetch = leader.fetch(&from, 1, Duration::ZERO, Isolation::Uncommitted);
+    let parts = timeout(RETRY_PAUSE_MAX, fetch).await.ok()?.ok()?;
+    let mut errors = parts.iter().filter_map(|it| it.1.as_ref().err());
+    Some(errors.all(|it| it.code == ErrorCode::OffsetOutOfRange))
 }
 
 /// One attempt to repair one segment.
