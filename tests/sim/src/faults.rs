@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use ottla_log::disk::{self, Call};
 use tokio::task::spawn_local;
 
-use crate::plan::{CLIENT_HOSTS, LOG_DIRS};
+use crate::plan::{CLIENT_HOSTS, LOG_DIRS, Workload};
 use crate::run::Run;
 use crate::world::dice::{self, Delay, pick};
 use crate::world::net::{Host, Impairment};
@@ -99,6 +99,11 @@ pub async fn inject(run: Rc<Run>) {
             break;
         }
         let fault = pick(&run.plan.faults);
+        // At the oldest level, a corrupt replica is copied as a whole, from one that is intact.
+        let hits_all_replicas = matches!(fault, Fault::CorruptBatch | Fault::LostExtentLists);
+        if hits_all_replicas && run.plan.has(Workload::Upgrade) && !run.is_upgraded.get() {
+            continue;
+        }
         // A partition with fewer replicas may have its only copy on that disk.
         if run.is_replicated.get() || !(fault.loses_data() || fault == Fault::CorruptBatch) {
             begun.push(spawn_local(one(Rc::clone(&run), fault)));

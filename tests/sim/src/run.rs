@@ -31,6 +31,8 @@ pub struct Run {
     pub clocks_jumped: Cell<bool>,
     /// Internal topics that were created before all brokers had joined have got all their replicas.
     pub is_replicated: Cell<bool>,
+    /// Whether the workload `Upgrade` has raised the feature level.
+    pub is_upgraded: Cell<bool>,
     pub topics: RefCell<Topics>,
     pub records: RefCell<Records>,
     pub commits: RefCell<Commits>,
@@ -82,6 +84,7 @@ pub fn simulate(seed: u64, log: Option<Targets>) -> Outcome {
             latest_clock: Cell::default(),
             clocks_jumped: Cell::default(),
             is_replicated: Cell::default(),
+            is_upgraded: Cell::default(),
             topics: RefCell::default(),
             records: RefCell::default(),
             commits: RefCell::default(),

@@ -158,6 +158,7 @@ pub async fn upgrade(client: Client) {
         );
         if let Ok(Ok(_)) = upgraded.await {
             trace::note("upgrade finished");
+            client.run.is_upgraded.set(true);
             return trace::count("upgrade finished");
         }
     }
