@@ -120,6 +120,7 @@ impl LogStore {
             // needs to tell them from torn ones.
             maintenance::checkpoint(&shared)?;
         }
+        wal.signal_failure(Arc::clone(&shared.journal.consumer));
         wal.prepare_ahead(shared.impatient_disk.clone(), &shared.config.scheduler)?;
         let wal = Arc::new(Mutex::new(wal));
         let bell = Arc::clone(&shared.bell);

@@ -24,7 +24,7 @@ use bytes::Bytes;
 use crate::disk::{BLOCK_BYTES, Disk, DiskFile};
 use crate::error::{IoContext as _, LogError};
 use crate::planted::{self, Bug};
-use crate::unit::Scheduler;
+use crate::unit::{Scheduler, Signal};
 use block_writer::BlockWriter;
 pub(crate) use files::{file_path, list as file_numbers};
 use frame::{FRAME_HEADER_BYTES, FrameHeader, frame_bytes, padding};
@@ -253,6 +253,11 @@ impl Wal {
     ) -> Result<(), LogError> {
         self.spares
             .prepared_ahead(disk, self.config.preparing, scheduler)
+    }
+
+    /// Has the signal set if work in the background fails. Otherwise only the next call tells.
+    pub(crate) fn signal_failure(&self, signal: Arc<Signal>) {
+        self.spares.signal_failure(signal);
     }
 
     /// Has the files that are begun from now on moved to `dir` when they are released, or with

@@ -74,6 +74,8 @@ struct State {
     no_room: bool,
     stop: bool,
     failed: Option<LogError>,
+    /// Set with `failed`.
+    failure_signal: Arc<Signal>,
 }
 
 /// Whether a file that the log no longer needs becomes a spare.
@@ -148,6 +150,10 @@ impl Spares {
             self.worker = Some(worker.or_log("start a thread for", &self.inner.dir)?);
         }
         Ok(())
+    }
+
+    pub fn signal_failure(&self, signal: Arc<Signal>) {
+        self.inner.state.lock().failure_signal = signal;
     }
 
     /// Why no more files can be prepared.
@@ -337,7 +343,10 @@ impl Inner {
                     state.ready.push_back(file);
                 }
                 Ok(None) => {}
-                Err(error) => state.failed = Some(error),
+                Err(error) => {
+                    state.failed = Some(error);
+                    state.failure_signal.set();
+                }
             }
             self.job_done.set();
         }

@@ -68,6 +68,30 @@ fn the_records_of_a_deleted_log_are_in_no_file_after_two_passes() {
 }
 
 #[test]
+fn an_erasure_ends_with_the_failure_of_an_idle_journal() {
+    let disk = SimDisk::new();
+    let config = StoreConfig {
+        journal_preparing: crate::Preparing::InBackground,
+        ..config()
+    };
+    let store = try_open(&disk, config).unwrap();
+    let log = store.get_or_create(id(0), LogSettings::default()).unwrap();
+    log.append(1, batch(0, 1, 100)).unwrap();
+    store.delete(id(0)).unwrap();
+    let journal = Path::new(DIR).join("journal");
+    let oldest = crate::wal::file_numbers(&disk, &journal).unwrap()[0];
+    // The store fails to retire this file. The empty one stands for those that then stay.
+    disk.unlink(&crate::wal::file_path(&journal, oldest))
+        .unwrap();
+    drop(disk.open(
+        &crate::wal::file_path(&journal, 0),
+        crate::disk::OpenMode::Create,
+    ));
+    let error = store.eraser().erase_all().unwrap_err();
+    assert!(matches!(error, LogError::Failed { .. }), "{error}");
+}
+
+#[test]
 fn records_below_the_log_start_leave_their_segment_even_after_a_restart() {
     let disk = SimDisk::new();
     let store = two_logs(&disk);
