@@ -37,6 +37,14 @@ pub enum SequenceError {
         given: i32,
         expected: i32,
     },
+    #[error("the sequence was used for a call with other content")]
+    OtherContent,
+    #[error("the sequence is too old, or was used for other content: a later call is stored")]
+    Overtaken,
+    #[error("an earlier batch of the producer was not appended; try again")]
+    Early,
+    #[error("no earlier attempt has stored the batch")]
+    NotStored,
 }
 
 impl SequenceError {
@@ -46,6 +54,11 @@ impl SequenceError {
             SequenceError::Malformed { .. } => ErrorCode::InvalidRecord,
             SequenceError::Fenced { .. } => ErrorCode::InvalidProducerEpoch,
             SequenceError::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
+            SequenceError::OtherContent | SequenceError::Overtaken => {
+                ErrorCode::DuplicateSequenceNumber
+            }
+            SequenceError::Early => ErrorCode::NotLeaderOrFollower,
+            SequenceError::NotStored => ErrorCode::UnknownProducerId,
         }
     }
 }
@@ -57,6 +70,7 @@ const ANY: i32 = -2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RememberedBatch {
     pub base_sequence: i32,
+    /// For a [`numbered`] batch, its producer epoch.
     pub last_sequence: i32,
     pub base_offset: Offset,
     pub last_offset: Offset,
@@ -97,6 +111,14 @@ pub struct Producers {
     is_past_barrier: bool,
 }
 
+/// The most batches that a partition remembers of a producer.
+fn batches_kept(id: ProducerId) -> usize {
+    match is_numbered(id) {
+        true => numbered::BATCHES_KEPT_MAX,
+        false => PRODUCER_BATCHES,
+    }
+}
+
 /// The sequence number after `sequence`; 2³¹−1 is followed by 0.
 fn next_sequence(sequence: i32) -> i32 {
     sequence.checked_add(1).unwrap_or(0)
@@ -120,7 +142,10 @@ impl Producers {
         self.by_id.iter().map(|(id, producer)| ActiveProducer {
             id: *id,
             epoch: producer.epoch,
-            last_sequence: producer.last().last_sequence,
+            last_sequence: match is_numbered(*id) {
+                true => numbered::number_in(producer.last().base_sequence),
+                false => producer.last().last_sequence,
+            },
             last_timestamp: producer.last().timestamp,
             transaction_start: self.transactions.open.get(id).copied(),
         })
@@ -149,7 +174,11 @@ impl Producers {
             let sequence = header.base_sequence;
             return Err(SequenceError::Malformed { producer, sequence });
         }
-        let Some(known) = self.by_id.get(&producer) else {
+        let known = self.by_id.get(&producer);
+        if is_numbered(producer) {
+            return numbered::check(known.map_or(&VecDeque::new(), |it| &it.batches), header);
+        }
+        let Some(known) = known else {
             return Ok(Sequence::New);
         };
         if header.producer_epoch < known.epoch {
@@ -203,14 +232,18 @@ impl Producers {
         if header.attributes.is_control() {
             return self.observe_marker(header);
         }
+        let (epoch, last_sequence) = match is_numbered(header.producer_id) {
+            true => (ProducerEpoch(0), header.producer_epoch.0.into()),
+            false => (header.producer_epoch, header.last_sequence()),
+        };
         let batch = RememberedBatch {
             base_sequence: header.base_sequence,
-            last_sequence: header.last_sequence(),
+            last_sequence,
             base_offset: header.base_offset,
             last_offset: header.last_offset(),
             timestamp: header.max_timestamp,
         };
-        self.remember(header.producer_id, header.producer_epoch, batch);
+        self.remember(header.producer_id, epoch, batch);
     }
 
     fn observe_transaction(&mut self, header: &BatchHeader) {
@@ -296,7 +329,10 @@ impl Producers {
                     known.batches.clear();
                     known.has_earlier = true;
                 }
-                if known.batches.len() == PRODUCER_BATCHES {
+                while match is_numbered(id) {
+                    true => numbered::is_full(&known.batches, batch.base_sequence),
+                    false => known.batches.len() == PRODUCER_BATCHES,
+                } {
                     known.batches.pop_front();
                     known.has_earlier = true;
                 }
@@ -466,7 +502,12 @@ impl Producers {
         let (by_last_offset, open) = (&mut self.by_last_offset, &self.transactions.open);
         self.by_id.retain(|id, producer| {
             let seen = *producer.seen.get_or_insert(wall_ms);
-            let is_recent = wall_ms.0.saturating_sub(seen.0) < expiration_ms;
+            let times = if is_numbered(*id) {
+                numbered::EXPIRATIONS
+            } else {
+                1
+            };
+            let is_recent = wall_ms.0.saturating_sub(seen.0) < expiration_ms.saturating_mul(times);
             let keep = is_recent || open.contains_key(id);
             if !keep {
                 by_last_offset.remove(&producer.last().last_offset);
@@ -494,11 +535,13 @@ impl Producers {
     }
 }
 
+pub mod numbered;
 mod saved;
 #[cfg(test)]
 mod tests;
 mod tiered;
 mod transactions;
 
+use numbered::is_numbered;
 pub use transactions::{ABORTED_MAX, Aborted};
 use transactions::{Meanwhile, Transactions};

@@ -11,7 +11,8 @@ use ottla_broker_cluster::router::{Place, leader_of};
 use ottla_broker_coordinators::Coordinator;
 use ottla_broker_coordinators::Machine as _;
 use ottla_broker_core::gateway::{
-    AckToken, CreatePublisher, HeartbeatReply, PublishReport, PublisherId, SubscriberId,
+    AckToken, CreatePublisher, HeartbeatReply, LeaseRequest, PublishReport, PublisherId,
+    SubscriberId,
 };
 use ottla_broker_core::groups::{Beat, Groups, LEAVES, Name};
 use ottla_broker_core::transactions::{Producer, Reply};
@@ -28,6 +29,8 @@ use crate::retry::{Retry, while_led_by};
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum CoordinatorCall {
     CreatePublisher(CreatePublisher),
+    /// Its reply is an `Option<Lease>`.
+    Lease(LeaseRequest),
     /// Its reply is a `PublishReply`.
     Report(PublishReport),
     /// Its reply is a `HeartbeatReply`.
@@ -62,6 +65,7 @@ impl CoordinatorCall {
     fn key(&self) -> (&'static str, &str) {
         match self {
             Self::CreatePublisher(CreatePublisher { id, .. })
+            | Self::Lease(LeaseRequest { id, .. })
             | Self::Report(PublishReport { id, .. }) => (Coordinator::TOPIC, id.name()),
             Self::Heartbeat(SubscriberHeartbeat { group, .. })
             | Self::WaitForChange { group, .. } => (Groups::TOPIC, group),
@@ -118,7 +122,7 @@ impl CoordinatorCall {
     }
 
     async fn serve(&self, broker: &DataPlane, caller: &Caller) -> Result<Bytes, ApiError> {
-        let user = caller.principal.as_ref().map_or("", |it| it.name());
+        let user = user_of(caller);
         let reply = match self {
             Self::CreatePublisher(create) => {
                 permit_publisher(broker, caller, &create.id)?;
@@ -127,6 +131,17 @@ impl CoordinatorCall {
                     create.id.name(),
                     |core, context, reply, effects| {
                         core.create_publisher(context, reply, user, create, effects)
+                    },
+                )
+                .await?
+            }
+            Self::Lease(request) => {
+                permit_publisher(broker, caller, &request.id)?;
+                transactions::ask(
+                    &broker.transactions,
+                    request.id.name(),
+                    |core, context, reply, effects| {
+                        core.grant_lease(context, reply, user, request, effects)
                     },
                 )
                 .await?
@@ -159,6 +174,7 @@ impl CoordinatorCall {
             Reply::Initialized(Err(refusal)) => Err(refusal.into()),
             Reply::Initialized(Ok(_)) => to_json(&()),
             Reply::Published(reply) => to_json(&reply?),
+            Reply::Leased(lease) => to_json(&lease?),
             _ => Err(transactions::unexpected()),
         }
     }
@@ -192,6 +208,11 @@ fn unreadable(error: &serde_json::Error) -> ApiError {
         ErrorCode::UnsupportedVersion,
         format!("a message between brokers is malformed: {error}"),
     )
+}
+
+/// The owner of the caller's publishers.
+pub(crate) fn user_of(caller: &Caller) -> &str {
+    caller.principal.as_ref().map_or("", |it| it.name())
 }
 
 pub(crate) fn permit_publisher(

@@ -43,6 +43,7 @@ pub struct DataPlane {
     pub answers: Arc<UnreadRoom>,
     /// Bytes that producers may still have in flight.
     pub produce_bytes: Arc<Semaphore>,
+    pub leases: parking_lot::Mutex<ottla_broker_core::gateway::LeaseCache>,
     pub(crate) validators: Validators,
     pub(crate) refused_bytes: crate::in_place::RefusedBytes,
 }
@@ -127,6 +128,7 @@ impl DataPlane {
             store.map(|store| Tiering::new(store, config, clock, image, controllers, &disk_reads));
         DataPlane {
             context,
+            leases: Default::default(),
             manager: Arc::clone(manager),
             disk_reads,
             tiering,

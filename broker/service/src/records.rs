@@ -5,9 +5,11 @@
 //! each key.
 
 use bytes::Bytes;
+use ottla_broker_core::producers::numbered::Condition;
 use ottla_model::TimestampMs;
 use ottla_model::batch::{
     BatchHeader, ProducedError, RecordVisitor, TimestampWindow, UnpackedBatch, validate_and_visit,
+    validate_batch,
 };
 use ottla_model::config::TopicConfig;
 use ottla_model::error::ApiError;
@@ -30,6 +32,12 @@ pub fn validate(
     now: TimestampMs,
     visitor: RecordVisitor<'_>,
 ) -> Result<BatchHeader, PartitionError> {
+    // Such a batch is never appended, so the topic's rules do not apply to it.
+    if BatchHeader::decode(batch).is_some_and(|it| Condition::of(&it) == Condition::Never)
+        && let Ok(header) = validate_batch(batch)
+    {
+        return Ok(header);
+    }
     validate_and_visit(batch, config, now, visitor).map_err(|error| {
         let records = match error.is_about_single_records() {
             true => at_fault(batch, config, now),

@@ -3,6 +3,8 @@
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from harness import releases
+from mirror.source import Side
 from stubs.calls import TIMEOUT, Log, pb, records, refusal
 
 
@@ -31,14 +33,54 @@ def test_a_repeated_call_has_the_same_offsets_whatever_has_changed(cluster, logs
 
 
 def test_a_repeated_call_gets_no_offsets_of_a_deleted_topic(cluster, logs, side, topic, producer):
-    call = {"topic": topic, "producer": producer, "records": records("mine")}
-    logs[0].Publish(**call, sequence=1)
+    call = {"topic": topic, "partition": 0, "producer": producer, "sequence": 1, "records": records("mine")}
+    logs[0].Publish(**call)
     cluster.run("topic", "delete", topic)
     cluster.run("topic", "create", topic)
     cluster.healthy()
-    assert "UNKNOWN_TOPIC_ID" in refusal(logs[1].Publish, **call, sequence=1)
-    logs[1].Publish(**call, sequence=2)
-    assert side.values(topic) == ["mine"]
+    side.write(topic, ["other"])
+    assert [it.Publish(**call).records[0].offset for it in logs] == [1] * 3
+    assert side.values(topic) == ["other", "mine"]
+
+
+def test_the_coordinator_is_written_once_for_many_calls_and_added_partitions_follow(cluster, logs, side, topic, producer):
+    def written():
+        return sum(side.range("__transaction_state", it)[1] for it in side.partitions("__transaction_state"))
+
+    def publish(sequence):
+        response = logs[sequence % 3].Publish(topic=topic, producer=producer, sequence=sequence, records=records(*range(30)))
+        return {it.partition for it in response.records}
+
+    before = written()
+    assert publish(1) == {0, 1}
+    cluster.run("topic", "alter", topic, "--partitions", "3")
+    cluster.healthy()
+    assert [len(publish(it)) for it in range(2, 101)] == [2] * 63 + [3] * 36
+    assert written() - before <= 5
+
+
+def test_a_producer_of_the_last_release_survives_the_upgrade(start_cluster, ottla, pytestconfig):
+    cluster = start_cluster("--nodes", "3", program=releases.program(pytestconfig))
+    cluster.ottla = str(ottla)
+    cluster.run("topic", "create", "orders", "--partitions", "3")
+    producer, responses = Log(cluster.nodes[0]["client"]).CreateProducer().producer, []
+
+    def publish_and_repeat_all():
+        cluster.healthy()
+        for node in cluster.nodes:
+            calls = [pb.PublishStreamRequest(topic="orders", producer=producer, sequence=it + 1, records=records(it, -it - 1))
+                     for it in range(len(responses) + 1)]
+            *repeated, new = Log(node["client"]).stub.PublishStream(iter(calls), timeout=TIMEOUT)
+            assert repeated == responses
+            responses.append(new)
+
+    for node in cluster.nodes:
+        publish_and_repeat_all()
+        cluster.stop_node(node["id"])
+        cluster.restart_broker(node)
+    cluster.run("cluster", "upgrade", "--yes")
+    publish_and_repeat_all()
+    assert sorted(map(int, Side(cluster.bootstrap).values("orders"))) == list(range(-12, 12))
 
 
 def test_a_wrong_producer_or_sequence_stores_nothing(logs, side, topic, producer):
@@ -49,8 +91,8 @@ def test_a_wrong_producer_or_sequence_stores_nothing(logs, side, topic, producer
     for fields, said in [
         ({"producer": "0" * 32}, "UNKNOWN_PRODUCER_ID"), ({"producer": "mine"}, "UNKNOWN_PRODUCER_ID"),
         ({"producer": ""}, "CreateProducer"), ({"sequence": 0}, "1, 2, 3"), ({"sequence": 1}, "too old"),
-        ({"sequence": 35}, "call 34"), ({"sequence": 2**64 - 1}, "too high"), ({"acks": pb.ACKS_LEADER}, "ACKS_ALL"),
-        ({"sequence": 33, "records": records("other")}, "other content"), ({"records": []}, "INVALID_ARGUMENT"),
+        ({"sequence": 2**64 - 1}, "too high"), ({"acks": pb.ACKS_LEADER}, "ACKS_ALL"),
+        ({"sequence": 33, "records": [{"key": "right", "value": "other"}]}, "other content"), ({"records": []}, "INVALID_ARGUMENT"),
         ({"topic": "missing"}, "NOT_FOUND"), ({"records": records(*["x" * 600_000] * 6, keyed=False)}, "RECORD_LIST_TOO_LARGE"),
     ]:
         assert said in refusal(logs[1].Publish, **call | {"sequence": 34} | fields)

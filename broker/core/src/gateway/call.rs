@@ -2,15 +2,24 @@
 //! types is a format of feature level 4.
 
 use ottla_model::error::ApiError;
-use ottla_model::limits::PARTITIONS_PER_MESSAGE_MAX;
-use ottla_model::{MetadataOffset, Offset, PartitionIndex, TopicId, TopicIdPartition};
+use ottla_model::limits::{PARTITIONS_PER_MESSAGE_MAX, PRODUCER_BATCHES};
+use ottla_model::{ErrorCode, MetadataOffset, Offset, PartitionIndex, TopicId, TopicIdPartition};
 use serde::{Deserialize, Serialize};
 
 use super::PublisherId;
+use crate::producers::numbered::sequence_of_call;
 use crate::transactions::Producer;
 
 /// The most batches of a publisher's open calls. They fit into one produce request.
 pub const BATCHES_MAX: usize = PARTITIONS_PER_MESSAGE_MAX;
+
+pub fn too_many_batches() -> ApiError {
+    let message = format!(
+        "a call may fill {PRODUCER_BATCHES} batches of max.message.bytes in each partition, and \
+         {BATCHES_MAX} batches in all; send fewer records in a call"
+    );
+    ApiError::new(ErrorCode::RecordListTooLarge, message).in_field("records")
+}
 
 /// All that decides how records are split into batches. Every attempt uses the first one's layout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +44,7 @@ pub struct PlannedBatch {
     pub partition: PartitionIndex,
     #[serde(rename = "n")]
     pub records: i32,
-    /// Kafka's sequence number of its first record. The coordinator assigns it.
+    /// The base sequence in its header.
     #[serde(rename = "s")]
     pub base_sequence: i32,
     /// Present once the batch is committed.
@@ -74,6 +83,22 @@ impl PublishCall {
             layouts: Vec::new(),
             batches: Vec::new(),
             state: CallState::Refused(error),
+        }
+    }
+
+    /// The call with the base sequences of numbered batches. Those of a partition must be adjacent.
+    pub(super) fn numbered(mut self) -> PublishCall {
+        let (sequence, digest) = (self.sequence, self.digest);
+        let mut most = 0;
+        for batches in self.batches.chunk_by_mut(|a, b| a.partition == b.partition) {
+            most = batches.len().max(most);
+            for (index, batch) in batches.iter_mut().enumerate() {
+                batch.base_sequence = sequence_of_call(sequence, index, digest);
+            }
+        }
+        match most <= PRODUCER_BATCHES && self.batches.len() <= BATCHES_MAX {
+            true => self,
+            false => PublishCall::refused(sequence, digest, too_many_batches()),
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_model::{PartitionIndex, TimestampMs, TopicId};
 use serde::{Deserialize, Serialize};
 
-use super::PublishCall;
+use super::{Leases, PublishCall};
 use crate::transactions::{Name, Producer};
 
 /// How many calls of a publisher can be repeated.
@@ -22,8 +22,10 @@ pub struct PublisherValue {
     pub last_sequence: u64,
     /// Kafka's next sequence number, for the partitions that the producer's epoch has used.
     pub next_sequences: BTreeMap<TopicId, BTreeMap<PartitionIndex, i32>>,
-    /// When the last call was opened.
+    /// When the last call was opened, or a lease was granted.
     pub updated: TimestampMs,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leases: Option<Leases>,
 }
 
 impl PublisherValue {
@@ -77,7 +79,8 @@ impl LedgerEntry {
                 + it.error().map_or(0, |it| it.message.len())
         });
         let sequences = self.value.as_ref().map_or(0, |it| {
-            200 * it.next_sequences.len() + 16 * it.partition_count()
+            let leased = it.leases.as_ref().map_or(0, Leases::topic_count);
+            200 * (it.next_sequences.len() + leased) + 16 * it.partition_count()
         });
         1_024 + name.len() + sequences + calls.sum::<usize>()
     }

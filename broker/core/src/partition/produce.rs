@@ -224,9 +224,10 @@ fn unless_replaced(leading: &Leading, fault: ProduceFault) -> ProduceFault {
     let mut followers = leading.followers.iter();
     let absent = followers.find(|(id, it)| leading.isr.is_committed(**id) && !it.is_connected());
     match (fault, absent) {
-        (ProduceFault::Sequence(SequenceError::OutOfOrder { .. }), Some((&follower, _))) => {
-            ProduceFault::LeadershipInDoubt { follower }
-        }
+        (
+            ProduceFault::Sequence(SequenceError::OutOfOrder { .. } | SequenceError::NotStored),
+            Some((&follower, _)),
+        ) => ProduceFault::LeadershipInDoubt { follower },
         _ => fault,
     }
 }

@@ -11,6 +11,7 @@ use ottla_model::{LeaderEpoch, Offset, ProducerId};
 
 use super::{Effect, Partition, ProduceFault, Role};
 use crate::producers::Producers;
+use crate::producers::numbered::is_numbered;
 use crate::tier::Cut;
 
 /// Producers that wait for the state from the store. Their later batches must not overtake.
@@ -30,7 +31,9 @@ impl HeldProducers {
             return Ok(());
         };
         let is_decided = producers.expects_sequence(header) && producers.check(header).is_ok();
-        let is_new = header.base_timestamp > manifest.newest_batch;
+        // Each attempt of a numbered call may have another timestamp.
+        let is_new =
+            header.base_timestamp > manifest.newest_batch && !is_numbered(header.producer_id);
         if is_decided || (is_new && !self.0.contains(&header.producer_id)) {
             return Ok(());
         }

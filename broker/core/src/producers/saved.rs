@@ -70,7 +70,7 @@ impl Producers {
         };
         for _ in 0..count {
             let id = ProducerId(i64::from_be_bytes(reader.take()?));
-            let producer = reader.producer()?;
+            let producer = reader.producer(id)?;
             let last = producer.last().last_offset;
             let is_new = producers.by_id.insert(id, producer).is_none();
             if !is_new || producers.by_last_offset.insert(last, id).is_some() {
@@ -143,7 +143,7 @@ impl Reader<'_> {
         Some(Transactions::new(open, aborted, last_marker))
     }
 
-    fn producer(&mut self) -> Option<Producer> {
+    fn producer(&mut self, id: ProducerId) -> Option<Producer> {
         let epoch = ProducerEpoch(i16::from_be_bytes(self.take()?));
         let [has_earlier] = self.take()?;
         let [count] = self.take()?;
@@ -164,7 +164,7 @@ impl Reader<'_> {
             }
             batches.push_back(batch);
         }
-        let is_known = (1..=PRODUCER_BATCHES).contains(&batches.len());
+        let is_known = (1..=super::batches_kept(id)).contains(&batches.len());
         is_known.then_some(Producer {
             epoch,
             batches,

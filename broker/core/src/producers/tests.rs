@@ -337,3 +337,71 @@ mod saved_in_between {
         }
     }
 }
+
+/// The batch with this index of a numbered call, whose digest is its number.
+fn of_call(number: u64, index: usize, offset: i64, condition: numbered::Condition) -> BatchHeader {
+    with_digest(number, number, index, offset, condition)
+}
+
+fn with_digest(
+    digest: u64,
+    number: u64,
+    index: usize,
+    offset: i64,
+    condition: numbered::Condition,
+) -> BatchHeader {
+    let producer = numbered::producer_of_call(ProducerId(7), number, digest);
+    let sequence = numbered::sequence_of_call(number, index, digest);
+    BatchHeader {
+        leader_epoch: condition.as_leader_epoch(),
+        ..header(producer.id.0, producer.epoch.0, sequence, 1, offset)
+    }
+}
+
+#[test]
+fn all_batches_of_the_last_32_calls_are_recognised_also_after_a_restart() {
+    use numbered::Condition::{Always, Never};
+    let mut producers = Producers::new();
+    let batches = || (1..=40).flat_map(|number| (0..5).map(move |index| (number, index)));
+    for ((number, index), offset) in batches().zip(0..) {
+        let batch = of_call(number, index, offset, Always);
+        assert_eq!(producers.check(&batch), Ok(Sequence::New));
+        producers.observe(&batch);
+    }
+    let producers = Producers::decode(&producers.encode()).unwrap();
+    for ((number, index), offset) in batches().zip(0..) {
+        for condition in [Always, Never] {
+            let found = producers.check(&of_call(number, index, 0, condition));
+            match number {
+                9.. => assert_eq!(base_of(found), offset),
+                _ => assert_eq!(found, Err(SequenceError::Overtaken)),
+            }
+        }
+    }
+}
+
+#[test]
+fn a_numbered_batch_may_leave_a_gap_but_not_overtake_its_predecessor() {
+    use numbered::Condition::{After, Always, Never};
+    let mut producers = Producers::new();
+    let first = of_call(3, 0, 0, Always);
+    let second = of_call(900, 0, 1, After(first.base_sequence));
+    assert_eq!(producers.check(&second), Err(SequenceError::Early));
+    producers.observe(&first);
+    assert_eq!(producers.check(&second), Ok(Sequence::New));
+    let asked = producers.check(&of_call(900, 0, 1, Never));
+    assert_eq!(asked, Err(SequenceError::NotStored));
+    // The lower bits of this number are lower than those of the first.
+    let much_later = of_call((1 << 19) + 1, 0, 1, Always);
+    assert_eq!(producers.check(&much_later), Ok(Sequence::New));
+}
+
+#[test]
+fn any_bit_of_the_digest_tells_other_content() {
+    let mut producers = Producers::new();
+    producers.observe(&with_digest(0, 3, 0, 0, numbered::Condition::Always));
+    for (bit, index) in (0..24).zip([0, 1].into_iter().cycle()) {
+        let other = with_digest(1 << bit, 3, index, 1, numbered::Condition::Always);
+        assert_eq!(producers.check(&other), Err(SequenceError::OtherContent));
+    }
+}

@@ -3,7 +3,7 @@
 use ottla_model::{LeaderEpoch, Offset};
 
 use super::Aborted;
-use super::{PRODUCER_BATCHES, PRODUCERS_PER_PARTITION_MAX, Producers};
+use super::{PRODUCERS_PER_PARTITION_MAX, Producers, batches_kept};
 use crate::tier::Cut;
 
 impl Producers {
@@ -48,7 +48,7 @@ impl Producers {
                 Some(known) => {
                     known.has_earlier = true;
                     let first = known.batches[0].base_offset;
-                    let room = PRODUCER_BATCHES - known.batches.len();
+                    let room = batches_kept(*id) - known.batches.len();
                     let batches = older.batches.iter().filter(|_| older.epoch == known.epoch);
                     for batch in batches.rev().filter(|it| it.last_offset < first).take(room) {
                         known.batches.push_front(*batch);

@@ -1,4 +1,4 @@
-//! Opens and finishes the calls of publishers.
+//! Grants publishers their leases, and opens and finishes the calls that have none.
 //!
 //! Calls are opened in rounds, and a round begins only when the previous round has finished. A
 //! round has no more batches for a partition than the partition remembers of a producer. So the
@@ -15,12 +15,16 @@ use super::{
     Version,
 };
 use crate::gateway::{
-    BATCHES_MAX, CALLS_KEPT, CallReport, CallState, CreatePublisher, LedgerRecord, PublishCall,
-    PublishReply, PublishReport, PublisherId, PublisherValue,
+    BATCHES_MAX, CALLS_KEPT, CallReport, CallState, CreatePublisher, Lease, LeaseRequest, Leases,
+    LedgerRecord, PublishCall, PublishReply, PublishReport, PublisherId, PublisherValue,
+    too_many_batches,
 };
+use crate::producers::numbered::can_number;
 
 /// With more partitions, the next round takes a new epoch, in which all sequences start at 0.
 const EPOCH_PARTITIONS_MAX: usize = 1_024;
+/// A request for a lease renews a publisher at most so many times within its expiration.
+const RENEWALS_MAX: i64 = 100;
 
 impl Transactions {
     pub fn replay_ledger(&mut self, record: &LedgerRecord) {
@@ -102,11 +106,53 @@ impl Transactions {
                 last_sequence: 0,
                 next_sequences: BTreeMap::new(),
                 updated: context.wall,
+                leases: None,
             };
             self.delete_publisher(&name, effects);
             self.write_publisher(name, value, effects);
         }
         effects.reply(reply, Reply::Initialized(result));
+    }
+
+    pub fn grant_lease(
+        &mut self,
+        context: &Context,
+        reply: ReplyId,
+        user: &str,
+        request: &LeaseRequest,
+        effects: &mut Effects,
+    ) {
+        let result = self.lease(context, user, request, effects);
+        effects.reply(reply, Reply::Leased(result));
+    }
+
+    /// `None` if the call belongs to the ledger. Leases begin when that has no open call.
+    fn lease(
+        &mut self,
+        context: &Context,
+        user: &str,
+        request: &LeaseRequest,
+        effects: &mut Effects,
+    ) -> Result<Option<Lease>, ApiError> {
+        let (name, before) = (request.id.name(), self.find_publisher(&request.id, user)?);
+        let mut value = before.clone();
+        if value.leases.is_none()
+            && request.id.transactional_id.is_none()
+            && can_number(value.producer.id)
+            && self.ledger.open_calls(name).next().is_none()
+        {
+            value.leases = Some(Leases::new(value.producer.id, value.last_sequence + 1));
+        }
+        let Some(leases) = (value.leases.as_mut()).filter(|it| request.sequence >= it.first) else {
+            return Ok(None);
+        };
+        let lease = leases.grant(request)?;
+        let is_aging = context.wall.0 - value.updated.0 > context.id_expiration_ms / RENEWALS_MAX;
+        if is_aging || value != before {
+            value.updated = context.wall;
+            self.write_publisher(Name::from(name), value, effects);
+        }
+        Ok(Some(lease))
     }
 
     pub fn take_publish_report(
@@ -233,6 +279,11 @@ impl ReportStep<'_> {
         is_first: bool,
     ) -> Result<Option<PublishCall>, ApiError> {
         let (call, last) = (&reported.call, self.value.last_sequence);
+        if (self.value.leases.as_ref()).is_some_and(|it| call.sequence >= it.first) {
+            let message = "this broker does not know the cluster's feature level yet";
+            let error = ApiError::new(ErrorCode::CoordinatorNotAvailable, message);
+            return if is_first { Err(error) } else { Ok(None) };
+        }
         let next = self.first_open().unwrap_or(last + 1);
         if is_first && call.sequence > next {
             let reason = format!("is too high: call {next} has not finished; send it first");
@@ -299,12 +350,8 @@ impl ReportStep<'_> {
         if round.values().any(|it| *it > PRODUCER_BATCHES)
             || round.values().sum::<usize>() > BATCHES_MAX
         {
-            let message = format!(
-                "a call may fill {PRODUCER_BATCHES} batches of max.message.bytes in each \
-                 partition, and {BATCHES_MAX} batches in all; send fewer records in a call"
-            );
-            let error = ApiError::new(ErrorCode::RecordListTooLarge, message).in_field("records");
-            call = begins_round.then(|| PublishCall::refused(call.sequence, call.digest, error))?;
+            let refused = PublishCall::refused(call.sequence, call.digest, too_many_batches());
+            call = begins_round.then_some(refused)?;
         }
         for batch in &mut call.batches {
             let of_topic = self

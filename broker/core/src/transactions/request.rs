@@ -8,7 +8,7 @@ use ottla_model::{ProducerId, TimestampMs};
 use super::record::{Name, Partitions, Producer, State, TransactionNumber, Version};
 use super::refusal::Refusal;
 
-use crate::gateway::PublishReply;
+use crate::gateway::{Lease, PublishReply};
 pub use crate::groups::ReplyId;
 
 /// Gives a transactional id to a producer. Its former producer is fenced.
@@ -67,6 +67,8 @@ pub enum Reply {
     Aborted(Result<(), Refusal>),
     Mirrored(Result<(), Refusal>),
     Published(Result<PublishReply, ApiError>),
+    /// `None` if the call needs the ledger.
+    Leased(Result<Option<Lease>, ApiError>),
 }
 
 impl Reply {
@@ -78,7 +80,9 @@ impl Reply {
             Reply::Published(Ok(reply)) => {
                 return reply.calls.iter().any(|it| it.error().is_some());
             }
-            Reply::Published(Err(error)) => return !error.code.is_retriable(),
+            Reply::Published(Err(error)) | Reply::Leased(Err(error)) => {
+                return !error.code.is_retriable();
+            }
             _ => return false,
         };
         matches!(

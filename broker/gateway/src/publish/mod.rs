@@ -1,6 +1,7 @@
 //! Appends plain records at the partitions' leaders: once for each attempt of a call without a
 //! producer, and once in all for a numbered call.
 
+mod call;
 mod content;
 mod publisher;
 mod split;
@@ -8,7 +9,8 @@ mod split;
 use std::sync::Arc;
 
 use bytes::Bytes;
-pub use content::{AdmittedCall, NumberedCall};
+pub use call::NumberedCall;
+pub use content::AdmittedCall;
 use futures::future::BoxFuture;
 use ottla_access::{LimitKey, Operation, Resource};
 use ottla_broker_base::Caller;
@@ -70,7 +72,7 @@ pub fn publish<'a>(
         broker
             .pause_before(caller, LimitKey::ProducerByteRate, options.timeout)
             .await;
-        for group in split::split(&layout, write, image.level())? {
+        for group in split::split(&layout, write, layout.batch_bytes, image.level())? {
             let id = TopicIdPartition::new(layout.topic, group.partition);
             let batch = group.build(group.builder(), write, broker.clock.wall())?;
             group.set_positions(

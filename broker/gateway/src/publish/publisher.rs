@@ -1,4 +1,6 @@
-//! Carries out a [`Pipeline`]: reports to the coordinator, and appends at the leaders.
+//! Carries out a [`Pipeline`]: opens calls, appends at the leaders, and finishes the calls.
+
+mod direct;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,8 +13,8 @@ use ottla_access::LimitKey;
 use ottla_broker_base::{Caller, TraceContext};
 use ottla_broker_cluster::router::by_leader;
 use ottla_broker_core::gateway::{
-    AppendResults, BatchPlace, CreatePublisher, Pipeline, PublishCall, PublishReply, PublishReport,
-    PublisherId,
+    AppendResults, BatchPlace, CallState, CreatePublisher, Pipeline, PublishCall, PublishReply,
+    PublishReport, PublisherId,
 };
 use ottla_broker_core::partition::Acks;
 use ottla_broker_service::DataPlane;
@@ -22,6 +24,7 @@ use ottla_model::{NodeId, Offset};
 use ottla_shell::env;
 use tokio::sync::mpsc;
 
+use super::content::PARTLY_STORED;
 use super::{AdmittedCall, NumberedCall, RecordPositions};
 use crate::coordinator::{CoordinatorCall, permit_publisher};
 use crate::invalid;
@@ -126,7 +129,7 @@ impl Publisher {
                 while self.has_room() && let Ok(call) = calls.try_recv() {
                     self.push(call);
                 }
-                let Some(finished) = retry.attempt(self.report()).await? else { continue };
+                let Some(finished) = retry.attempt(self.advance()).await? else { continue };
                 for call in finished {
                     yield self.finish(&call)?;
                     retry = Retry::new(self.timeout);
@@ -163,16 +166,31 @@ impl Publisher {
             .contents
             .pop_front()
             .expect("each call has its content");
-        match call.error() {
-            Some(error) => Err(error.clone()),
-            None => Ok(PublishedCall {
+        let is_partial = call.batches.iter().any(|it| it.base_offset.is_some());
+        match &call.state {
+            CallState::Refused(error) if is_partial => Err(ApiError {
+                message: format!("{}{PARTLY_STORED}", error.message),
+                ..error.clone()
+            }),
+            CallState::Refused(error) | CallState::Failed(error) => Err(error.clone()),
+            CallState::Open | CallState::Stored => Ok(PublishedCall {
                 sequence: call.sequence,
                 writes: content.positions(&self.broker.image.current(), call)?,
             }),
         }
     }
 
-    /// Returns the calls that have finished.
+    /// Opens calls, and returns those that have finished.
+    async fn advance(&mut self) -> Result<Vec<PublishCall>, ApiError> {
+        if !self.pipeline.has_round() {
+            self.open_directly().await?;
+        }
+        match self.pipeline.has_direct_round() {
+            true => Ok(self.pipeline.take_finished()),
+            false => self.report().await,
+        }
+    }
+
     async fn report(&mut self) -> Result<Vec<PublishCall>, ApiError> {
         let report = PublishReport {
             id: self.contents[0].id.clone(),

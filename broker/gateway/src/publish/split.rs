@@ -89,11 +89,12 @@ pub fn new_layout(image: &MetadataImage, write: &TopicWrite) -> Result<Layout, A
     })
 }
 
-/// Records that are too large are refused here, before anything is appended. `level` is the
-/// cluster's feature level.
+/// Records that are too large are refused here, before anything is appended. A record that is
+/// alone in its batch may take `room` bytes. `level` is the cluster's feature level.
 pub fn split(
     layout: &Layout,
     write: &TopicWrite,
+    room: usize,
     level: u16,
 ) -> Result<Vec<RecordGroup>, ApiError> {
     let mut groups = BTreeMap::<_, Vec<RecordGroup>>::new();
@@ -102,8 +103,9 @@ pub fn split(
         let bytes = bytes_at_most(&record);
         let compression = match bytes <= layout.batch_bytes {
             true => Compression::None,
-            false => fitting_codec(&record, layout.batch_bytes, level)
-                .ok_or_else(|| too_large(place, bytes, layout.batch_bytes))?,
+            false => {
+                fitting_codec(&record, room, level).ok_or_else(|| too_large(place, bytes, room))?
+            }
         };
         let partition = match (write.partition, record.key) {
             (Some(index), _) => index,
@@ -170,7 +172,7 @@ mod tests {
             records: records.collect(),
             ..TopicWrite::default()
         };
-        let groups = split(&layout, &write, level)?.into_iter();
+        let groups = split(&layout, &write, layout.batch_bytes, level)?.into_iter();
         Ok(groups.map(|it| (it.places, it.compression)).collect())
     }
 

@@ -137,6 +137,7 @@ pub async fn publish_all(
     deserved: &[E],
 ) -> Vec<Positions> {
     let mut answers = Vec::new();
+    let may_be_forgotten = deserved.contains(&E::DuplicateSequenceNumber);
     let deserved = &[deserved, &[E::UnknownProducerId]].concat();
     let earliest_clock = client.run.clock.0.load(Relaxed) - SKEW_MS_MAX;
     while answers.len() < requests.len() && !client.run.is_over() {
@@ -180,7 +181,9 @@ pub async fn publish_all(
             }
         }
     }
-    if let Some(first) = answers.first().filter(|_| dice::percent(30))
+    if let Some(first) = answers
+        .first()
+        .filter(|_| !may_be_forgotten && dice::percent(30))
         && let Ok(again) = unary(client, &requests[0], &[]).await
     {
         require!(
@@ -222,11 +225,12 @@ async fn round(
     }
     // A broker may not know a new topic yet. A replica that begins behind a batch does not know
     // the batch, as in Kafka.
+    let may_be_forgotten = sent.iter().any(|it| it.0.kind.moves_log_start());
     let mut deserved = vec![E::UnknownTopicOrPartition];
     deserved.extend(
-        sent.iter()
-            .any(|it| it.0.kind.moves_log_start())
-            .then_some(E::OutOfOrderSequenceNumber),
+        [E::OutOfOrderSequenceNumber, E::DuplicateSequenceNumber]
+            .into_iter()
+            .filter(|_| may_be_forgotten),
     );
     let answers = publish_all(client, &requests, &deserved).await;
     for ((partition, id), positions) in sent.iter().zip(&answers) {
@@ -239,7 +243,7 @@ async fn round(
         run.records.borrow_mut().place(*id, offset);
         durability::sample(run, *id);
     }
-    if !answers.is_empty() && dice::percent(10) {
+    if !answers.is_empty() && !may_be_forgotten && dice::percent(10) {
         // No reader knows this record (I8).
         requests[0].records[0].headers.clear();
         let result = unary(client, &requests[0], &[E::DuplicateSequenceNumber]).await;

@@ -256,7 +256,10 @@ impl World {
                     Reply::Initialized(result) => Answer::Initialized(result),
                     Reply::Added(result) => Answer::Added(result.map(|_| ())),
                     Reply::Ended(result) => Answer::Ended(result),
-                    Reply::Aborted(_) | Reply::Mirrored(_) | Reply::Published(_) => return Ok(()),
+                    Reply::Aborted(_)
+                    | Reply::Mirrored(_)
+                    | Reply::Published(_)
+                    | Reply::Leased(_) => return Ok(()),
                 };
                 return self.answer(client, serial, answer);
             }
