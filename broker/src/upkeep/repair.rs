@@ -176,13 +176,9 @@ impl Repairs {
         let others = partition.replicas.iter().copied();
         let others = others.filter(|it| *it != local && image.broker(*it).is_some());
         let mut sources = Vec::from_iter(others.clone().map(Source::Replica));
-        sources.extend([
-            Source::OwnSegment,
-            Source::Bucket,
-            Source::Journal,
-            Source::AbortedTransactions,
-        ]);
+        sources.extend([Source::OwnSegment, Source::Bucket, Source::Journal]);
         sources.extend(others.map(Source::JournalOf));
+        sources.push(Source::AbortedTransactions);
         Some(Repair {
             broker,
             log: Arc::clone(log),
@@ -303,6 +299,10 @@ impl Repair<'_> {
     async fn find(&mut self, wanted: &Wanted) -> Result<IntactRun, Verdict> {
         let mut lacks = Vec::new();
         for index in 0..self.sources.len() {
+            // A silent source may have the marker itself, with its time and its producer's epoch.
+            if self.sources[index] == Source::AbortedTransactions && lacks.contains(&None) {
+                continue;
+            }
             match self.ask(self.sources[index], wanted).await {
                 Answer::Has(run) => {
                     // Silent sources, and the search of a large hole, wait until this one fails.
