@@ -99,9 +99,12 @@ pub async fn inject(run: Rc<Run>) {
             break;
         }
         let fault = pick(&run.plan.faults);
-        // At the oldest level, a corrupt replica is copied as a whole, from one that is intact.
-        let hits_all_replicas = matches!(fault, Fault::CorruptBatch | Fault::LostExtentLists);
-        if hits_all_replicas && run.plan.has(Workload::Upgrade) && !run.is_upgraded.get() {
+        // The guards against these came with a feature level (docs/upgrades.md).
+        let needs_upgrade = matches!(
+            fault,
+            Fault::CorruptBatch | Fault::LostExtentLists | Fault::RolledBackDisk
+        );
+        if needs_upgrade && run.plan.has(Workload::Upgrade) && !run.is_upgraded.get() {
             continue;
         }
         // A partition with fewer replicas may have its only copy on that disk.
