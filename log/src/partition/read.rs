@@ -348,6 +348,10 @@ impl PartitionLog {
         while headers.len() < HEADERS_AT_A_TIME {
             match scanner.next()? {
                 Some((_, header)) if header.base_offset >= place.limit => break,
+                Some((at, header)) if header.next_offset() > place.end => {
+                    let why = "the batch's offsets reach beyond its segment";
+                    return Err(ReadError::damaged(&path, at, why));
+                }
                 Some((at, header)) if header.next_offset() > from => {
                     // One wrong bit here could turn an abort into a commit, or fence a producer.
                     if header.is_idempotent() || header.attributes.is_transactional() {

@@ -71,6 +71,23 @@ fn a_log_whose_last_batch_is_damaged_needs_a_repair() {
     }
 }
 
+#[test]
+fn a_header_whose_offsets_reach_beyond_its_segment_is_corrupt() {
+    /// The position of a high byte of the last offset delta.
+    const DELTA_AT: u64 = 24;
+    for is_last in [false, true] {
+        let disk = prepared();
+        let store = open(&disk);
+        let files = segment_files(&disk);
+        let path = &files[if is_last { files.len() - 1 } else { 0 }];
+        let size = disk.open(path, OpenMode::Existing).unwrap().size().unwrap();
+        flip(&disk, path, size - batch(0, 1, 300).len() as u64 + DELTA_AT);
+        let log = store.get(id(1)).unwrap();
+        let error = log.for_each_header(Offset(0), &mut |_| {}).unwrap_err();
+        assert!(error.is_damage(), "{error}");
+    }
+}
+
 /// Takes so many bytes away at the end of the last segment of log 1.
 fn cut_last(disk: &SimDisk, lost: u64) {
     let last = segment_files(disk).pop().unwrap();
