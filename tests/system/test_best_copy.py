@@ -282,6 +282,7 @@ def test_removed_records_leave_all_files_by_the_deadline_beside_a_busy_topic(clu
 def test_erase_names_a_broker_that_it_could_not_reach(cluster):
     running, stopped = cluster.with_role("broker")
     cluster.stop_node(stopped["id"])
+    wait_for("the fence", lambda: "fenced" in cluster.run("broker", "list", "-o", "json"))
     erased = cluster.attempt("cluster", "erase", "--timeout", "5s")
     assert (erased.returncode, erased.stdout.splitlines()) == (3, [
         f"broker {running['id']}: erased",
