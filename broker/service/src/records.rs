@@ -32,7 +32,7 @@ pub fn validate(
     now: TimestampMs,
     visitor: RecordVisitor<'_>,
 ) -> Result<BatchHeader, PartitionError> {
-    // Such a batch is never appended, so the topic's rules do not apply to it.
+    // A batch that only asks for an offset is never appended, so the topic's rules do not apply.
     if BatchHeader::decode(batch).is_some_and(|it| Condition::of(&it) == Condition::Never)
         && let Ok(header) = validate_batch(batch)
     {

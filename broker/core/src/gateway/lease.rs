@@ -19,7 +19,7 @@ const CALLS: u64 = 64;
 const STREAMED_CALLS: u64 = 512;
 /// With more topics, a lease has one number, so that the publisher's record stays small.
 const TOPICS_WITH_LONG_LEASES_MAX: usize = 64;
-/// Only a client that uses one number for many topics gets there.
+/// Only a client that uses one call number for many topics reaches this limit.
 const TOPICS_MAX: usize = 256;
 /// After so long, a broker asks again, so that the coordinator knows that the publisher is in use.
 const CACHE_TIME: Duration = Duration::from_secs(60);
@@ -65,9 +65,9 @@ impl Lease {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leases {
     producer: ProducerId,
-    /// The calls before this one are in the ledger.
+    /// Calls with a lower number are in the ledger.
     pub first: u64,
-    /// The calls before this one cannot be repeated any more.
+    /// The lowest number that can be repeated.
     oldest: u64,
     topics: BTreeMap<TopicId, Lease>,
 }

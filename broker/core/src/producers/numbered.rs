@@ -65,7 +65,8 @@ pub(super) fn number_in(sequence: i32) -> i32 {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Condition {
     Always,
-    /// Behind the batch with this base sequence, which could not be appended afterwards.
+    /// Only once the partition has reached this base sequence, which is an earlier call's.
+    /// Otherwise the earlier call would be overtaken, and could never be appended.
     After(i32),
     /// The batch only asks for the offset of an earlier attempt. Its records mean nothing.
     Never,

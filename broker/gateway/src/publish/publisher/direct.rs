@@ -23,7 +23,7 @@ impl Publisher {
             let (producer, layout) = match self.lease(index).await {
                 Ok(Some(leased)) => leased,
                 Err(error) if index == 0 => return Err(error),
-                // It is asked again when the call is the first.
+                // The lease is requested again when this call is the first in the queue.
                 _ => break,
             };
             let call = self.contents[index].plan_by(layout, level);
