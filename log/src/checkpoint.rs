@@ -5,12 +5,14 @@
 //! Big endian: magic, version, journal position, the journal's identity, whether removed records
 //! remain, and the number of logs. Each log has its id, the position up to which its segments
 //! contain the journal, its start and end, the offset up to which it was compacted, its leader
-//! epochs and its segments. A CRC-32C of everything ends the file.
+//! epochs, its segments and the state of its deleted batches. A CRC-32C of everything ends the
+//! file.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use ottla_model::checksum::crc32c;
 use ottla_model::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId, TopicIdPartition};
 
@@ -26,8 +28,8 @@ const MAGIC: u32 = 0x4f54_434b;
 pub(crate) const VERSION_PLAIN: u32 = 2;
 /// The same format. The version keeps programs out that would take extents for corruption.
 pub(crate) const VERSION_WITH_EXTENTS: u32 = 3;
-/// Adds the journal's identity, whether removed records remain, and what tells that the files of a
-/// segment are its own and complete.
+/// Adds the journal's identity, whether removed records remain, the state of deleted batches, and
+/// what tells that the files of a segment are its own and complete.
 pub(crate) const VERSION_WITH_FINGERPRINTS: u32 = 4;
 const FILES: [&str; 2] = ["checkpoint", "checkpoint.copy"];
 
@@ -181,6 +183,10 @@ impl Checkpoint {
                     out.extend(segment.extent_bytes.to_be_bytes());
                 }
             }
+            if has_fingerprints {
+                out.extend((log.deleted_batches.len() as u32).to_be_bytes());
+                out.extend_from_slice(&log.deleted_batches);
+            }
         }
         let crc = crc32c(&out);
         out.extend(crc.to_be_bytes());
@@ -297,7 +303,12 @@ impl Reader<'_> {
         if let Some(active) = segments.last_mut() {
             active.index = SegmentIndex::Unknown;
         }
+        let deleted_bytes = match version {
+            VERSION_WITH_FINGERPRINTS => self.u32()? as usize,
+            _ => 0,
+        };
         Some(Physical {
+            deleted_batches: Bytes::copy_from_slice(self.rest.split_off(..deleted_bytes)?),
             log_start,
             end,
             epochs: Epochs::from_entries(epochs),

@@ -2,10 +2,10 @@
 //! numbers of entry kinds are never reused.
 //!
 //! An entry has one byte of kind, sixteen of topic id and four of partition. Then come the batches
-//! of an append, the eight-byte offset of a truncation, restart, log start or skip, a swap, or
-//! nothing. Only versions 0.2 and 0.3 write placed appends. Such an entry has the eight-byte
-//! journal position before which all placed batches were durable, and the headers of its batches,
-//! which are in a segment.
+//! of an append, the eight-byte offset of a truncation, restart, log start or skip, a swap, the
+//! state of deleted batches, or nothing. Only versions 0.2 and 0.3 write placed appends. Such an
+//! entry has the eight-byte journal position before which all placed batches were durable, and the
+//! headers of its batches, which are in a segment.
 
 use bytes::Bytes;
 use ottla_model::{Offset, PartitionIndex, TopicId, TopicIdPartition};
@@ -27,6 +27,7 @@ const SET_ASIDE: u8 = 7;
 const SWAP: u8 = 8;
 const SKIP: u8 = 9;
 const PLACED: u8 = 10;
+const DELETED_BATCHES: u8 = 11;
 
 /// No log has this id, so an entry with it changes nothing.
 pub(crate) const NO_LOG: TopicIdPartition = TopicIdPartition {
@@ -63,6 +64,8 @@ pub(crate) enum Op {
     Skip(Offset),
     /// The log leaves the store. Its files are kept at this path below the store's directory.
     SetAside(String),
+    /// Replaces the owner's state of the batches below the log start.
+    DeletedBatches(Bytes),
 }
 
 /// The batches of an append.
@@ -96,6 +99,7 @@ pub(crate) enum Entry {
     SetAside(String),
     Swap(Swap),
     Skip(Offset),
+    DeletedBatches(Bytes),
     /// An append whose batches are in a segment only.
     Placed {
         /// The placed batches of all entries before this position were durable.
@@ -142,6 +146,7 @@ pub(crate) fn encode(id: TopicIdPartition, op: &Op) -> Vec<Bytes> {
         Op::SetAside(_) => (SET_ASIDE, None),
         Op::Swap { .. } => (SWAP, None),
         Op::Skip(to) => (SKIP, Some(*to)),
+        Op::DeletedBatches(_) => (DELETED_BATCHES, None),
     };
     // Exact, or `Bytes` would allocate once more.
     let mut header = Vec::with_capacity(HEADER_BYTES + offset.map_or(0, |_| 8));
@@ -155,6 +160,7 @@ pub(crate) fn encode(id: TopicIdPartition, op: &Op) -> Vec<Bytes> {
     match op {
         Op::Append { batches, .. } => vec![Bytes::from(header), batches.bytes.clone()],
         Op::SetAside(name) => vec![Bytes::from(header), Bytes::from(name.clone())],
+        Op::DeletedBatches(state) => vec![Bytes::from(header), state.clone()],
         _ => vec![Bytes::from(header)],
     }
 }
@@ -169,6 +175,7 @@ pub(crate) fn encoded_bytes(op: &Op) -> usize {
             Op::Seal(_) => 8,
             Op::Swap { swap, .. } => swap.encoded_bytes(),
             Op::SetAside(name) => name.len(),
+            Op::DeletedBatches(state) => state.len(),
         }
 }
 
@@ -191,6 +198,8 @@ pub(crate) fn decode(payload: &Bytes) -> Option<(TopicIdPartition, Entry)> {
         DELETE if rest.is_empty() => Entry::Delete,
         SWAP => Entry::Swap(Swap::decode(&rest)?),
         SKIP => Entry::Skip(offset()?),
+        // A slice would keep the buffer of a whole journal file.
+        DELETED_BATCHES => Entry::DeletedBatches(Bytes::copy_from_slice(&rest)),
         PLACED => Entry::Placed {
             durable: WalPosition(u64::from_be_bytes(*rest.first_chunk()?)),
             headers: rest.slice(8..),
@@ -256,6 +265,11 @@ mod tests {
                 head("05") + "0000000000000007",
             ),
             (Op::Delete, Entry::Delete, head("06")),
+            (
+                Op::DeletedBatches(Bytes::from_static(&[0xcd])),
+                Entry::DeletedBatches(Bytes::from_static(&[0xcd])),
+                head("0b") + "cd",
+            ),
             (
                 Op::SetAside("a".to_owned()),
                 Entry::SetAside("a".to_owned()),

@@ -535,6 +535,7 @@ impl Producers {
     }
 }
 
+mod deleted;
 pub mod numbered;
 mod saved;
 #[cfg(test)]

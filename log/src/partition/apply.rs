@@ -383,6 +383,7 @@ impl PartitionLog {
                 applied: state.physical.applied,
                 generation: state.physical.generation + 1,
                 dir_exists: state.physical.dir_exists,
+                deleted_batches: state.physical.deleted_batches.clone(),
                 ..Physical::empty(at)
             };
             gone

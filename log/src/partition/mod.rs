@@ -5,6 +5,7 @@
 mod apply;
 mod corruption;
 mod cut;
+mod deleted_batches;
 mod epochs;
 mod file_batches;
 mod index_files;

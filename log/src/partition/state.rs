@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use bytes::Bytes;
 use ottla_model::batch::BatchHeader;
 use ottla_model::{LeaderEpoch, Offset};
 
@@ -52,6 +53,7 @@ pub(crate) struct State {
     pub corrupt: BTreeMap<Offset, String>,
     /// The segments have no record below this offset.
     pub erased_to: Offset,
+    pub deleted_batches: Bytes,
     pub physical: Physical,
 }
 
@@ -69,6 +71,8 @@ pub(crate) struct Physical {
     /// Incremented when bytes are removed that a reader may be about to read.
     pub generation: u64,
     pub dir_exists: bool,
+    /// The owner's state of the batches below the log start.
+    pub deleted_batches: Bytes,
 }
 
 impl Physical {
@@ -114,6 +118,7 @@ impl Physical {
             cleaned_to: Offset::ZERO,
             generation: 0,
             dir_exists: false,
+            deleted_batches: Bytes::new(),
         }
     }
 
@@ -122,6 +127,7 @@ impl Physical {
         Physical {
             segments: self.segments.iter().map(Segment::outline).collect(),
             epochs: self.epochs.clone(),
+            deleted_batches: self.deleted_batches.clone(),
             ..*self
         }
     }
@@ -175,6 +181,7 @@ impl State {
             sent_to: Offset::ZERO,
             corrupt: BTreeMap::new(),
             erased_to: Offset::ZERO,
+            deleted_batches: Bytes::new(),
             physical,
         };
         state.follow_physical();
@@ -187,6 +194,7 @@ impl State {
         self.log_end = self.physical.end;
         self.disk_end = self.physical.end;
         self.epochs = self.physical.epochs.clone();
+        self.deleted_batches = self.physical.deleted_batches.clone();
         self.saved_at = self.physical.segments.is_empty().then_some(0);
     }
 

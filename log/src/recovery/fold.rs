@@ -68,11 +68,13 @@ pub(crate) struct Folded {
     pub damage: Option<String>,
     /// The first offset of each run of batches that were lost with a part of the journal.
     pub missing: Vec<Offset>,
+    pub deleted_batches: Bytes,
 }
 
 impl Folded {
     pub(super) fn empty(at: Offset, applied: WalPosition) -> Folded {
         Folded {
+            deleted_batches: Bytes::new(),
             kept: None,
             keep_end: at,
             cut_to: None,
@@ -91,6 +93,7 @@ impl Folded {
 
     fn from_checkpoint(physical: Physical) -> Folded {
         Folded {
+            deleted_batches: physical.deleted_batches.clone(),
             keep_end: physical.end,
             cut_to: None,
             log_start: physical.log_start,
@@ -263,8 +266,11 @@ impl Folded {
 
     /// Discards everything before, including damage.
     fn restart(&mut self, at: Offset) {
-        *self = Folded::empty(at, self.applied);
-        self.has_past = true;
+        *self = Folded {
+            deleted_batches: std::mem::take(&mut self.deleted_batches),
+            has_past: true,
+            ..Folded::empty(at, self.applied)
+        };
     }
 }
 
@@ -359,6 +365,7 @@ impl Fold {
             Entry::LogStart(to) => folded.log_start = folded.log_start.max(to),
             Entry::Swap(swap) => folded.swap(swap),
             Entry::Skip(to) => folded.log_end = folded.log_end.max(to),
+            Entry::DeletedBatches(state) => folded.deleted_batches = state,
             Entry::Delete => self.end(id, None),
             Entry::SetAside(name) => self.end(id, Some(name)),
         }

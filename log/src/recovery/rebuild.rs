@@ -87,6 +87,7 @@ pub(super) fn rebuild(
         }
     };
     physical.applied = folded.applied;
+    physical.deleted_batches = folded.deleted_batches;
     if folded.changed && has_files {
         // The process that ended may have changed these without a sync. The next checkpoint must
         // not count on it.
@@ -102,10 +103,8 @@ pub(super) fn rebuild(
     };
     let log = PartitionLog::new(shared, id, physical, shared.config.default_settings);
     log.lock().recovering = true;
-    let saved_from = folded.swaps.iter().map(|swap| swap.end);
-    let saved_from = saved_from
-        .max()
-        .map_or(folded.log_start, |end| end.max(folded.log_start));
+    let swap_ends = folded.swaps.iter().map(|swap| swap.end);
+    let saved_from = swap_ends.fold(folded.log_start, Offset::max);
     let saved_to = folded.cut_to.unwrap_or(folded.log_end).min(folded.log_end);
     if has_files {
         log.find_saved_producers(saved_from, saved_to)?;

@@ -183,6 +183,7 @@ impl Lane {
             Op::LogStart { to, .. } => log.apply_log_start(to, position)?,
             Op::Swap { swap, new } => log.apply_swap(&swap, &new, position)?,
             Op::Seal(base) => log.apply_seal(base, position)?,
+            Op::DeletedBatches(state) => log.apply_deleted_batches(state, position),
             Op::Skip(to) => log.apply_skip(to, position),
             Op::Delete => {
                 self.forget(log);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_model::error::ApiError;
-use ottla_model::{ErrorCode, Instant, ProducerId, TopicId};
+use ottla_model::{ErrorCode, Instant, ProducerId, TimestampMs, TopicId};
 use serde::{Deserialize, Serialize};
 
 use super::{CALLS_KEPT, Layout, PublisherId};
@@ -23,6 +23,8 @@ const TOPICS_WITH_LONG_LEASES_MAX: usize = 64;
 const TOPICS_MAX: usize = 256;
 /// After so long, a broker asks again, so that the coordinator knows that the publisher is in use.
 const CACHE_TIME: Duration = Duration::from_secs(60);
+/// The precision with which the age of calls is known.
+const AGE_STEP_MS: i64 = 3_600_000;
 const CACHED_MAX: usize = 20_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +72,8 @@ pub struct Leases {
     /// The lowest number that can be repeated.
     oldest: u64,
     topics: BTreeMap<TopicId, Lease>,
+    /// The calls from each number on had no attempt before its time. Ascending.
+    not_before: Vec<(u64, TimestampMs)>,
 }
 
 impl Leases {
@@ -79,11 +83,34 @@ impl Leases {
             first,
             oldest: first,
             topics: BTreeMap::new(),
+            not_before: Vec::new(),
         }
     }
 
     pub fn topic_count(&self) -> usize {
         self.topics.len()
+    }
+
+    /// Refuses from now on the calls that may have had an attempt before `deadline`, because
+    /// partitions forget them. `sequence` is asked for, and the previous request came at `asked`.
+    pub fn expire(&mut self, sequence: u64, asked: TimestampMs, deadline: TimestampMs) {
+        let is_next =
+            |(from, time): &(u64, TimestampMs)| sequence > *from && asked.0 - time.0 >= AGE_STEP_MS;
+        if self.not_before.last().is_none_or(is_next) {
+            self.not_before.push((sequence, asked));
+        }
+        let expired = self.not_before.partition_point(|it| it.1 < deadline);
+        if expired == 0 {
+            return;
+        }
+        let oldest = match self.not_before.get(expired) {
+            Some((from, _)) => *from,
+            None => self.not_before[expired - 1].0.saturating_add(1),
+        };
+        self.forget_before(oldest);
+        for lease in self.topics.values_mut() {
+            lease.layouts[0].0 = lease.layouts[0].0.max(oldest);
+        }
     }
 
     /// Changes nothing if an earlier lease answers the request.
@@ -126,7 +153,10 @@ impl Leases {
             let reason = "is too high: number the calls 1, 2, 3 and so on".to_owned();
             (ErrorCode::OutOfOrderSequenceNumber, reason)
         } else if sequence < self.oldest {
-            let reason = format!("is too old: only the last {CALLS_KEPT} calls can be repeated");
+            let reason = format!(
+                "is too old: only the last {CALLS_KEPT} calls can be repeated, and only for as \
+                 long as transactional.id.expiration.ms"
+            );
             (ErrorCode::DuplicateSequenceNumber, reason)
         } else if self.topics.len() >= TOPICS_MAX && sequence < self.oldest + CALLS_KEPT {
             let reason = "was used for other topics".to_owned();
@@ -139,6 +169,8 @@ impl Leases {
 
     fn forget_before(&mut self, sequence: u64) {
         self.oldest = self.oldest.max(sequence);
+        let begun = self.not_before.partition_point(|it| it.0 <= self.oldest);
+        self.not_before.drain(..begun.saturating_sub(1));
         self.topics.retain(|_, lease| {
             let begun = lease.layouts.partition_point(|it| it.0 <= self.oldest);
             lease.layouts.drain(..begun.saturating_sub(1));
@@ -229,6 +261,26 @@ mod tests {
         for sequence in 1..5_000 {
             partitions(&mut leases, &request(sequence, sequence as u8, 1)).unwrap();
             assert!(leases.topic_count() <= TOPICS_WITH_LONG_LEASES_MAX + CALLS_KEPT as usize);
+        }
+    }
+
+    #[test]
+    fn a_call_is_refused_before_partitions_forget_it_and_new_calls_go_on() {
+        let day = |number: u64| TimestampMs(number as i64 * 86_400_000);
+        let mut leases = Leases::new(ProducerId(1), 1);
+        // Call n is made on day n.
+        for today in 1..=100_u64 {
+            for sequence in (1..=today).rev() {
+                let asked = day(today - u64::from(sequence == today));
+                leases.expire(sequence, asked, TimestampMs(day(today).0 - day(7).0));
+                let found = partitions(&mut leases, &request(sequence, 0, 2));
+                let expected = match today - sequence {
+                    ..7 => Ok(2),
+                    _ => Err(ErrorCode::DuplicateSequenceNumber),
+                };
+                assert_eq!(found, expected, "call {sequence} on day {today}");
+            }
+            assert!(leases.not_before.len() <= 8);
         }
     }
 

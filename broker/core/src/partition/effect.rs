@@ -30,6 +30,8 @@ pub enum Effect {
     /// Delete the records below this offset, and pass [`super::Input::Flushed`] once that is
     /// durable.
     AdvanceLogStart { ticket: u64, to: Offset },
+    /// Store this with the log, for [`crate::producers::Producers::at_log_start`].
+    StoreDeletedBatches { encoded: Bytes },
     /// Continue at this offset: the leader has no records between the log's end and there.
     SkipTo { offset: Offset },
     /// The log's start rose. A leader reports it to its followers with its next push.

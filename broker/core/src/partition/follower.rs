@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_model::Backoff;
 use ottla_model::batch::BatchHeader;
 use ottla_model::{Instant, LeaderEpoch, NodeId, Offset};
@@ -40,6 +41,8 @@ pub(super) struct Following {
     backoff: Backoff,
     /// The highest log start that the leader reported in this epoch.
     leader_log_start: Offset,
+    /// What the leader remembers of the batches below its log start.
+    leader_deleted_batches: Bytes,
     /// How far all replicas have compacted their logs, as the leader last reported.
     pub(super) compacted_to: Offset,
 }
@@ -82,6 +85,7 @@ impl Partition {
             phase: Phase::Disconnected,
             backoff: Backoff::new(STATE_RETRY_BACKOFF_MIN, STATE_RETRY_BACKOFF_MAX),
             leader_log_start: Offset::ZERO,
+            leader_deleted_batches: Bytes::new(),
             compacted_to: Offset::ZERO,
         });
         if self.streams.contains(&leader) {
@@ -147,7 +151,7 @@ impl Partition {
             return;
         };
         let to = following.leader_log_start;
-        if let Some(ticket) = self.log.advance_start(to) {
+        if let Some(ticket) = self.log.advance_start(to, effects) {
             let to = self.log.start();
             effects.push(Effect::AdvanceLogStart { ticket, to });
             self.raise_high_watermark(to, effects);
@@ -162,6 +166,21 @@ impl Partition {
                 Some(following)
             }
             _ => None,
+        }
+    }
+
+    /// Also taken while pushes are ignored: the leader may not send them again.
+    pub(super) fn on_leader_deleted_batches(
+        &mut self,
+        leader_epoch: LeaderEpoch,
+        encoded: Bytes,
+        effects: &mut Vec<Effect>,
+    ) {
+        if leader_epoch == self.leader_epoch()
+            && let State::Following(following) = &mut self.state
+        {
+            self.log.restore_deleted_batches(&encoded, effects);
+            following.leader_deleted_batches = encoded;
         }
     }
 
@@ -229,7 +248,11 @@ impl Partition {
 
     /// Empties the log, and continues at the leader's log start or the batch that contains it.
     pub(super) fn restart_log_at(&mut self, offset: Offset, effects: &mut Vec<Effect>) {
-        self.log.restart_at(offset, effects);
+        let deleted = match &self.state {
+            State::Following(following) => &following.leader_deleted_batches[..],
+            _ => &[],
+        };
+        self.log.restart_at(offset, deleted, effects);
         (self.high_watermark, self.earlier_high_watermark) = (offset, offset);
         let ticket = self.log.confirm_start();
         effects.push(Effect::AdvanceLogStart { ticket, to: offset });

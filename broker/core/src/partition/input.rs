@@ -68,6 +68,12 @@ pub enum Input {
         leader: NodeId,
     },
     LeaderData(LeaderData),
+    /// What the leader has stored with [`super::Effect::StoreDeletedBatches`]. Precedes the input
+    /// that names the leader's log start.
+    LeaderDeletedBatches {
+        leader_epoch: LeaderEpoch,
+        encoded: Bytes,
+    },
     /// The leader's answer to a reported position: the logs diverge. Holds the largest epoch, up to
     /// the reported one, that the leader knows, and the offset at which it ends in the leader's
     /// log. If it knows none: [`LeaderEpoch::NONE`] and its log start.

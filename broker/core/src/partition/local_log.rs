@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use ottla_model::batch::BatchHeader;
 use ottla_model::{LeaderEpoch, Offset};
 
@@ -44,6 +45,8 @@ pub(super) struct LocalLog {
     pub(super) epochs: LeaderEpochs,
     producers: Producers,
     loading: Loading,
+    /// What the shell has stored of the batches below the start.
+    deleted_batches: Bytes,
     /// The producer state may lack batches below this offset.
     pub(super) producers_from: Offset,
     /// Below this offset, compaction may have removed batches before this replica observed them.
@@ -62,6 +65,7 @@ impl LocalLog {
             unflushed: VecDeque::new(),
             next_ticket: 1,
             epochs: LeaderEpochs::new(state.epochs),
+            deleted_batches: state.producers.encode_deleted(state.log_start),
             producers: state.producers,
             loading: Loading::Done,
             producers_from: state.log_start,
@@ -192,7 +196,7 @@ impl LocalLog {
     /// log restarts there.
     pub(super) fn truncate(&mut self, to: Offset, effects: &mut Vec<Effect>) {
         if to < self.start {
-            return self.restart_at(to, effects);
+            return self.restart_at(to, &self.deleted_batches.clone(), effects);
         }
         self.epochs.truncate_end(to);
         if to >= self.end {
@@ -228,8 +232,8 @@ impl LocalLog {
         self.epochs.truncate_end(self.end);
     }
 
-    /// Deletes everything and continues at `offset`.
-    pub(super) fn restart_at(&mut self, offset: Offset, effects: &mut Vec<Effect>) {
+    /// Deletes everything and continues at `offset`, behind these deleted batches.
+    pub(super) fn restart_at(&mut self, offset: Offset, deleted: &[u8], effects: &mut Vec<Effect>) {
         self.generation += 1;
         self.start = offset;
         self.end = offset;
@@ -238,7 +242,8 @@ impl LocalLog {
         self.durable_start = self.durable_start.min(offset);
         self.unflushed.clear();
         self.epochs.clear();
-        self.producers = Producers::new();
+        self.producers = Producers::at_log_start(deleted, offset);
+        self.store_deleted_batches(effects);
         self.producers_from = offset;
         self.observed_from = offset;
         if self.loading != Loading::Done {
@@ -250,7 +255,7 @@ impl LocalLog {
 
     /// Deletes the records below `to`, as far as the log is durable. Returns the ticket under which
     /// the new start becomes durable, or `None` if the start does not change.
-    pub(super) fn advance_start(&mut self, to: Offset) -> Option<u64> {
+    pub(super) fn advance_start(&mut self, to: Offset, effects: &mut Vec<Effect>) -> Option<u64> {
         let to = to.min(self.durable_end);
         if to <= self.start {
             return None;
@@ -258,7 +263,25 @@ impl LocalLog {
         self.start = to;
         self.epochs.truncate_start(to);
         self.producers.advance_start(to);
+        self.store_deleted_batches(effects);
         Some(self.ticket(Some(to)))
+    }
+
+    /// Takes the leader's deleted batches, if this replica has lost its own with its checkpoint.
+    pub(super) fn restore_deleted_batches(&mut self, deleted: &[u8], effects: &mut Vec<Effect>) {
+        if self.deleted_batches.is_empty() {
+            let earlier = Producers::at_log_start(deleted, self.start);
+            self.producers.add_earlier(&earlier);
+            self.store_deleted_batches(effects);
+        }
+    }
+
+    fn store_deleted_batches(&mut self, effects: &mut Vec<Effect>) {
+        let encoded = self.producers.encode_deleted(self.start);
+        if encoded != self.deleted_batches {
+            self.deleted_batches = encoded.clone();
+            effects.push(Effect::StoreDeletedBatches { encoded });
+        }
     }
 
     /// The ticket under which the start becomes durable after [`LocalLog::restart_at`].

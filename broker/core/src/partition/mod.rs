@@ -159,6 +159,10 @@ impl Partition {
             Input::LeaderConnected { leader } => self.on_leader_connected(leader, effects),
             Input::LeaderDisconnected { leader } => self.on_leader_disconnected(leader),
             Input::LeaderData(data) => self.on_leader_data(now, &data, effects),
+            Input::LeaderDeletedBatches {
+                leader_epoch,
+                encoded,
+            } => self.on_leader_deleted_batches(leader_epoch, encoded, effects),
             Input::LeaderDiverged {
                 leader_epoch,
                 epoch,

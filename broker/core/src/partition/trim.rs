@@ -104,7 +104,7 @@ impl Partition {
 
     /// Deletes the records below `to` here, and reports the new start to the followers.
     fn raise_log_start(&mut self, to: Offset, effects: &mut Vec<Effect>) {
-        if let Some(ticket) = self.log.advance_start(to) {
+        if let Some(ticket) = self.log.advance_start(to, effects) {
             let to = self.log.start();
             effects.push(Effect::AdvanceLogStart { ticket, to });
             effects.push(Effect::LogStartAdvanced { to });

@@ -13,6 +13,7 @@
 //! Until the leader stamps a batch, its leader epoch is a [`Condition`].
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use ottla_model::batch::BatchHeader;
 use ottla_model::limits::PRODUCER_BATCHES;
@@ -30,11 +31,14 @@ const INDEX_BITS: u32 = 3;
 const DIGEST_BITS: u32 = 9;
 pub const CALL_NUMBER_MAX: u64 = (1 << (TAG_SHIFT - ID_BITS + NUMBER_BITS)) - 1;
 pub(super) const BATCHES_KEPT_MAX: usize = CALLS_KEPT as usize * PRODUCER_BATCHES;
-/// A publisher outlives a Kafka producer so many times, with the default settings.
-pub(super) const EXPIRATIONS: i64 = 7;
+/// A partition remembers a publisher so many times as long as a Kafka producer. With the default
+/// settings, that is longer than the coordinator lets a call be repeated.
+pub(super) const EXPIRATIONS: i64 = 8;
+pub(super) const IDS: Range<ProducerId> =
+    ProducerId(TAG << TAG_SHIFT)..ProducerId((TAG + 1) << TAG_SHIFT);
 
 pub fn is_numbered(id: ProducerId) -> bool {
-    id.0 >> TAG_SHIFT == TAG
+    IDS.contains(&id)
 }
 
 /// Whether the header has room for a publisher's producer id.

@@ -18,8 +18,8 @@ use super::{Aborted, Producer, Producers, RememberedBatch, Transactions};
 const VERSION: u8 = 1;
 const WITH_TRANSACTIONS: u8 = 2;
 const PAST_BARRIER: u8 = 3;
-const PRODUCER_BYTES: usize = 12;
-const BATCH_BYTES: usize = 32;
+pub(super) const PRODUCER_BYTES: usize = 12;
+pub(super) const BATCH_BYTES: usize = 32;
 const OPEN_BYTES: usize = 16;
 const ABORTED_BYTES: usize = 32;
 

@@ -258,7 +258,7 @@ impl Cluster {
                 self.node(id).disk.advance_start(ticket, to);
             }
             Effect::SkipTo { offset } => self.node(id).disk.skip_to(offset),
-            Effect::LogStartAdvanced { .. } => {}
+            Effect::LogStartAdvanced { .. } | Effect::StoreDeletedBatches { .. } => {}
             Effect::TrimReply { reply, result } => {
                 if let Ok(low) = result {
                     self.checker.trimmed = self.checker.trimmed.max(low);

@@ -25,6 +25,8 @@ use crate::producers::numbered::can_number;
 const EPOCH_PARTITIONS_MAX: usize = 1_024;
 /// A request for a lease renews a publisher at most so many times within its expiration.
 const RENEWALS_MAX: i64 = 100;
+/// So long can a call be repeated that was made just before its publisher would have expired.
+const REPEAT_MS_MIN: i64 = 13 * 3_600_000;
 
 impl Transactions {
     pub fn replay_ledger(&mut self, record: &LedgerRecord) {
@@ -146,6 +148,8 @@ impl Transactions {
         let Some(leases) = (value.leases.as_mut()).filter(|it| request.sequence >= it.first) else {
             return Ok(None);
         };
+        let deadline = TimestampMs(context.wall.0 - context.id_expiration_ms - REPEAT_MS_MIN);
+        leases.expire(request.sequence, before.updated, deadline);
         let lease = leases.grant(request)?;
         let is_aging = context.wall.0 - value.updated.0 > context.id_expiration_ms / RENEWALS_MAX;
         if is_aging || value != before {

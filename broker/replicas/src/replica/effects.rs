@@ -58,6 +58,9 @@ impl Replica {
                     inner.durability.issued = *ticket;
                     self.change(inner, |log| log.advance_log_start_told(*ticket, *to))
                 }
+                Effect::StoreDeletedBatches { encoded } => {
+                    self.change(inner, |log| log.set_deleted_batches(encoded))
+                }
                 Effect::SetAside { from, to } => return self.set_aside(inner, *from, *to),
                 Effect::SkipTo { offset } => self.change(inner, |log| log.skip_to(*offset)),
                 Effect::ReloadProducers => {
@@ -249,7 +252,8 @@ impl Replica {
                         continue;
                     };
                     if self.writable.load(Ordering::Acquire) {
-                        link.diverged(self.id, leader_epoch, epoch, end_offset);
+                        let deleted = self.log().deleted_batches();
+                        link.diverged(self.id, leader_epoch, epoch, end_offset, deleted);
                     } else {
                         // This log may have lost records that the follower still has. The follower
                         // must not truncate them before the controllers have confirmed this run as
@@ -270,6 +274,7 @@ impl Replica {
                 | Effect::Truncate { .. }
                 | Effect::RestartAt { .. }
                 | Effect::AdvanceLogStart { .. }
+                | Effect::StoreDeletedBatches { .. }
                 | Effect::SkipTo { .. }
                 | Effect::SetAside { .. }
                 | Effect::TrimReply { .. }

@@ -15,7 +15,10 @@ pub fn load_producers(log: &PartitionLog) -> Result<Producers, ReadError> {
             .as_ref()
             .and_then(|saved| Some((saved.upto, Producers::decode(&saved.state)?)));
         let log_start = log.log_start();
-        let (from, mut producers) = known.unwrap_or((log_start, Producers::default()));
+        let (from, mut producers) = known.unwrap_or_else(|| {
+            let deleted = Producers::at_log_start(&log.deleted_batches(), log_start);
+            (log_start, deleted)
+        });
         log.for_each_header(from.max(log_start), &mut |header| producers.observe(header))?;
         // Compaction may have rewritten the log during the read.
         let holds = saved.is_none_or(|saved| log.holds_saved_producers(&saved));

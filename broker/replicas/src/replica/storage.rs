@@ -151,6 +151,7 @@ impl Replica {
             copy.log.append_replicated(0, batches)?;
         }
         copy.log.skip_to(log.log_end())?;
+        copy.log.set_deleted_batches(&log.deleted_batches())?;
         let issued = inner.durability.issued;
         copy.log.advance_log_start_told(issued, log.log_start())?;
         inner.durability.mirror = Some(Box::new(Mirror {

@@ -159,6 +159,7 @@ impl FollowerLink {
         leader_epoch: LeaderEpoch,
         epoch: LeaderEpoch,
         end_offset: Offset,
+        deleted_batches: Bytes,
     ) {
         let divergence = v1::ReplicaDivergence {
             epoch: epoch.0,
@@ -166,6 +167,7 @@ impl FollowerLink {
         };
         let notice = v1::ReplicaData {
             divergence: Some(divergence),
+            deleted_batches,
             ..item(id, leader_epoch)
         };
         self.notice(id, notice);
@@ -412,7 +414,14 @@ impl FollowerLink {
         }
         self.sent_bytes.fetch_add(bytes as u64, Ordering::AcqRel);
         self.measures.replicated_out.inc_by(bytes as u64);
+        let deleted_batches = if log_start == cursor.sent_log_start {
+            Bytes::new()
+        } else {
+            replica.log().deleted_batches()
+        };
+        let room = bytes + deleted_batches.len() + ITEM_OVERHEAD;
         let data = v1::ReplicaData {
+            deleted_batches,
             high_watermark: high_watermark.0,
             log_start_offset: log_start.0,
             from_offset: Some(from.0),
@@ -423,7 +432,7 @@ impl FollowerLink {
         };
         message.push(Part { data, batches });
         Sent {
-            room: bytes + ITEM_OVERHEAD,
+            room,
             bytes,
             next: Some(next),
         }

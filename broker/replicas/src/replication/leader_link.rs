@@ -400,6 +400,14 @@ impl LeaderLink {
 
     fn hand_over(&self, replica: &Replica, data: v1::ReplicaData) {
         let (id, leader_epoch) = (replica.id, LeaderEpoch(data.leader_epoch));
+        if !data.deleted_batches.is_empty() {
+            // A slice would keep the buffer of the whole message.
+            let encoded = Bytes::copy_from_slice(&data.deleted_batches);
+            replica.step(Input::LeaderDeletedBatches {
+                leader_epoch,
+                encoded,
+            });
+        }
         if let Some(divergence) = data.divergence {
             replica.step(Input::LeaderDiverged {
                 leader_epoch,

@@ -137,7 +137,6 @@ pub async fn publish_all(
     deserved: &[E],
 ) -> Vec<Positions> {
     let mut answers = Vec::new();
-    let may_be_forgotten = deserved.contains(&E::DuplicateSequenceNumber);
     let deserved = &[deserved, &[E::UnknownProducerId]].concat();
     let earliest_clock = client.run.clock.0.load(Relaxed) - SKEW_MS_MAX;
     while answers.len() < requests.len() && !client.run.is_over() {
@@ -181,9 +180,7 @@ pub async fn publish_all(
             }
         }
     }
-    if let Some(first) = answers
-        .first()
-        .filter(|_| !may_be_forgotten && dice::percent(30))
+    if let Some(first) = answers.first().filter(|_| dice::percent(30))
         && let Ok(again) = unary(client, &requests[0], &[]).await
     {
         require!(
@@ -223,16 +220,8 @@ async fn round(
         ));
         sent.push((partition, id));
     }
-    // A broker may not know a new topic yet. A replica that begins behind a batch does not know
-    // the batch, as in Kafka.
-    let may_be_forgotten = sent.iter().any(|it| it.0.kind.moves_log_start());
-    let mut deserved = vec![E::UnknownTopicOrPartition];
-    deserved.extend(
-        [E::OutOfOrderSequenceNumber, E::DuplicateSequenceNumber]
-            .into_iter()
-            .filter(|_| may_be_forgotten),
-    );
-    let answers = publish_all(client, &requests, &deserved).await;
+    // A broker may not know a new topic yet.
+    let answers = publish_all(client, &requests, &[E::UnknownTopicOrPartition]).await;
     for ((partition, id), positions) in sent.iter().zip(&answers) {
         let offset = positions[0].offset;
         require!(
@@ -243,7 +232,7 @@ async fn round(
         run.records.borrow_mut().place(*id, offset);
         durability::sample(run, *id);
     }
-    if !answers.is_empty() && !may_be_forgotten && dice::percent(10) {
+    if !answers.is_empty() && dice::percent(10) {
         // No reader knows this record (I8).
         requests[0].records[0].headers.clear();
         let result = unary(client, &requests[0], &[E::DuplicateSequenceNumber]).await;

@@ -89,7 +89,7 @@ fn leaders_after_compaction() -> [(&'static str, Replica); 6] {
     let last = stamped(&batch(1), 2, 5);
     let filler = empty_batches(Offset(1), Offset(2), LeaderEpoch(5)).into();
     let mut tiered = Replica::with_log(&[], 0);
-    tiered.core.log.restart_at(Offset(3), &mut Vec::new());
+    tiered.core.log.restart_at(Offset(3), &[], &mut Vec::new());
     tiered
         .core
         .log

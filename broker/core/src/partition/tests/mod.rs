@@ -4,6 +4,7 @@
 mod committed;
 mod committing;
 mod compaction;
+mod deleted_batches;
 mod following;
 mod handover;
 mod idle_producers;

@@ -99,6 +99,28 @@ fn what_was_saved_and_the_batches_since_are_what_is_known() {
 }
 
 #[test]
+fn deleted_batches_are_known_after_a_crash_and_after_a_checkpoint() {
+    let mut deleted = Producers::default();
+    deleted.observe(&header(9, 2));
+    for is_clean in [false, true] {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new());
+        let opened = || open(&disk, Path::new("/log"), StoreConfig::default());
+        let store = opened();
+        store.allow_format(ottla_log::StoreFormat::Fingerprints);
+        let log = store.get_or_create(id(0), LogSettings::default()).unwrap();
+        log.set_deleted_batches(&deleted.encode().into()).unwrap();
+        log.restart_at(Offset(3)).unwrap();
+        log.sync().unwrap();
+        if is_clean {
+            store.shutdown().unwrap();
+        }
+        drop((log, store));
+        let store = opened();
+        assert_eq!(load_producers(&store.get(id(0)).unwrap()).unwrap(), deleted);
+    }
+}
+
+#[test]
 fn what_speaks_of_batches_that_were_cut_is_not_used() {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new());
     let (_store, log) = saved_after_four(&disk);
