@@ -285,12 +285,17 @@ impl BrokerNode {
         if let Some(dirs) = self.dirs.get().cloned() {
             let manager = self.cell.ready().map(|broker| Arc::clone(&broker.manager));
             let close = move || {
-                if let Some(manager) = manager {
-                    producer_state::save_all(&manager);
+                if let Some(manager) = &manager {
+                    producer_state::save_all(manager);
                     manager.save_high_watermarks();
                 }
                 let closed = dirs.online().map(|it| it.store.shutdown());
-                closed.fold(Ok(()), Result::and)
+                let closed = closed.fold(Ok(()), Result::and);
+                // A log whose first records were in the journal alone has its folder only now.
+                if let Some(manager) = &manager {
+                    producer_state::save_all(manager);
+                }
+                closed
             };
             tracing::info!("syncing and closing the logs");
             let stopped = env::spawn_blocking(close).await;

@@ -1,6 +1,6 @@
 //! Saves the producer state of all partitions next to their logs, so that a restart only has to
 //! read the batches appended since. It does so after each checkpoint, because a restart reads about
-//! as much from the journal anyway, and before the logs close.
+//! as much from the journal anyway, and when the logs close.
 
 use std::sync::Arc;
 use std::time::Duration;
