@@ -11,7 +11,9 @@
 //!   After a power failure of the whole cluster, all replicas that were in sync count as
 //!   candidates;
 //! - the best log after [`CANDIDATE_WAIT`], if `min.insync.replicas` replicas have answered. With
-//!   fewer, no record could be committed.
+//!   fewer, no record could be committed;
+//! - the best log of those that were in sync until a power failure of the whole cluster, if the
+//!   last candidate returns without its data. The ISR shrank only as the brokers registered again.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,6 +80,8 @@ pub(crate) struct Surveys {
     at_activation: Arc<MetadataImage>,
     /// The epoch with which each broker first connected to this controller.
     first_epochs: BTreeMap<NodeId, BrokerEpoch>,
+    /// The brokers that have lost records since, and whether each had served again before that.
+    losses: BTreeMap<NodeId, bool>,
 }
 
 #[derive(Debug)]
@@ -93,11 +97,34 @@ impl Surveys {
             open: BTreeMap::new(),
             at_activation,
             first_epochs: BTreeMap::new(),
+            losses: BTreeMap::new(),
         }
     }
 
     pub fn note_connected(&mut self, broker: NodeId, epoch: BrokerEpoch) {
         self.first_epochs.entry(broker).or_insert(epoch);
+    }
+
+    /// The broker has registered with an older copy of its directory, or has reported damage.
+    pub fn note_loss(&mut self, image: &MetadataImage, broker: NodeId) {
+        let registration = image.broker(broker);
+        *self.losses.entry(broker).or_default() |=
+            registration.is_some_and(|it| it.served_epoch == Some(it.epoch));
+    }
+
+    /// The members of the ISR before an outage that have all that was committed.
+    fn complete_after_outage(&self, image: &MetadataImage, id: TopicIdPartition) -> Vec<NodeId> {
+        // Such a broker may have led, and committed records that no other replica has.
+        if self.losses.values().any(|has_served| *has_served) {
+            return Vec::new();
+        }
+        let has_its_data = |broker: &NodeId| {
+            let directory_in = |image: &MetadataImage| Some(image.broker(*broker)?.directory);
+            directory_in(image) == directory_in(&self.at_activation)
+                && !self.losses.contains_key(broker)
+        };
+        let former_isr = self.isr_before_outage(image, id).iter().copied();
+        former_isr.filter(has_its_data).collect()
     }
 
     /// The ISR at this controller's activation, if no earlier process of a replica has run since.
@@ -109,7 +136,9 @@ impl Surveys {
             first.is_some() && (first == epoch_in(&self.at_activation) || first != epoch_in(image))
         };
         let partition = self.at_activation.partition(id);
-        let partition = partition.filter(|it| !it.replicas.iter().any(has_run_before));
+        let then_and_now = partition.into_iter().chain(image.partition(id));
+        let has_any_run = then_and_now.flat_map(|it| &it.replicas).any(has_run_before);
+        let partition = partition.filter(|_| !has_any_run);
         partition.map_or(&[], |partition| &partition.isr)
     }
 
@@ -176,6 +205,16 @@ fn choose(
     let candidates = || logs.iter().filter(|log| partition.is_candidate(log.broker));
     if let Some(log) = candidates().find(|it| it.has_been_in_sync && image.is_eligible(it.broker)) {
         return Some((log.broker, Cause::LeaderElection));
+    }
+    if partition.isr.is_empty() && partition.elr.is_empty() && !topic.config.unclean_leader_election
+    {
+        let complete = earlier.complete_after_outage(image, survey.id);
+        let logs = Vec::from_iter(
+            logs.into_iter()
+                .filter(|log| complete.contains(&log.broker)),
+        );
+        let best = best_of(partition, &logs).filter(|_| logs.len() >= complete.len().min(2));
+        return Some((best?, Cause::BestLog));
     }
     let registered = partition.replicas.iter();
     let registered = registered.filter(|it| image.broker(**it).is_some()).count();

@@ -12,7 +12,7 @@ use ottla_model::{BrokerEpoch, ErrorCode, Instant, MetadataOffset, NodeId, Topic
 
 use crate::alter_partition::alter_partitions;
 use crate::beat::{BeatOutcome, BeatState, judge};
-use crate::best_log::{self, LogSurvey, Surveys};
+use crate::best_log::{self, Surveys};
 use crate::config::ControllerConfig;
 use crate::contacts::Contact;
 use crate::damage::report_damage;
@@ -23,8 +23,11 @@ use crate::request::{AlterPartitions, RegisterBroker, Reply, Request};
 use crate::session::{GiveWay, Sessions, cut_off_after};
 use crate::{access, admin, drill, fencing, producer_ids, quorum, registration};
 
+mod answer;
 #[cfg(test)]
 mod tests;
+
+use answer::{Answer, Note};
 
 /// Decides for the cluster while this node is the active controller.
 #[derive(Debug, Default)]
@@ -334,36 +337,6 @@ impl ControllerCore {
     }
 }
 
-/// A reply, and what it means for the soft state.
-struct Answer {
-    reply: Reply,
-    note: Note,
-}
-
-enum Note {
-    Nothing,
-    Registered(NodeId, BrokerEpoch),
-    ShuttingDown(NodeId),
-    DrillStep(u64),
-    Surveyed(Vec<LogSurvey>),
-}
-
-impl From<Reply> for Answer {
-    fn from(reply: Reply) -> Answer {
-        Answer {
-            reply,
-            note: Note::Nothing,
-        }
-    }
-}
-
-impl Answer {
-    fn noting(note: Note) -> Answer {
-        let reply = Reply::Done;
-        Answer { reply, note }
-    }
-}
-
 impl Active {
     fn unfence(
         &self,
@@ -439,7 +412,10 @@ impl Active {
                 Ok(answer)
             }
             Request::AlterPartitions(request) => self.alter_partitions(gone, &request, draft),
-            Request::ReportDamage(request) => plain(report_damage(draft, gone, &request)),
+            Request::ReportDamage(request) => {
+                let note = Note::Damaged(request.broker);
+                report_damage(draft, gone, &request).map(|reply| Answer { reply, note })
+            }
             Request::CompareLogs(surveys) => {
                 let elected = best_log::elect(draft, gone, now, &self.surveys, &surveys);
                 elected.map(|()| Answer::noting(Note::Surveyed(surveys)))
@@ -484,7 +460,11 @@ impl Active {
             same_address_as: admitted.same_address_as,
             outvoted: admitted.outvoted,
         };
-        let note = Note::Registered(broker, admitted.epoch);
+        let note = Note::Registered {
+            broker,
+            epoch: admitted.epoch,
+            is_outdated: admitted.outdated.is_some(),
+        };
         Ok(Answer { reply, note })
     }
 
@@ -501,7 +481,17 @@ impl Active {
         match note {
             Note::Nothing => {}
             Note::Surveyed(surveys) => self.surveys.note(now, &self.scratch, surveys),
-            Note::Registered(broker, epoch) => self.sessions.begin(now, broker, epoch),
+            Note::Registered {
+                broker,
+                epoch,
+                is_outdated,
+            } => {
+                self.sessions.begin(now, broker, epoch);
+                if is_outdated {
+                    self.surveys.note_loss(&self.scratch, broker);
+                }
+            }
+            Note::Damaged(broker) => self.surveys.note_loss(&self.scratch, broker),
             Note::ShuttingDown(broker) => {
                 let end = self.scratch.offset;
                 self.sessions.set_shutdown_offset(broker, end);

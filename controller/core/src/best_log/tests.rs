@@ -107,6 +107,56 @@ fn after_an_outage_of_the_whole_cluster_any_two_of_the_isr_wait_briefly() {
     assert_eq!(elected(&mut fixture, topic, &logs), Some(2));
 }
 
+/// With `min.insync.replicas=1`, brokers 2 and 3 return first, and leave broker 1 alone in the ISR.
+fn after_outage_with_one_candidate(in_sync: &[i32]) -> (Fixture, TopicId) {
+    let mut fixture = Fixture::with_brokers(3);
+    let topic = fixture.topic("orders", &[1, 2, 3], &[("min.insync.replicas", "1")]);
+    fixture.alter(topic, in_sync).unwrap();
+    let image = Arc::new(fixture.image().clone());
+    fixture.core.activate(fixture.now, image);
+    for broker in [2, 3, 1] {
+        fixture.disconnect(broker);
+        fixture.fence(broker);
+    }
+    for broker in [2, 3] {
+        fixture.start(broker, 10 + broker as u8);
+    }
+    (fixture, topic)
+}
+
+fn register_with_empty_disk(fixture: &mut Fixture) {
+    fixture.must(Request::RegisterBroker(crate::RegisterBroker {
+        directory: ottla_model::DirectoryId::from_bytes([99; 16]),
+        ..crate::fixture::registration(1, 11)
+    }));
+}
+
+const LONGER_SECOND: [(i32, Epochs); 2] = [(2, &[(0, 50)]), (3, &[(0, 100)])];
+
+#[test]
+fn if_the_last_candidate_of_an_outage_is_wiped_a_replica_that_was_in_sync_leads() {
+    for (in_sync, leader) in [(&[1, 2, 3][..], Some(3)), (&[1, 2], Some(2)), (&[1], None)] {
+        let (mut fixture, topic) = after_outage_with_one_candidate(in_sync);
+        assert_eq!(elected(&mut fixture, topic, &LONGER_SECOND), None);
+        register_with_empty_disk(&mut fixture);
+        assert_eq!(elected(&mut fixture, topic, &LONGER_SECOND), leader);
+    }
+}
+
+#[test]
+fn the_isr_before_an_outage_does_not_count_after_a_serving_broker_has_lost_records() {
+    let (mut fixture, topic) = after_outage_with_one_candidate(&[1, 2, 3]);
+    register_with_empty_disk(&mut fixture);
+    assert_eq!(elected(&mut fixture, topic, &LONGER_SECOND), Some(3));
+    fixture.must(Request::ReportDamage(crate::ReportDamage {
+        broker: NodeId(3),
+        broker_epoch: fixture.epoch(3),
+        partitions: None,
+        is_offline: false,
+    }));
+    assert_eq!(elected(&mut fixture, topic, &LONGER_SECOND[..1]), None);
+}
+
 #[test]
 fn a_single_answer_elects_nobody() {
     let (mut fixture, topic) = after_power_failure(&[1]);
