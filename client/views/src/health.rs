@@ -195,9 +195,9 @@ pub fn verdict(view: &ClusterView, observed: &Observed) -> Verdict {
         &lost,
         "no complete replica: every broker that could lead has lost its data, or was \
          unregistered. To continue with the data that is left, set \
-         unclean.leader.election.enable=true on the topic; a partition without any restarts from \
-         offset 0. Otherwise restore or delete the topic. `ottla log export` saves the records \
-         in broker/log/quarantine",
+         unclean.leader.election.enable=true on the topic. If no replica has records, the \
+         partition then begins at offset 0. Otherwise restore or delete the topic. If a broker has \
+         set a log aside, `ottla log export` saves its records. The partitions",
     );
     partition_finding(
         &mut findings,
