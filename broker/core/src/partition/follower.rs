@@ -40,7 +40,7 @@ pub(super) struct Following {
     phase: Phase,
     backoff: Backoff,
     /// The highest log start that the leader reported in this epoch.
-    leader_log_start: Offset,
+    pub(super) leader_log_start: Offset,
     /// What the leader remembers of the batches below its log start.
     leader_deleted_batches: Bytes,
     /// How far all replicas have compacted their logs, as the leader last reported.

@@ -334,7 +334,11 @@ impl Partition {
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<FetchBounds, ErrorCode> {
         match &self.state {
-            State::Following(_) if self.isr().contains(&self.setup.local) => {
+            // A batch at the leader's log start may lack the records before that offset.
+            State::Following(following)
+                if self.isr().contains(&self.setup.local)
+                    && self.log.start() >= following.leader_log_start =>
+            {
                 self.bounds_in(current_leader_epoch)
             }
             _ => self.fetch_bounds(current_leader_epoch),

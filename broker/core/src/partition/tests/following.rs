@@ -91,6 +91,20 @@ fn consumers_read_committed_records_from_a_follower_while_it_is_in_sync() {
 }
 
 #[test]
+fn a_follower_serves_no_consumer_before_it_has_its_leaders_log_start() {
+    let mut follower = Replica::follower(&[], 0);
+    // The leader may have erased the first two records from this batch.
+    follower.data(LeaderData {
+        log_start: Offset(82),
+        ..push(5, &[(80, 4, 5)], 85)
+    });
+    let start = |follower: &Replica| Ok(follower.core.nearest_fetch_bounds(None)?.log_start);
+    assert_eq!(start(&follower), Err(ErrorCode::NotLeaderOrFollower));
+    follower.flush(2);
+    assert_eq!(start(&follower), Ok(Offset(82)));
+}
+
+#[test]
 fn the_high_watermark_of_a_follower_never_exceeds_its_log() {
     let mut follower = Replica::follower(&[(1, 0)], 10);
     assert_eq!(follower.data(push(5, &[], 40)), vec![high_watermark(10)]);
