@@ -115,6 +115,34 @@ def test_three_replicas_with_different_corrupt_batches_become_whole(cluster):
     cluster.healthy()
 
 
+def test_a_broker_that_is_wiped_during_an_outage_takes_no_partition_offline(cluster):
+    cluster.run("topic", "create", "orders", "--partitions", "3", "--config", "min.insync.replicas=1")
+    cluster.produce("orders", values("early"))
+    cluster.healthy()
+    wiped, *intact = cluster.nodes
+    for node in cluster.nodes:
+        os.kill(node["pid"], signal.SIGSTOP)
+    for node in cluster.nodes:
+        cluster.kill(node["id"])
+    shutil.rmtree(Path(wiped["data_dir"], "broker"))
+    for node in intact:
+        cluster.restart(node)
+    wait_for("two brokers", lambda: "2 of 3" in health(cluster))
+    cluster.restart(wiped)
+    cluster.healthy()
+    assert sorted(consume(cluster)) == values("early")
+
+
+@pytest.mark.shape("--nodes", "1")
+def test_a_stop_right_after_the_first_record_saves_the_producer_state(cluster):
+    cluster.run("topic", "create", "orders", "--partitions", "1")
+    producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True})
+    producer.produce("orders", "first")
+    assert producer.flush(30) == 0
+    cluster.stop_node(1)
+    assert list(log_of(cluster.node(1)).glob("partitions/*/*.producers"))
+
+
 @pytest.mark.shape("--nodes", "1")
 def test_a_lost_abort_marker_hides_no_later_transaction(cluster):
     cluster.run("topic", "create", "orders", "--partitions", "1")
