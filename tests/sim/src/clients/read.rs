@@ -186,7 +186,8 @@ impl Cursor {
             let first = if header.is_filler() {
                 header.next_offset()
             } else {
-                header.base_offset
+                // The source may have erased the first records of the batch.
+                records.first().map_or(header.base_offset, |it| it.offset)
             };
             if copied.is_some() && partition.kind.moves_log_start() && self.position < first.0 {
                 history.log_start(self.origin, first.0);
