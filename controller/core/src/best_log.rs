@@ -80,7 +80,8 @@ pub(crate) struct Surveys {
     at_activation: Arc<MetadataImage>,
     /// The epoch with which each broker first connected to this controller.
     first_epochs: BTreeMap<NodeId, BrokerEpoch>,
-    /// The brokers that have lost records since, and whether each had served again before that.
+    /// The brokers that have lost records since this controller's activation. True if the broker's
+    /// process had served before the loss.
     losses: BTreeMap<NodeId, bool>,
 }
 
@@ -114,7 +115,7 @@ impl Surveys {
 
     /// The members of the ISR before an outage that have all that was committed.
     fn complete_after_outage(&self, image: &MetadataImage, id: TopicIdPartition) -> Vec<NodeId> {
-        // Such a broker may have led, and committed records that no other replica has.
+        // A broker that served before its loss may have committed records that no other has.
         if self.losses.values().any(|has_served| *has_served) {
             return Vec::new();
         }

@@ -169,7 +169,7 @@ impl Partition {
         }
     }
 
-    /// Also taken while pushes are ignored: the leader may not send them again.
+    /// The deleted batches count even while pushes are ignored: the leader may not send them again.
     pub(super) fn on_leader_deleted_batches(
         &mut self,
         leader_epoch: LeaderEpoch,

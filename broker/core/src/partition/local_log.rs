@@ -267,7 +267,7 @@ impl LocalLog {
         Some(self.ticket(Some(to)))
     }
 
-    /// Takes the leader's deleted batches, if this replica has lost its own with its checkpoint.
+    /// Takes the leader's deleted batches if this replica knows none, as after a lost checkpoint.
     pub(super) fn restore_deleted_batches(&mut self, deleted: &[u8], effects: &mut Vec<Effect>) {
         if self.deleted_batches.is_empty() {
             let earlier = Producers::at_log_start(deleted, self.start);

@@ -11,7 +11,8 @@ use ottla_model::Offset;
 use super::saved::{BATCH_BYTES, PRODUCER_BYTES};
 use super::{Producers, numbered};
 
-/// Every checkpoint holds the state of every partition. The most recent producers come first.
+/// The limit for one partition, because every checkpoint holds the state of all partitions.
+/// The most recent producers are kept.
 const BYTES_MAX: usize = 256 * 1024;
 
 impl Producers {

@@ -25,7 +25,7 @@ use crate::producers::numbered::can_number;
 const EPOCH_PARTITIONS_MAX: usize = 1_024;
 /// A request for a lease renews a publisher at most so many times within its expiration.
 const RENEWALS_MAX: i64 = 100;
-/// So long can a call be repeated that was made just before its publisher would have expired.
+/// The least time to repeat a call, even if its publisher was about to expire before the call.
 const REPEAT_MS_MIN: i64 = 13 * 3_600_000;
 
 impl Transactions {
