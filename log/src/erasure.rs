@@ -6,6 +6,7 @@
 //! after their first record, so a regular pass only erases what the pass before has seen.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -67,6 +68,7 @@ impl Eraser {
 
     /// Like [`Eraser::erase_older`], for all records that were removed before this call.
     pub fn erase_all(&mut self) -> Result<bool, LogError> {
+        self.check_room(0)?;
         // Removals are noted when they reach the segments.
         self.await_journal()?;
         self.pass(true)
@@ -122,6 +124,7 @@ impl Eraser {
 
     /// Returns when the journal has only files that were created since this call.
     fn renew_journal(&self) -> Result<(), LogError> {
+        self.check_room(self.shared.config.journal_file_bytes)?;
         let Shared { disk, dirs, .. } = &*self.shared;
         let newest = file_numbers(&**disk, &dirs.journal)?.pop();
         self.shared.renews_journal.store(true, Ordering::Release);
@@ -131,6 +134,20 @@ impl Eraser {
             let numbers = file_numbers(&**disk, &dirs.journal)?;
             Ok(numbers.first().copied() > newest)
         })
+    }
+
+    /// A journal that waits for room takes no deletion either, which could free that room.
+    fn check_room(&self, bytes: u64) -> Result<(), LogError> {
+        let Shared {
+            disk, dirs, room, ..
+        } = &*self.shared;
+        let free = disk.free_space(&dirs.root);
+        let free = free.or_log("get the free space of", &dirs.root)?;
+        if room.is_awaited() || free + room.reserve.held_bytes() < bytes {
+            let full = Err(io::Error::from(io::ErrorKind::StorageFull));
+            return full.or_log("begin a new journal file in", &dirs.journal);
+        }
+        Ok(())
     }
 
     /// Writes an entry that changes nothing, and waits until all before it are in the segments.

@@ -124,3 +124,21 @@ fn a_deletion_frees_a_disk_without_a_free_byte() {
     });
     check_second_log(&disk, store);
 }
+
+#[test]
+fn an_erasure_without_room_for_a_journal_file_fails_and_lets_the_journal_go_on() {
+    let disk = SimDisk::new();
+    let config = StoreConfig {
+        reserve_bytes: 0,
+        ..retaining()
+    };
+    let store = try_open(&disk, config).unwrap();
+    let log = store.get_or_create(id(0), LogSettings::default()).unwrap();
+    log.append(1, batch(0, 1, BATCH_BYTES)).unwrap();
+    store.delete(id(0)).unwrap();
+    disk.set_free_space(Some(1_000));
+    let error = crate::error::describe(&store.eraser().erase_all().unwrap_err());
+    assert!(error.contains("new journal file"), "{error}");
+    disk.set_free_space(None);
+    assert!(store.eraser().erase_all().unwrap());
+}
