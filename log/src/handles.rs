@@ -1,7 +1,7 @@
 //! Open files and loaded indexes of segments. Both are bounded: the least recently used are closed
 //! and opened again when needed.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -179,6 +179,16 @@ impl Handles {
 
     pub fn open_segment(&self, serial: u64) -> Option<Arc<SegmentFile>> {
         self.files.lock().get(serial)
+    }
+
+    /// The serials of the open segments whose paths no longer exist. Blocks.
+    pub fn without_file(&self) -> BTreeSet<u64> {
+        let files = self.files.lock();
+        let open = files.values.iter();
+        let mut paths = BTreeMap::from_iter(open.map(|(serial, it)| (*serial, it.0.path())));
+        drop(files);
+        paths.retain(|_, path| matches!(self.disk.exists(path), Ok(false)));
+        paths.into_keys().collect()
     }
 
     pub fn index(&self, serial: u64) -> Option<Arc<SparseIndex>> {

@@ -115,6 +115,21 @@ def test_three_replicas_with_different_corrupt_batches_become_whole(cluster):
     cluster.healthy()
 
 
+@pytest.mark.shape("--nodes", "1")
+def test_a_log_that_is_deleted_under_a_running_broker_loses_no_record(cluster):
+    cluster.run("topic", "create", "orders", "--partitions", "1")
+    partitions = log_of(cluster.node(1)) / "partitions"
+    cluster.produce("orders", values("early"))
+    [segment] = wait_for("the segment", lambda: files_with(partitions, b"early-050"))
+    shutil.rmtree(segment.parent)
+    cluster.produce("orders", values("late"))
+    wait_for("the repair", lambda: files_with(partitions, b"early-050"), 30)
+    cluster.stop_node(1)
+    cluster.restart(cluster.node(1))
+    cluster.healthy()
+    assert consume(cluster) == values("early") + values("late")
+
+
 def test_a_broker_that_is_wiped_during_an_outage_takes_no_partition_offline(cluster):
     cluster.run("topic", "create", "orders", "--partitions", "3", "--config", "min.insync.replicas=1")
     cluster.produce("orders", values("early"))

@@ -18,6 +18,7 @@ mod scrub;
 mod state;
 mod swap;
 mod tail;
+mod vanished;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -42,6 +43,7 @@ pub use read::ReadOutcome;
 pub use rewrite::SegmentRewrite;
 pub(crate) use state::{Physical, State};
 pub(crate) use swap::{Cleanable, Replacement, SwapReason};
+pub(crate) use vanished::find_vanished_segments;
 
 /// One partition's log. All methods may be called from many threads.
 #[derive(Debug)]

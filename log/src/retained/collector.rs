@@ -23,7 +23,7 @@ use super::losses::find_lost_extents;
 use super::victims::{self, FileUse, SinceCount};
 use crate::disk::{DirEntry, OpenMode};
 use crate::error::{IoContext as _, LogError, ReadError};
-use crate::partition::PartitionLog;
+use crate::partition::{PartitionLog, find_vanished_segments};
 use crate::segment::{Segment, log_path};
 use crate::shared::Shared;
 use crate::unit::{Next, Unit};
@@ -128,6 +128,7 @@ impl Collector {
     /// Only a failed sync is a failure of the store. After other errors, no extent is lost.
     pub fn collect_if_due(&mut self) -> Result<(), LogError> {
         self.shared.room.reserve.refill(self.free_bytes()?);
+        find_vanished_segments(&self.shared);
         if !self.shared.retained.are_used() {
             return Ok(());
         }

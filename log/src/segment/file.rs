@@ -5,6 +5,7 @@
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_model::TimestampMs;
@@ -38,6 +39,10 @@ impl SegmentFile {
             known: Mutex::default(),
             is_identified: AtomicBool::new(false),
         }
+    }
+
+    pub fn path(&self) -> PathBuf {
+        self.file.path()
     }
 
     /// Remembers verified batches. `modified` is the file's time from before they were read.

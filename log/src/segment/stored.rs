@@ -95,6 +95,11 @@ impl StoredSegment {
         Ok(segment)
     }
 
+    /// The path by which the segment was opened.
+    pub fn path(&self) -> PathBuf {
+        self.extents_path.with_extension("log")
+    }
+
     fn extents_file(&self, may_block: bool) -> io::Result<Option<Arc<dyn DiskFile>>> {
         let changes = Some(self.retained.extent_changes());
         {

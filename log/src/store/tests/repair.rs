@@ -148,6 +148,41 @@ fn the_batches_of_a_lost_list_of_extents_are_no_garbage() {
 }
 
 #[test]
+fn a_segment_that_is_removed_while_it_is_open_is_written_anew() {
+    let segments = |disk: &SimDisk, dir: &Path| {
+        let mut files = files_below(disk, dir);
+        files.retain(|path| path.extension().is_some_and(|it| it == "log"));
+        files.iter().try_for_each(|path| disk.unlink(path))
+    };
+    let removals: [&dyn Fn(&SimDisk, &Path) -> _; 2] = [&segments, &SimDisk::remove_dir_all];
+    for remove in removals {
+        for extent_bytes_min in [1_000, usize::MAX] {
+            let config = || StoreConfig {
+                extent_bytes_min,
+                ..retaining()
+            };
+            let disk = SimDisk::new();
+            let store = try_open(&disk, config()).unwrap();
+            let log = store.get_or_create(id(0), LogSettings::default()).unwrap();
+            for (index, batch) in expected().into_iter().enumerate() {
+                log.append(1, batch).unwrap();
+                log.sync().unwrap();
+                if index == 50 {
+                    store.shared.await_checkpoint().unwrap();
+                    remove(&disk, log.dir()).unwrap();
+                }
+            }
+            store.collect_garbage().unwrap();
+            assert_eq!(corrupt_partitions(&store), [0]);
+            assert_eq!(repair(&log, &[&log]), []);
+            crash(&disk, store);
+            let store = try_open(&disk, config()).unwrap();
+            assert_eq!(read_all(&store.get(id(0)).unwrap()).unwrap(), expected());
+        }
+    }
+}
+
+#[test]
 fn a_power_failure_during_a_repair_leaves_a_log_that_can_be_repaired() {
     let (other, written) = (replica(), replica());
     corrupt_batch(&written, 30);
