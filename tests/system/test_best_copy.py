@@ -284,6 +284,7 @@ def test_an_export_keeps_binary_values_tombstones_headers_and_timestamps(cluster
     [segment] = files_with(log_of(node) / "partitions", records[0][1])
     folder = shutil.copytree(segment.parent, log_of(node) / f"quarantine/{segment.parent.name}.0")
     cluster.restart_broker(node)
+    assert "--partition" in cluster.attempt("log", "export", folder, "--topic", "rescued", "-p", "1").stderr
     cluster.run("log", "export", folder, "--topic", "rescued")
     consumer = Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "unused"})
     consumer.assign([TopicPartition("rescued", 0, 0)])

@@ -33,7 +33,7 @@ const UNPACKED_MAX: usize = 2 * BATCH_BYTES_MAX;
 pub enum LogCommand {
     /// List the batches of segment files; exits with 3 if one is corrupt
     Dump(DumpArgs),
-    /// Check a stopped broker's segments, journal and checkpoint; exits with 3 if one is corrupt
+    /// Check a broker's segments, journal and checkpoint; exits with 3 if one is corrupt
     Verify(VerifyArgs),
     /// Produce the records of a folder that a broker has set aside; exits with 3 if some are
     /// corrupt
@@ -527,7 +527,8 @@ fn verify(args: &VerifyArgs) -> CommandResult {
             "the node is running as process {process}; files that it is writing may look incomplete"
         ));
     }
-    let has_checkpoint = directory.join("checkpoint").is_file();
+    let checkpoints = ["checkpoint", "checkpoint.copy"].map(|name| directory.join(name));
+    let has_checkpoint = checkpoints.iter().any(|path| path.is_file());
     let seen = look(&directory, has_checkpoint)?;
     if !has_checkpoint {
         output::note(format_args!(

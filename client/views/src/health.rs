@@ -203,7 +203,7 @@ pub fn verdict(view: &ClusterView, observed: &Observed) -> Verdict {
         &mut findings,
         FindingKind::Leaderless,
         &leaderless,
-        "no leader, so they can be neither written nor read",
+        "no leader, so reads and writes fail",
     );
     partition_finding(
         &mut findings,

@@ -69,7 +69,15 @@ pub async fn run(args: &ExportArgs) -> CommandResult {
     let loss = Loss::read(&RealDisk, &args.folder).filter(|_| !args.all);
     let wanted = loss.map_or_else(|| vec![(Offset::ZERO, None)], |loss| loss.offsets);
     let client = session::open(&args.request).await?;
-    session::check_topic(&client, &args.topic).await?;
+    let described = client.admin().describe_topic(&args.topic).await?;
+    let count = described.topic.unwrap_or_default().partitions.len();
+    if partition.0 as usize >= count {
+        let (topic, count) = (&args.topic, counted(count, "partition"));
+        let reason = anyhow::anyhow!(
+            "{topic} has no partition {partition}; it has {count}, so give another --partition"
+        );
+        return Err(CommandError::new(Exit::NotFound, reason));
+    }
     let producer = client.producer(ProducerConfig {
         delivery_timeout: args.request.timeout,
         ..ProducerConfig::default()

@@ -9,7 +9,7 @@ use super::{Finding, FindingKind, NAMED_MAX, Observed};
 pub(super) fn findings(observed: &Observed) -> impl Iterator<Item = Finding> {
     let lost = finding(FindingKind::LostRecords, &observed.lost_ranges, |ranges| {
         format!(
-            "records are lost: {ranges}. `ottla log export` saves what is intact in a folder; \
+            "records are lost: {ranges}. If a folder has a whole log, `ottla log export` saves it. \
              `ottla cluster erase --set-aside` deletes the folders and ends this report"
         )
     });
