@@ -139,13 +139,13 @@ def test_tools_print_what_apaches_tools_print(nodes):
     assert len(nodes.kafka("transactions", "find-hanging", "--topic", "t", "--max-transaction-timeout", 0).splitlines()) == 1
     nodes.kafka("transactions", "abort", *partition, "--start-offset", 0)
     wait_for("the abort", lambda: "CompleteAbort" in nodes.kafka("transactions", "describe", "--transactional-id", "tx"))
+    node.restart()
+    (segment,) = (it for it in node.data.glob("**/partitions/**/*.log") if b"value" in it.read_bytes())
+    same("dump-log", "DumpLogSegments", "--print-data-log", "--files", segment)
     offsets = nodes.directory / "offsets.json"
     offsets.write_text('{"partitions": [{"topic": "t", "partition": 0, "offset": 1}]}')
     assert "t-0\tlow_watermark: 1" in nodes.kafka("delete-records", "--offset-json-file", offsets)
     same("delete-records", "DeleteRecordsCommand", *at, "--offset-json-file", offsets)
-    node.restart()
-    (segment,) = (it for it in node.data.glob("**/partitions/**/*.log") if b"value" in it.read_bytes())
-    same("dump-log", "DumpLogSegments", "--print-data-log", "--files", segment)
 
 
 @pytest.mark.long("deployments")
