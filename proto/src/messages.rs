@@ -34,7 +34,7 @@ pub const PUBLISH_STREAM_PATH: &str = "/ottla.v1.LogService/PublishStream";
 pub const FETCH_PATH: &str = "/ottla.v1.LogService/Fetch";
 
 /// The prefix of each message: the compression flag and the length.
-const PREFIX_BYTES: usize = 5;
+pub const PREFIX_BYTES: usize = 5;
 
 /// A message in gRPC's framing: the compression flag, the length, and the message.
 pub fn encoded(message: &impl Message) -> Bytes {
@@ -57,16 +57,19 @@ pub fn encoding(metadata: &MetadataMap) -> Option<Compression> {
     codecs.find(|codec| *named == codec.name())
 }
 
-/// Like [`encoded`], at the codec's fastest level.
+/// Like [`encoded`], for a message that is encoded behind [`PREFIX_BYTES`] zeros. Compresses it
+/// at the codec's fastest level.
 ///
 /// # Errors
 /// If the encoder fails.
-pub fn compressed(message: &impl Message, codec: Compression) -> Result<Bytes, Status> {
-    let mut out = vec![1, 0, 0, 0, 0];
-    codec.compress_at(Some(1), &message.encode_to_vec(), &mut out)?;
-    let length = u32::try_from(out.len() - PREFIX_BYTES).unwrap_or(u32::MAX);
-    out[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
-    Ok(out.into())
+pub fn framed(mut message: Vec<u8>, codec: Option<Compression>) -> Result<Bytes, Status> {
+    if let Some(codec) = codec {
+        let plain = std::mem::replace(&mut message, vec![1, 0, 0, 0, 0]);
+        codec.compress_at(Some(1), &plain[PREFIX_BYTES..], &mut message)?;
+    }
+    let length = u32::try_from(message.len() - PREFIX_BYTES).unwrap_or(u32::MAX);
+    message[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+    Ok(message.into())
 }
 
 /// The limits of a message.
@@ -483,7 +486,8 @@ mod tests {
     #[tokio::test]
     async fn a_compressed_message_is_held_to_the_limit_after_its_decompression() {
         for codec in [Compression::Gzip, Compression::Zstd] {
-            let message = |bytes| compressed(&"x".repeat(bytes), codec).unwrap();
+            let plain = |bytes| encoded(&[&"x".repeat(bytes)]).into();
+            let message = |bytes| framed(plain(bytes), Some(codec)).unwrap();
             let mut stream = messages(vec![message(90), encoded(&["plain"]), message(900)], None);
             stream.codec = Some(codec);
             assert_eq!(stream.next().await.unwrap(), Some("x".repeat(90)));

@@ -11,7 +11,7 @@ pub enum Door {
     Tls,
     /// Kafka requests start with a length of four bytes.
     Kafka,
-    /// A replication stream in plain frames.
+    /// Replication or forwarded calls, in plain frames.
     Replication,
     Unknown,
 }
@@ -21,6 +21,8 @@ pub const OPENING_BYTES_MAX: usize = PREFACE.len() + FRAME_HEADER_BYTES + SETTIN
 
 /// The start of a replication stream in plain frames. The last byte is the version.
 pub const REPLICATION_PREFACE: &[u8; 4] = b"OTR1";
+/// The same for the calls that a broker forwards to a leader.
+pub const FORWARDING_PREFACE: &[u8; 4] = b"OTF1";
 
 /// The largest request a Kafka client may send (`socket.request.max.bytes`).
 const KAFKA_REQUEST_MAX: u32 = 100 * 1024 * 1024;
@@ -43,7 +45,7 @@ pub fn door(said: &[u8]) -> Option<Door> {
     }
     Some(if METHODS.contains(&&first[..]) {
         Door::Http1
-    } else if first == REPLICATION_PREFACE {
+    } else if first == REPLICATION_PREFACE || first == FORWARDING_PREFACE {
         Door::Replication
     } else if first[0] == 0x16 && first[1] == 3 {
         Door::Tls

@@ -26,7 +26,7 @@ mod usage;
 pub use clock::Clock;
 pub use connection::{Connection, Progress, WeakConnection};
 pub use dial::{ANY_NODE, Dialer};
-pub use door::REPLICATION_PREFACE;
+pub use door::{FORWARDING_PREFACE, REPLICATION_PREFACE};
 pub use fair::{FairPermit, FairSemaphore};
 pub use held_stream::HeldStream;
 pub use peer::Peer;

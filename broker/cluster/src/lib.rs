@@ -6,6 +6,7 @@ pub mod decisions;
 pub mod faults;
 #[cfg(any(test, feature = "fixture"))]
 pub mod fixture;
+pub mod frames;
 pub mod history;
 pub mod image;
 pub mod operations;

@@ -1,10 +1,12 @@
 //! Calls to other brokers, on behalf of clients whose partitions they lead.
 
 mod backup;
+mod forwarding;
 mod gateway;
 mod mirrors;
 mod repair;
 
+pub use forwarding::forwarding_frame;
 pub use repair::Reading;
 mod schemas;
 pub mod share;
@@ -12,20 +14,25 @@ mod sizes;
 mod transactions;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use forwarding::Forwarder;
 use futures::future::BoxFuture;
 use ottla_access::Principal;
 use ottla_broker_base::net::data_channel;
 use ottla_broker_base::{Caller, Isolation, OffsetAt, TRACE_PARENT, TraceContext};
 use ottla_broker_core::partition::Acks;
-use ottla_metadata::{BrokerRegistration, Endpoint};
+use ottla_metadata::{BrokerRegistration, Endpoint, LEVEL_WHOLE_GRPC};
 use ottla_model::error::ApiError;
 use ottla_model::limits::{FETCH_MESSAGE_BYTES_MAX, PRODUCE_MESSAGE_BYTES_MAX};
 use ottla_model::{ErrorCode, NodeId, Offset, PartitionIndex, TimestampMs, TopicIdPartition};
 use ottla_proto::status::from_status;
 use ottla_proto::v1;
+use ottla_proto::v1::forward_request::Call;
+use ottla_proto::v1::forward_response::Outcome;
 use ottla_proto::v1::list_offsets_partition::Position;
 use ottla_proto::v1::log_service_client::LogServiceClient;
 use ottla_shell::Dialer;
@@ -47,11 +54,18 @@ const MARGIN: Duration = Duration::from_secs(1);
 /// How long a leader may take to find an offset.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The connections to other brokers. There is one for each broker, opened when it is first used.
+/// The connections to other brokers. Each is opened when it is first used.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     dialer: Dialer,
-    channels: Mutex<BTreeMap<NodeId, (Endpoint, Channel)>>,
+    channels: Mutex<BTreeMap<NodeId, Connections>>,
+}
+
+#[derive(Debug)]
+struct Connections {
+    endpoint: Endpoint,
+    channel: Channel,
+    forwarder: Arc<Forwarder>,
 }
 
 impl Peers {
@@ -60,34 +74,30 @@ impl Peers {
         Peers { dialer, channels }
     }
 
-    /// The broker, called on behalf of a client.
-    pub fn get(&self, broker: &BrokerRegistration, caller: &Caller) -> Peer {
-        let endpoint = &broker.internal_endpoint;
-        let open = || {
-            let channel = data_channel(broker.broker, endpoint, &self.dialer);
-            (endpoint.clone(), channel)
+    /// The broker, called on behalf of a client. `level` is the cluster's feature level.
+    pub fn get(&self, broker: &BrokerRegistration, caller: &Caller, level: u16) -> Peer {
+        let (id, endpoint) = (broker.broker, &broker.internal_endpoint);
+        let open = || Connections {
+            endpoint: endpoint.clone(),
+            channel: data_channel(id, endpoint, &self.dialer),
+            forwarder: Arc::new(Forwarder::new(id, endpoint.clone(), self.dialer.clone())),
         };
         let mut channels = self.channels.lock();
-        let known = channels.entry(broker.broker).or_insert_with(open);
-        if known.0 != *endpoint {
+        let known = channels.entry(id).or_insert_with(open);
+        if known.endpoint != *endpoint {
             *known = open();
         }
-        let client = LogServiceClient::new(known.1.clone())
+        let client = LogServiceClient::new(known.channel.clone())
             .max_decoding_message_size(FETCH_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(PRODUCE_MESSAGE_BYTES_MAX);
-        let address = caller.address.map(|address| address.to_string());
-        // ACLs depend on the address, so no client id may make the header unreadable.
-        let client_id = caller.client_id.chars().take(FORWARDED_CLIENT_ID_MAX);
-        let client_id: String = client_id
-            .map(|it| if matches!(it, ' '..='~') { it } else { '?' })
-            .collect();
-        let on_behalf_of = format!("{} {client_id}", address.as_deref().unwrap_or("-"));
         Peer {
-            id: broker.broker,
+            id,
             client,
-            channel: known.1.clone(),
-            on_behalf_of: caller.principal.as_ref().map(|_| on_behalf_of),
+            channel: known.channel.clone(),
+            forwarder: (level >= LEVEL_WHOLE_GRPC).then(|| Arc::clone(&known.forwarder)),
             principal: caller.principal.clone(),
+            address: caller.address,
+            client_id: Arc::clone(&caller.client_id),
             trace: None,
         }
     }
@@ -129,9 +139,12 @@ pub struct Peer {
     id: NodeId,
     client: LogServiceClient<Channel>,
     channel: Channel,
+    /// `None` while brokers of an earlier version may run.
+    forwarder: Option<Arc<Forwarder>>,
     /// `None` if this broker calls for itself.
-    on_behalf_of: Option<String>,
     principal: Option<Principal>,
+    address: Option<IpAddr>,
+    client_id: Arc<str>,
     /// The trace that the client's call belongs to.
     pub trace: Option<TraceContext>,
 }
@@ -139,10 +152,12 @@ pub struct Peer {
 impl Peer {
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        if let Some(Ok(value)) = self.on_behalf_of.as_ref().map(MetadataValue::try_from) {
-            request.metadata_mut().insert(ON_BEHALF_OF, value);
-        }
         if let Some(principal) = &self.principal {
+            let address = self.address.map(|address| address.to_string());
+            let client = format!("{} {}", address.as_deref().unwrap_or("-"), self.client_id());
+            if let Ok(value) = MetadataValue::try_from(client) {
+                request.metadata_mut().insert(ON_BEHALF_OF, value);
+            }
             let name = MetadataValue::from_bytes(principal.name().as_bytes());
             request.metadata_mut().insert_bin(PRINCIPAL, name);
         }
@@ -151,6 +166,66 @@ impl Peer {
             request.metadata_mut().insert(TRACE_PARENT, value);
         }
         request
+    }
+
+    /// ACLs depend on the address, so no client id may make its header unreadable.
+    fn client_id(&self) -> String {
+        let characters = self.client_id.chars().take(FORWARDED_CLIENT_ID_MAX);
+        let printable = |it| if matches!(it, ' '..='~') { it } else { '?' };
+        characters.map(printable).collect()
+    }
+
+    fn forwarded(&self, call: Call) -> v1::ForwardRequest {
+        let client = self.principal.as_ref().map(|user| v1::ForwardedClient {
+            user: user.name().to_owned(),
+            address: self.address.map(|it| it.to_string()).unwrap_or_default(),
+            client_id: self.client_id(),
+        });
+        v1::ForwardRequest {
+            client,
+            trace_parent: self.trace.map(|it| it.to_string()).unwrap_or_default(),
+            call: Some(call),
+            ..v1::ForwardRequest::default()
+        }
+    }
+
+    async fn produce(
+        &mut self,
+        request: v1::ProduceRequest,
+    ) -> Result<v1::ProduceResponse, ApiError> {
+        if let Some(forwarder) = &self.forwarder {
+            return match forwarder
+                .call(self.forwarded(Call::Produce(request)))
+                .await?
+            {
+                Outcome::Produce(response) => Ok(response),
+                _ => Err(self.empty()),
+            };
+        }
+        let (request, client) = (self.request(tokio_stream::once(request)), &mut self.client);
+        let called = async { client.produce(request).await?.into_inner().message().await };
+        let response = Box::pin(called)
+            .await
+            .map_err(|status| self.failed(&status))?;
+        response.ok_or_else(|| self.empty())
+    }
+
+    async fn fetch_once(
+        &mut self,
+        request: v1::FetchRequest,
+    ) -> Result<v1::FetchResponse, ApiError> {
+        if let Some(forwarder) = &self.forwarder {
+            return match forwarder.call(self.forwarded(Call::Fetch(request))).await? {
+                Outcome::Fetch(response) => Ok(response),
+                _ => Err(self.empty()),
+            };
+        }
+        let request = self.request(v1::FetchOnceRequest {
+            fetch: Some(request),
+        });
+        let response = Box::pin(self.client.fetch_once(request)).await;
+        let response = response.map_err(|status| self.failed(&status))?;
+        Ok(response.into_inner().fetch.unwrap_or_default())
     }
 
     fn failed(&self, status: &Status) -> ApiError {
@@ -196,15 +271,11 @@ impl Peer {
                 partitions: partitions.collect(),
                 transactional_id: options.transactional_id.unwrap_or_default().to_owned(),
             };
-            let request = self.request(tokio_stream::once(message));
-            let client = &mut self.client;
-            let called = async move { client.produce(request).await?.into_inner().message().await };
-            let response = timeout(options.timeout + MARGIN, called).await;
-            let response = response.map_err(|_| self.late())?;
-            let response = response.map_err(|status| self.failed(&status))?;
-            let response = response
-                .filter(|it| it.results.len() == count)
-                .ok_or_else(|| self.empty())?;
+            let response = timeout(options.timeout + MARGIN, self.produce(message)).await;
+            let response = response.map_err(|_| self.late())??;
+            if response.results.len() != count {
+                return Err(self.empty());
+            }
             let results = response
                 .results
                 .into_iter()
@@ -239,12 +310,8 @@ impl Peer {
                 partitions: partitions.collect(),
                 read_committed: isolation == Isolation::Committed,
             };
-            let request = self.request(v1::FetchOnceRequest { fetch: Some(fetch) });
-            let response =
-                timeout(max_wait + LOOKUP_TIMEOUT, self.client.fetch_once(request)).await;
-            let response = response.map_err(|_| self.late())?;
-            let response = response.map_err(|status| self.failed(&status))?;
-            let fetched = response.into_inner().fetch.unwrap_or_default();
+            let fetched = timeout(max_wait + LOOKUP_TIMEOUT, self.fetch_once(fetch)).await;
+            let fetched = fetched.map_err(|_| self.late())??;
             let results = fetched.results.into_iter().map(|result| {
                 let partition = PartitionIndex(result.partition.unwrap_or_default().partition);
                 (
@@ -353,7 +420,7 @@ mod tests {
             ..caller()
         };
         let request = Peers::default()
-            .get(image.broker(NodeId(1)).unwrap(), &caller)
+            .get(image.broker(NodeId(1)).unwrap(), &caller, LEVEL_WHOLE_GRPC)
             .request(());
         let header = request.metadata().get(ON_BEHALF_OF).unwrap();
         assert_eq!(header.to_str().unwrap(), "192.0.2.1 gr??e?");

@@ -66,8 +66,9 @@ impl Router {
     pub fn connect(&self, node: Option<NodeId>, caller: &Caller) -> Result<Peer, ApiError> {
         let unavailable = |message| ApiError::new(ErrorCode::LeaderNotAvailable, message);
         let node = node.ok_or_else(|| unavailable("a leader is being elected".to_owned()))?;
-        match self.image.current().broker(node) {
-            Some(broker) => Ok(self.peers.get(broker, caller)),
+        let image = self.image.current();
+        match image.broker(node) {
+            Some(broker) => Ok(self.peers.get(broker, caller, image.level())),
             None => Err(unavailable(format!("broker {node} is not registered"))),
         }
     }

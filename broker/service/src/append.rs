@@ -8,15 +8,18 @@ use ottla_access::LimitKey;
 use ottla_broker_base::Caller;
 pub use ottla_broker_cluster::peers::AppendOptions;
 use ottla_broker_cluster::router::Place;
+use ottla_broker_core::partition::ProduceAck;
 use ottla_broker_core::transactions::Version;
 use ottla_metadata::TopicImage;
 use ottla_model::batch::{BatchBuilder, HEADER_BYTES, NewRecord};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, Offset, TimestampMs, TopicIdPartition};
+use ottla_shell::env;
+use ottla_shell::tasks::Task;
 
 use super::joining::InTransaction;
 use super::lookup::PartitionError;
-use super::produce::{Produce, ProducePart, submit};
+use super::produce::{Produce, ProducePart, stopping, submit};
 use super::schemas::BatchValidation;
 use crate::DataPlane;
 
@@ -71,33 +74,55 @@ pub fn append_all<'a>(
             broker.count_use(caller, LimitKey::ProducerByteRate, bytes as f64);
             return leader.append(batches, options).await;
         }
-        let parts = batches.into_iter().map(|(id, batch)| ProducePart {
-            at: id.into(),
-            leader_epoch: None,
-            batch,
+        let shard = &broker.shards[env::random_range(0..broker.shards.len())];
+        let (broker, caller) = (Arc::clone(broker), caller.clone());
+        let transactional_id = options.transactional_id.map(str::to_owned);
+        let AppendOptions {
+            acks,
+            timeout,
+            trace,
+            ..
+        } = options;
+        // A shard replicates and syncs what it has appended without a change of threads.
+        let appended = Task::request(async move {
+            let transactional_id = transactional_id.as_deref();
+            let options = AppendOptions {
+                acks,
+                timeout,
+                transactional_id,
+                trace,
+            };
+            append_here(&broker, &caller, options, batches).await
         });
-        let produce = Produce {
-            acks: options.acks,
-            timeout: options.timeout,
-            parts: parts.collect(),
-            transaction: options.transactional_id.map(|id| InTransaction {
-                id,
-                version: Version::Two,
-            }),
-            trace: options.trace,
-        };
-        let results = submit(broker, caller, produce)
-            .await?
-            .outcome()
-            .await?
-            .into_iter();
-        Ok(results
-            .map(|it| {
-                it.map(|ack| ack.base_offset)
-                    .map_err(|refused| refused.error)
-            })
-            .collect())
+        appended.start_on(shard).await.map_err(|_| stopping())?
     })
+}
+
+async fn append_here(
+    broker: &Arc<DataPlane>,
+    caller: &Caller,
+    options: AppendOptions<'_>,
+    batches: Vec<(TopicIdPartition, Bytes)>,
+) -> Result<Vec<Result<Offset, ApiError>>, ApiError> {
+    let parts = batches.into_iter().map(|(id, batch)| ProducePart {
+        at: id.into(),
+        leader_epoch: None,
+        batch,
+    });
+    let produce = Produce {
+        acks: options.acks,
+        timeout: options.timeout,
+        parts: parts.collect(),
+        transaction: options.transactional_id.map(|id| InTransaction {
+            id,
+            version: Version::Two,
+        }),
+        trace: options.trace,
+    };
+    let results = submit(broker, caller, produce).await?.outcome().await?;
+    let offset =
+        |it: Result<ProduceAck, PartitionError>| Ok(it.map_err(|it| it.error)?.base_offset);
+    Ok(results.into_iter().map(offset).collect())
 }
 
 /// Validates a batch as its leader will.

@@ -44,6 +44,7 @@ pub struct DataPlane {
     /// Bytes that producers may still have in flight.
     pub produce_bytes: Arc<Semaphore>,
     pub leases: parking_lot::Mutex<ottla_broker_core::gateway::LeaseCache>,
+    pub(crate) shards: Vec<tokio::runtime::Handle>,
     pub(crate) validators: Validators,
     pub(crate) refused_bytes: crate::in_place::RefusedBytes,
 }
@@ -129,6 +130,7 @@ impl DataPlane {
         DataPlane {
             context,
             leases: Default::default(),
+            shards: recovered.runtimes.shards.clone(),
             manager: Arc::clone(manager),
             disk_reads,
             tiering,

@@ -153,7 +153,7 @@ fn is_whole(batch: &[u8]) -> bool {
     BatchHeader::decode(batch).is_some_and(|it| it.magic == 2 && it.size == batch.len())
 }
 
-fn stopping() -> ApiError {
+pub(crate) fn stopping() -> ApiError {
     ApiError::new(ErrorCode::NodeShuttingDown, "the broker is shutting down")
 }
 

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+pub use decode::memory_of;
 use member::GroupMember;
 use ottla_access::{Operation, Resource};
 use ottla_broker_base::memory::{CallBudget, Unread};

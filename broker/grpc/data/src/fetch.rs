@@ -63,7 +63,7 @@ pub fn serve(
                     let fetched = once(&broker, &caller, trace, &request, &budget, &counts);
                     let fetched = work.on(fetched).await;
                     broker.count_work(&caller, &work);
-                    fetched
+                    fetched.map_err(|error| to_status(&error))
                 }
                 Err(status) => Err(status),
             };
@@ -100,10 +100,10 @@ pub async fn once(
     request: &v1::FetchRequest,
     budget: &CallBudget,
     counts: &StreamCounts,
-) -> Result<Fetched, Status> {
+) -> Result<Fetched, ApiError> {
     let refused = |error: ApiError| {
         counts.failed(error.code, "");
-        to_status(&error)
+        error
     };
     check(request).map_err(refused)?;
     let max_bytes = match request.max_bytes as usize {

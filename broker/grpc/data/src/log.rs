@@ -83,7 +83,8 @@ impl LogService for LogRpc {
         broker.pause_before(&caller, key, patience).await;
         let fetch = request.into_inner().fetch.unwrap_or_default();
         let counts = StreamCounts::new(broker, &caller, "FetchOnce");
-        let fetched = fetch::once(broker, &caller, trace, &fetch, &budget, &counts).await?;
+        let fetched = fetch::once(broker, &caller, trace, &fetch, &budget, &counts).await;
+        let fetched = fetched.map_err(|error| to_status(&error))?;
         let mut response = Response::new(v1::FetchOnceResponse {
             fetch: Some(fetched.response),
         });

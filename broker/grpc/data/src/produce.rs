@@ -2,6 +2,7 @@
 //! complete.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_broker_admin::Broker;
 use ottla_broker_base::memory::{CallBudget, Unread};
@@ -60,8 +61,15 @@ pub fn serve(
         while let Some(mut request) = requests.next().await? {
             counts.request();
             let work = broker.work_for(&caller);
-            let begun = begin(&broker, &caller, trace, &places, &mut request);
-            let begun = work.on(begun).await;
+            let begun = work.on(async {
+                let acks = check(&request)?;
+                let place = places.take(&request).await?;
+                Ok((
+                    begin(&broker, &caller, trace, acks, &mut request).await?,
+                    place,
+                ))
+            });
+            let begun: Result<_, ApiError> = begun.await;
             let (mut submitted, place) = begun.map_err(|error| {
                 counts.failed(error.code, "");
                 to_status(&error)
@@ -162,14 +170,24 @@ impl Places {
     }
 }
 
-/// Submits a request. Its batches are taken out of the message.
-async fn begin(
+/// Appends the batches of one request, and waits for the outcome.
+pub async fn once(
     broker: &Arc<Broker>,
     caller: &Caller,
     trace: Option<TraceContext>,
-    places: &Places,
-    request: &mut v1::ProduceRequest,
-) -> Result<(Submitted, Place), ApiError> {
+    mut request: v1::ProduceRequest,
+) -> Result<v1::ProduceResponse, ApiError> {
+    let mut submitted = begin(broker, caller, trace, check(&request)?, &mut request).await?;
+    let outcome = submitted.outcome().await?;
+    Ok(response(
+        request,
+        outcome,
+        submitted.pause,
+        caller.listener_name(),
+    ))
+}
+
+fn check(request: &v1::ProduceRequest) -> Result<Acks, ApiError> {
     let acks = acks(request.acks)?;
     let count = request.partitions.len();
     if count == 0 || count > PARTITIONS_PER_MESSAGE_MAX {
@@ -178,7 +196,17 @@ async fn begin(
         );
         return Err(ApiError::new(ErrorCode::InvalidRequest, message).in_field("partitions"));
     }
-    let place = places.take(request).await?;
+    Ok(acks)
+}
+
+/// Submits a request. Its batches are taken out of the message.
+async fn begin(
+    broker: &Arc<Broker>,
+    caller: &Caller,
+    trace: Option<TraceContext>,
+    acks: Acks,
+    request: &mut v1::ProduceRequest,
+) -> Result<Submitted, ApiError> {
     let parts = request.partitions.iter_mut().map(|part| ProducePart {
         at: named::partition_ref(part.partition.get_or_insert_default()),
         leader_epoch: part.leader_epoch.map(LeaderEpoch),
@@ -196,7 +224,7 @@ async fn begin(
             }),
         trace,
     };
-    Ok((submit(&broker.data, caller, produce).await?, place))
+    submit(&broker.data, caller, produce).await
 }
 
 /// When a write is acknowledged.
@@ -232,28 +260,32 @@ async fn finish(
             counts.failed(refused.error.code, topic);
         }
     }
-    let partitions = request.partitions.into_iter().map(|part| part.partition);
-    let results = partitions.zip(outcome).map(|(partition, outcome)| {
-        let result = result(
-            outcome,
-            connection
-                .as_ref()
-                .and_then(ottla_shell::Connection::listener),
-        );
-        v1::ProduceResult {
-            partition,
-            ..result
-        }
-    });
-    let response = v1::ProduceResponse {
-        request_id: request.request_id,
-        results: results.collect(),
-        throttle_time_ms: throttle_time_ms(submitted.pause),
-    };
+    let listener = connection
+        .as_ref()
+        .and_then(ottla_shell::Connection::listener);
+    let response = response(request, outcome, submitted.pause, listener);
     // From now on, the response waits for the client.
     place.unread.answer(place.unread.bytes());
     // If the client has gone, the response is dropped.
     let _ = responses.try_send(Answer { response, place });
+}
+
+fn response(
+    request: v1::ProduceRequest,
+    outcome: Vec<Result<ProduceAck, PartitionError>>,
+    pause: Duration,
+    listener: Option<&str>,
+) -> v1::ProduceResponse {
+    let parts = request.partitions.into_iter().zip(outcome);
+    let results = parts.map(|(part, outcome)| v1::ProduceResult {
+        partition: part.partition,
+        ..result(outcome, listener)
+    });
+    v1::ProduceResponse {
+        request_id: request.request_id,
+        results: results.collect(),
+        throttle_time_ms: throttle_time_ms(pause),
+    }
 }
 
 fn result(

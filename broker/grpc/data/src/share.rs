@@ -23,7 +23,7 @@ use tonic::{Request, Response, Status};
 use super::call::{caller, time_left};
 use super::group_views::description;
 use super::held_body::Held;
-use super::subscribe::plain;
+use super::plain_records::plain;
 
 const RECORDS_DEFAULT: u32 = 100;
 const RECORDS_MAX: u32 = 10_000;

@@ -8,11 +8,10 @@ use ottla_broker_base::{Caller, Isolation};
 use ottla_broker_core::gateway::Start;
 use ottla_broker_gateway::invalid;
 use ottla_broker_gateway::subscribe::{self as gateway, Records, Subscribe, Subscribed};
-use ottla_model::batch::Record;
 use ottla_model::compression::Compression;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, Offset, PartitionIndex, TimestampMs};
-use ottla_proto::messages::{compressed, encoded};
+use ottla_proto::messages::framed;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
 use tokio::time::{Instant, sleep_until};
@@ -21,6 +20,7 @@ use tonic::{Request, Response, Status};
 
 use super::call::{repeatable_status, retry_timeout};
 use super::held_body::Held;
+use super::plain_records::{encode, plain};
 
 const STATUS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
@@ -134,35 +134,29 @@ pub async fn subscribe(
         let mut status_at = status_interval.map(|_| Instant::now());
         subscribed.status.mark_changed();
         while left > 0 && let Some(event) = next_event(&mut subscribed, status_at).await {
-            match event {
-                Event::StatusDue => response.status = Some(status_of(&mut subscribed)),
+            let records = match event {
+                Event::StatusDue => {
+                    response.status = Some(status_of(&mut subscribed));
+                    None
+                }
                 Event::Answer(answer) => {
                     let mut read = answer.map_err(|error| final_status(&error))?;
                     read.truncate(left);
                     left -= read.records.len();
                     let position = (read.partition.0, read.next.0);
                     response.positions.extend((!has_group).then_some(position));
-                    let Some(unread) = read.unread else { continue };
+                    let Some(unread) = read.unread.take() else { continue };
                     held.hold(unread);
-                    let plain = |record| plain(read.partition, record, as_bytes);
-                    response.records = read.records.into_iter().map(plain).collect();
-                    let token = read.ack_token.map(|it| it.to_string());
+                    let token = read.ack_token.take().map(|it| it.to_string());
                     response.ack_token = token.unwrap_or_default();
+                    Some(read)
                 }
-            }
+            };
             response.topic_id.clone_from(&topic_id);
-            yield framed(std::mem::take(&mut response), codec)?;
+            yield framed(encode(records, &std::mem::take(&mut response), as_bytes), codec)?;
             status_at = status_interval.map(|it| Instant::now() + it);
         }
     })
-}
-
-/// Takes the response, so that its records are freed before the subscriber has read them.
-fn framed(response: v1::SubscribeResponse, codec: Option<Compression>) -> Result<Bytes, Status> {
-    codec.map_or_else(
-        || Ok(encoded(&response)),
-        |codec| compressed(&response, codec),
-    )
 }
 
 fn final_status(error: &ApiError) -> Status {
@@ -199,38 +193,4 @@ pub async fn read(
     held.hold(unread);
     held.until_sent(&mut response);
     Ok(response)
-}
-
-pub(super) fn plain(
-    partition: PartitionIndex,
-    record: Record,
-    as_bytes: bool,
-) -> v1::SubscribedRecord {
-    let text = |bytes: &Option<Bytes>| {
-        let bytes = bytes.as_ref().filter(|_| !as_bytes)?;
-        str::from_utf8(bytes).ok().map(str::to_owned)
-    };
-    let (key, value) = (text(&record.key), text(&record.value));
-    v1::SubscribedRecord {
-        partition: partition.0,
-        offset: record.offset.0,
-        timestamp_ms: record.timestamp.0,
-        key_bytes: record.key.filter(|_| key.is_none()),
-        key,
-        value_bytes: record.value.filter(|_| value.is_none()),
-        value,
-        headers: record
-            .headers
-            .into_iter()
-            .map(|header| {
-                let value = text(&header.value);
-                v1::PlainHeader {
-                    key: header.key,
-                    null_value: header.value.is_none(),
-                    value_bytes: header.value.filter(|_| value.is_none()),
-                    value: value.unwrap_or_default(),
-                }
-            })
-            .collect(),
-    }
 }

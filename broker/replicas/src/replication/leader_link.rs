@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use ottla_broker_base::net::connect;
+use ottla_broker_cluster::frames::{self, FrameReader};
 use ottla_broker_cluster::image::ImageStore;
 use ottla_broker_cluster::registration::Registration;
 use ottla_broker_core::partition::{FollowerPosition, Input, LeaderData};
@@ -27,7 +28,6 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::frames::{self, FrameReader};
 use crate::manager::ReplicaManager;
 use crate::replica::Replica;
 use crate::shared_frame::SharedFrame;

@@ -1,16 +1,10 @@
-//! Encodes a message to a follower as a list of pieces. Large batches are pieces of their own, so
-//! their bytes are not copied on the way to the connection. Together, the pieces are exactly a
-//! `ReplicateResponse` with the prefix of its frame.
+//! Encodes a `ReplicateResponse` as the pieces of a frame.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
+use ottla_broker_cluster::frames::FrameWriter;
 use ottla_proto::v1;
 use prost::Message as _;
-use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
-use super::frames::{MESSAGE, PREFIX_BYTES};
-
-/// Smaller batches are copied, because sending each as a piece would cost more.
-const LARGE_BYTES: usize = 512;
 /// The numbers of the fields that are encoded here. `batches` is the last field of a partition.
 const PARTITIONS: u32 = 1;
 const BATCHES: u32 = 15;
@@ -29,51 +23,29 @@ pub(super) fn pieces(parts: Vec<Part>) -> Vec<Bytes> {
         let field = if batches == 0 {
             0
         } else {
-            field_len(BATCHES, batches)
+            FrameWriter::field_len(BATCHES, batches)
         };
         (part.data.encoded_len() + field, batches)
     }));
     let bytes: usize = sizes
         .iter()
-        .map(|(part, _)| field_len(PARTITIONS, *part))
+        .map(|(part, _)| FrameWriter::field_len(PARTITIONS, *part))
         .sum();
-    let batches = parts.iter().flat_map(|it| &it.batches).map(Bytes::len);
-    let large: usize = batches.filter(|it| *it >= LARGE_BYTES).sum();
-    let mut out = BytesMut::with_capacity(PREFIX_BYTES + bytes - large);
-    out.put_u8(MESSAGE);
-    out.put_u32(u32::try_from(bytes).unwrap_or(u32::MAX));
-    let mut pieces = Vec::new();
+    let mut frame = FrameWriter::new(bytes, parts.iter().flat_map(|it| &it.batches));
     for (part, (part_bytes, batch_bytes)) in parts.into_iter().zip(sizes) {
-        begin_field(PARTITIONS, part_bytes, &mut out);
-        part.data.encode_raw(&mut out);
+        frame.begin_field(PARTITIONS, part_bytes);
+        frame.put_fields(&part.data);
         if batch_bytes > 0 {
-            begin_field(BATCHES, batch_bytes, &mut out);
+            frame.begin_field(BATCHES, batch_bytes);
         }
-        for batch in part.batches {
-            if batch.len() < LARGE_BYTES {
-                out.extend_from_slice(&batch);
-            } else {
-                pieces.extend((!out.is_empty()).then(|| out.split().freeze()));
-                pieces.push(batch);
-            }
-        }
+        part.batches.into_iter().for_each(|it| frame.put_batch(it));
     }
-    pieces.extend((!out.is_empty()).then(|| out.freeze()));
-    pieces
-}
-
-fn field_len(number: u32, bytes: usize) -> usize {
-    key_len(number) + encoded_len_varint(bytes as u64) + bytes
-}
-
-fn begin_field(number: u32, bytes: usize, out: &mut BytesMut) {
-    encode_key(number, WireType::LengthDelimited, out);
-    encode_varint(bytes as u64, out);
+    frame.finish()
 }
 
 #[cfg(test)]
 mod tests {
-
+    use ottla_broker_cluster::frames::LARGE_BYTES;
     use ottla_proto::messages::encoded;
 
     use super::*;

@@ -4,7 +4,6 @@
 //! What may be sent, and what an acknowledgement means, is decided in the partition's core.
 
 mod follower_link;
-pub mod frames;
 mod leader_link;
 mod leader_links;
 mod message;

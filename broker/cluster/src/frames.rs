@@ -1,28 +1,88 @@
-//! Replication in plain frames: `ReplicateRequest` and `ReplicateResponse`, without HTTP/2.
+//! Plain frames carry records between brokers without HTTP/2: replication, and forwarded calls.
 //!
-//! The follower begins with [`ottla_shell::REPLICATION_PREFACE`] and its hello. A frame has one
-//! byte for its kind, a length of four bytes, and a message or the text of a refusal. An empty
-//! message is a heartbeat. The leader's first heartbeat accepts the hello.
+//! The connecting broker begins with the preface of the stream's kind. A frame has one byte for its
+//! kind, a length of four bytes, and a message or the text of a refusal. An empty message is a
+//! heartbeat. A leader's first heartbeat accepts the hello of a follower.
 
 use std::io;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use futures::{Stream, StreamExt as _};
 use ottla_shell::write_pieces;
 use prost::Message;
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::time::{Instant, Sleep, sleep};
 use tonic::Status;
 
-pub(super) const PREFIX_BYTES: usize = 5;
-pub(super) const MESSAGE: u8 = 0;
+const PREFIX_BYTES: usize = 5;
+const MESSAGE: u8 = 0;
 const REFUSAL: u8 = 2;
 const HEARTBEAT: Bytes = Bytes::from_static(&[MESSAGE, 0, 0, 0, 0]);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// The size of the first read of a frame. The rest is read straight into the frame's own memory.
 const FIRST_READ_BYTES: usize = 8 * 1024;
+
+/// Smaller batches are copied, because sending each as a piece would cost more.
+pub const LARGE_BYTES: usize = 512;
+
+/// Encodes a frame as a list of pieces. Large batches are pieces of their own, so their bytes are
+/// not copied on the way to the connection.
+pub struct FrameWriter {
+    pieces: Vec<Bytes>,
+    out: BytesMut,
+}
+
+impl FrameWriter {
+    /// For a message of this size, which includes these batches.
+    pub fn new<'a>(bytes: usize, batches: impl Iterator<Item = &'a Bytes>) -> FrameWriter {
+        let large: usize = batches
+            .map(Bytes::len)
+            .filter(|it| *it >= LARGE_BYTES)
+            .sum();
+        let mut out = BytesMut::with_capacity(PREFIX_BYTES + bytes - large);
+        out.put_u8(MESSAGE);
+        out.put_u32(u32::try_from(bytes).unwrap_or(u32::MAX));
+        let pieces = Vec::new();
+        FrameWriter { pieces, out }
+    }
+
+    /// The size of a field with so many bytes of content.
+    pub fn field_len(number: u32, bytes: usize) -> usize {
+        key_len(number) + encoded_len_varint(bytes as u64) + bytes
+    }
+
+    pub fn begin_field(&mut self, number: u32, bytes: usize) {
+        encode_key(number, WireType::LengthDelimited, &mut self.out);
+        encode_varint(bytes as u64, &mut self.out);
+    }
+
+    pub fn put_fields(&mut self, message: &impl Message) {
+        message.encode_raw(&mut self.out);
+    }
+
+    pub fn put_batch(&mut self, batch: Bytes) {
+        if batch.len() < LARGE_BYTES {
+            self.out.extend_from_slice(&batch);
+        } else {
+            self.end_piece();
+            self.pieces.push(batch);
+        }
+    }
+
+    pub fn finish(mut self) -> Vec<Bytes> {
+        self.end_piece();
+        self.pieces
+    }
+
+    fn end_piece(&mut self) {
+        if !self.out.is_empty() {
+            self.pieces.push(self.out.split().freeze());
+        }
+    }
+}
 
 pub struct FrameReader<R> {
     stream: R,
@@ -85,7 +145,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let (kind, length) = (self.ahead.get_u8(), self.ahead.get_u32() as usize);
         if kind != MESSAGE && kind != REFUSAL {
             return Err(Status::invalid_argument(
-                "the peer does not send replication frames",
+                "the peer does not send plain frames",
             ));
         }
         if length > bytes_max {
@@ -162,7 +222,7 @@ pub async fn exchange(
     }
 }
 
-/// Tells the follower why its stream is refused.
+/// Tells the peer why its stream is refused.
 pub async fn refuse(stream: &mut (impl AsyncWrite + Unpin), reason: &Status) -> io::Result<()> {
     let text = reason.message().as_bytes();
     let length = u32::try_from(text.len()).map_err(io::Error::other)?;
