@@ -65,7 +65,7 @@ impl Transactions {
         effects.reply(reply, Reply::Added(result));
     }
 
-    fn add_partitions(
+    pub(super) fn add_partitions(
         &mut self,
         context: &Context,
         add: &Add,

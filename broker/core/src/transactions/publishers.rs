@@ -11,8 +11,8 @@ use ottla_model::limits::PRODUCER_BATCHES;
 use ottla_model::{ErrorCode, ProducerEpoch, TimestampMs, TopicIdPartition};
 
 use super::{
-    Context, EXPIRED_AT_ONCE, Effects, End, Init, Name, Producer, Reply, ReplyId, Transactions,
-    Version,
+    Add, Context, EXPIRED_AT_ONCE, Effects, End, Init, Name, Producer, Reply, ReplyId,
+    Transactions, Version,
 };
 use crate::gateway::{
     BATCHES_MAX, CALLS_KEPT, CallReport, CallState, CreatePublisher, Lease, LeaseRequest, Leases,
@@ -369,7 +369,27 @@ impl ReportStep<'_> {
         }
         self.value.last_sequence = call.sequence;
         self.value.updated = self.context.wall;
+        if self.is_transactional() && call.is_open() {
+            self.begin_transaction(&call);
+        }
         Some(self.write(call))
+    }
+
+    /// Saves the write with which each leader would add its partitions. That write still happens
+    /// if the previous transaction is not complete yet.
+    fn begin_transaction(&mut self, call: &PublishCall) {
+        let add = Add {
+            id: self.name.clone(),
+            producer: self.value.producer,
+            partitions: call
+                .batches
+                .iter()
+                .map(|it| call.partition_of(it))
+                .collect(),
+            verify_only: false,
+            version: Version::Two,
+        };
+        let _ = self.core.add_partitions(self.context, &add, self.effects);
     }
 
     /// A transaction's decision and its call's result are in one batch of the coordinator's log.

@@ -255,6 +255,15 @@ fn a_user_with_too_many_publishers_evicts_only_its_own() {
 }
 
 #[test]
+fn the_write_that_opens_an_atomic_call_adds_its_partitions_to_the_transaction() {
+    let (mut world, mut broker) = (World::new(Some("t")), pipeline([call(1, &[0, 2])]));
+    broker.on_reply(world.report(&broker).unwrap());
+    world.fail_over();
+    let verified = (world.coordinator).verify(broker.first_open().unwrap(), &[0, 1, 2]);
+    assert_eq!(verified.unwrap().missing, [partition(1)].into());
+}
+
+#[test]
 fn an_aborted_atomic_call_begins_again_and_commits_only_outside_a_pause() {
     let (mut world, mut broker) = (World::new(Some("t")), pipeline([call(1, &[0])]));
     for is_aborted in [true, false] {
@@ -316,9 +325,11 @@ fn a_batch_that_its_leader_refuses_fails_its_round_or_aborts_its_transaction() {
         let results = AppendResults::new(vec![(broker.next_batches()[0], refusal)]);
         broker.on_appended(results).unwrap();
         world.report(&broker).unwrap();
-        assert!(id.is_none() || world.coordinator.is() == State::CompleteAbort);
+        assert!(id.is_none() || world.coordinator.is() == State::PrepareAbort);
+        world.coordinator.mark_all();
         assert_eq!(world.publish(call(1, &[0])), Err(ErrorCode::InvalidRecord));
         assert_eq!(world.publish(call(2, &[1])), second);
+        world.coordinator.mark_all();
         assert_eq!(world.publish(call(3, &[0])), Ok(vec![0]));
     }
 }
