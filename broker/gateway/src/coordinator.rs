@@ -14,8 +14,8 @@ use ottla_broker_core::gateway::{
     AckToken, CreatePublisher, HeartbeatReply, LeaseRequest, PublishReport, PublisherId,
     SubscriberId,
 };
-use ottla_broker_core::groups::{Beat, Groups, LEAVES, Name};
-use ottla_broker_core::transactions::{Producer, Reply};
+use ottla_broker_core::groups::{Beat, Groups, LEAVES, Name, ReplyId};
+use ottla_broker_core::transactions::{Context, Effects, Producer, Reply, Transactions};
 use ottla_broker_service::coordinator::{refuse_while_restoring, state_of};
 use ottla_broker_service::{DataPlane, groups, transactions};
 use ottla_model::error::ApiError;
@@ -125,10 +125,10 @@ impl CoordinatorCall {
         let user = user_of(caller);
         let reply = match self {
             Self::CreatePublisher(create) => {
-                permit_publisher(broker, caller, &create.id)?;
-                transactions::ask(
-                    &broker.transactions,
-                    create.id.name(),
+                ask(
+                    broker,
+                    caller,
+                    &create.id,
                     |core, context, reply, effects| {
                         core.create_publisher(context, reply, user, create, effects)
                     },
@@ -136,10 +136,10 @@ impl CoordinatorCall {
                 .await?
             }
             Self::Lease(request) => {
-                permit_publisher(broker, caller, &request.id)?;
-                transactions::ask(
-                    &broker.transactions,
-                    request.id.name(),
+                ask(
+                    broker,
+                    caller,
+                    &request.id,
                     |core, context, reply, effects| {
                         core.grant_lease(context, reply, user, request, effects)
                     },
@@ -147,10 +147,10 @@ impl CoordinatorCall {
                 .await?
             }
             Self::Report(report) => {
-                permit_publisher(broker, caller, &report.id)?;
-                transactions::ask(
-                    &broker.transactions,
-                    report.id.name(),
+                ask(
+                    broker,
+                    caller,
+                    &report.id,
                     |core, context, reply, effects| {
                         core.take_publish_report(context, reply, user, report, effects)
                     },
@@ -178,6 +178,17 @@ impl CoordinatorCall {
             _ => Err(transactions::unexpected()),
         }
     }
+}
+
+/// Asks the publisher's coordinator on this broker.
+async fn ask(
+    broker: &DataPlane,
+    caller: &Caller,
+    id: &PublisherId,
+    request: impl Fn(&mut Transactions, &Context, ReplyId, &mut Effects),
+) -> Result<Reply, ApiError> {
+    permit_publisher(broker, caller, id)?;
+    transactions::ask(&broker.transactions, id.name(), request).await
 }
 
 /// Serves the call of another broker.
