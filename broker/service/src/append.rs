@@ -11,7 +11,7 @@ use ottla_broker_cluster::router::Place;
 use ottla_broker_core::partition::ProduceAck;
 use ottla_broker_core::transactions::Version;
 use ottla_metadata::TopicImage;
-use ottla_model::batch::{BatchBuilder, HEADER_BYTES, NewRecord};
+use ottla_model::batch::{BatchBuilder, BuildError, HEADER_BYTES, NewRecord};
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, Offset, TimestampMs, TopicIdPartition};
 use ottla_shell::env;
@@ -154,19 +154,30 @@ pub fn batch<'a>(
     records: impl IntoIterator<Item = &'a PlainRecord<'a>>,
     now: TimestampMs,
 ) -> Result<Bytes, ApiError> {
-    let invalid = |message: String| ApiError::new(ErrorCode::InvalidRecord, message);
-    for record in records {
-        let new = NewRecord {
-            timestamp: record.timestamp.unwrap_or(now),
-            key: record.key,
-            value: record.value,
-            headers: &record.headers,
-        };
-        builder
-            .push(&new)
-            .map_err(|error| invalid(error.to_string()))?;
-    }
-    builder.build().map_err(|error| invalid(error.to_string()))
+    (records.into_iter()).try_for_each(|record| push(&mut builder, record, now))?;
+    finish(builder)
+}
+
+pub fn push(
+    builder: &mut BatchBuilder,
+    record: &PlainRecord<'_>,
+    now: TimestampMs,
+) -> Result<(), ApiError> {
+    let new = NewRecord {
+        timestamp: record.timestamp.unwrap_or(now),
+        key: record.key,
+        value: record.value,
+        headers: &record.headers,
+    };
+    builder.push(&new).map_err(|error| invalid(&error))
+}
+
+pub fn finish(builder: BatchBuilder) -> Result<Bytes, ApiError> {
+    builder.build().map_err(|error| invalid(&error))
+}
+
+fn invalid(error: &BuildError) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRecord, error.to_string())
 }
 
 #[cfg(test)]

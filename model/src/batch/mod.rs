@@ -4,6 +4,7 @@
 //! before that field, so a leader can set them without changing the checksum.
 
 mod builder;
+mod encoded;
 mod find;
 mod foreign;
 mod header;
@@ -18,6 +19,7 @@ mod validate;
 mod varint;
 
 pub use builder::{BatchBuilder, BuildError, NewRecord};
+pub use encoded::{EncodedRecord, RecordContent};
 pub use find::{each_batch, find_record};
 pub use foreign::{adopt_batch, skipped_batches};
 pub use header::{Attributes, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, stamp};
@@ -27,8 +29,8 @@ pub use produced::{
     ProducedError, TimestampWindow, is_costly_to_validate, validate_and_visit, validate_produced,
     visit_records,
 };
-pub use read::{StoredBatchError, UnpackableBatch, read_stored_batch};
-pub use records::{Header, Record, RecordsError, decode_records};
+pub use read::{StoredBatchError, UnpackableBatch, read_stored_batch, read_stored_batch_as};
+pub use records::{Header, Record, RecordForm, RecordsError, decode_records};
 pub use rewrite::{RecordView, UnpackedBatch, empty_batches};
 pub use stored::validate_stored_batch;
 pub use validate::{

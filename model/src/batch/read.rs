@@ -6,7 +6,7 @@ use std::error::Error as _;
 use bytes::Bytes;
 
 use super::header::BatchHeader;
-use super::records::{Record, decode_records};
+use super::records::{Record, RecordForm, records_as};
 use super::stored::validate_stored_batch;
 use super::validate::BatchError;
 use crate::compression::Compression;
@@ -46,8 +46,16 @@ pub fn read_stored_batch(
     batch: &Bytes,
     limit: usize,
 ) -> Result<(BatchHeader, Vec<Record>), StoredBatchError> {
+    read_stored_batch_as(batch, limit)
+}
+
+/// Like [`read_stored_batch`], with the records in either form.
+pub fn read_stored_batch_as<R: RecordForm>(
+    batch: &Bytes,
+    limit: usize,
+) -> Result<(BatchHeader, Vec<R>), StoredBatchError> {
     let header = validate_stored_batch(batch).map_err(StoredBatchError::Damaged)?;
-    match decode_records(batch, limit) {
+    match records_as(batch, limit) {
         Ok(records) => Ok((header, records)),
         Err(error) => {
             let cause = error.source().map(ToString::to_string);

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::encoded::RecordContent;
 use super::header::{BatchHeader, HEADER_BYTES};
 use super::validate::BatchError;
 use super::varint::{take_varint, take_varlong};
@@ -66,23 +67,26 @@ pub(super) fn unpack(batch: &Bytes, limit: usize) -> Result<(BatchHeader, Bytes)
 /// the batch would make consumers skip records of later batches, so offsets must rise within the
 /// span in the header.
 pub fn decode_records(batch: &Bytes, limit: usize) -> Result<Vec<Record>, RecordsError> {
+    records_as(batch, limit)
+}
+
+/// Like [`decode_records`], in either form.
+pub(super) fn records_as<R: RecordForm>(
+    batch: &Bytes,
+    limit: usize,
+) -> Result<Vec<R>, RecordsError> {
     let (header, records) = unpack(batch, limit)?;
     if header.attributes.is_control() || header.record_count == 0 {
         return Ok(Vec::new());
     }
-    let mut reader = Reader {
-        all: &records,
-        rest: &records,
-    };
     // A record has at least seven bytes, so a false count cannot reserve much memory.
     let most = records.len() / 7 + 1;
     let mut out = Vec::with_capacity((header.record_count.max(0) as usize).min(most));
-    let mut least = header.base_offset;
+    let (mut least, mut rest) = (header.base_offset, &records[..]);
     for index in 0..header.record_count {
-        let record = reader
-            .record(&header)
-            .ok_or(RecordsError::Record { index })?;
-        let offset = record.offset;
+        let malformed = || RecordsError::Record { index };
+        let (offset, timestamp, content) = take_record(&mut rest, &header).ok_or_else(malformed)?;
+        let record = R::of(offset, timestamp, content, &records).ok_or_else(malformed)?;
         if offset < least || offset - header.base_offset > i64::from(header.last_offset_delta) {
             return Err(RecordsError::Offset { index, offset });
         }
@@ -92,56 +96,45 @@ pub fn decode_records(batch: &Bytes, limit: usize) -> Result<Vec<Record>, Record
     Ok(out)
 }
 
-struct Reader<'a> {
-    all: &'a Bytes,
-    rest: &'a [u8],
+/// The offset, the timestamp, and the rest of the record.
+fn take_record<'a>(
+    rest: &mut &'a [u8],
+    header: &BatchHeader,
+) -> Option<(Offset, TimestampMs, &'a [u8])> {
+    let length = usize::try_from(take_varint(rest)?).ok()?;
+    let mut record = rest.split_off(..length)?.get(1..)?;
+    let timestamp_delta = take_varlong(&mut record)?;
+    let offset_delta = take_varint(&mut record)?;
+    let timestamp = if header.attributes.is_log_append_time() {
+        header.max_timestamp
+    } else {
+        TimestampMs(header.base_timestamp.0.checked_add(timestamp_delta)?)
+    };
+    let offset = header.base_offset.0.checked_add(offset_delta.into())?;
+    Some((Offset(offset), timestamp, record))
 }
 
-impl Reader<'_> {
-    fn record(&mut self, header: &BatchHeader) -> Option<Record> {
-        let length = usize::try_from(take_varint(&mut self.rest)?).ok()?;
-        let behind = self.rest.get(length..)?;
-        self.rest = self.rest.get(1..)?;
-        let timestamp_delta = take_varlong(&mut self.rest)?;
-        let offset_delta = take_varint(&mut self.rest)?;
-        let key = self.bytes()?;
-        let value = self.bytes()?;
-        let header_count = take_varint(&mut self.rest)?;
-        let mut headers = Vec::new();
-        for _ in 0..header_count {
-            let key = String::from_utf8(self.bytes()??.to_vec()).ok()?;
-            headers.push(Header {
-                key,
-                value: self.bytes()?,
-            });
-        }
-        if self.rest.len() != behind.len() {
-            return None;
-        }
-        let timestamp = if header.attributes.is_log_append_time() {
-            header.max_timestamp
-        } else {
-            TimestampMs(header.base_timestamp.0.checked_add(timestamp_delta)?)
-        };
-        let offset = header.base_offset.0.checked_add(offset_delta.into())?;
-        Some(Record {
-            offset: Offset(offset),
-            timestamp,
-            key,
-            value,
-            headers,
-        })
-    }
+/// A form in which a reader gets records.
+pub trait RecordForm: Sized {
+    /// `content` is the key, the value and the headers, as a part of `all`. `None` if it is
+    /// malformed.
+    fn of(offset: Offset, timestamp: TimestampMs, content: &[u8], all: &Bytes) -> Option<Self>;
+}
 
-    /// A length and as many bytes; a length of -1 is null.
-    fn bytes(&mut self) -> Option<Option<Bytes>> {
-        let length = take_varint(&mut self.rest)?;
-        if length == -1 {
-            return Some(None);
-        }
-        let length = usize::try_from(length).ok()?;
-        let (bytes, rest) = self.rest.split_at_checked(length)?;
-        self.rest = rest;
-        Some(Some(self.all.slice_ref(bytes)))
+impl RecordForm for Record {
+    fn of(offset: Offset, timestamp: TimestampMs, content: &[u8], all: &Bytes) -> Option<Record> {
+        let content = RecordContent::verified(content)?;
+        let shared = |part: Option<&[u8]>| part.map(|it| all.slice_ref(it));
+        let headers = content.headers().map(|(key, value)| Header {
+            key: key.to_owned(),
+            value: shared(value),
+        });
+        Some(Record {
+            offset,
+            timestamp,
+            key: shared(content.key),
+            value: shared(content.value),
+            headers: headers.collect(),
+        })
     }
 }

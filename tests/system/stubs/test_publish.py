@@ -43,6 +43,28 @@ def test_a_repeated_call_gets_no_offsets_of_a_deleted_topic(cluster, logs, side,
     assert side.values(topic) == ["other", "mine"]
 
 
+def test_a_repeated_call_is_recognised_after_a_trim_and_a_crash(cluster, logs, side, topic, producer):
+    call = {"topic": topic, "partition": 0, "producer": producer, "sequence": 1, "records": records("once")}
+    first = logs[0].Publish(**call)
+    side.trim(topic, 1)
+    for node in cluster.nodes:
+        cluster.kill(node["id"])
+    for node in cluster.nodes:
+        cluster.restart(node)
+    cluster.healthy()
+    assert [Log(it["client"]).Publish(**call) for it in cluster.nodes] == [first] * 3
+    assert side.values(topic) == []
+
+
+def test_a_call_without_a_producer_keeps_the_order_of_its_batches_in_each_partition(cluster, logs, side, topic):
+    cluster.run("topic", "alter", topic, "--partitions", "6", "--config=max.message.bytes=300")
+    cluster.healthy()
+    sent = records(*range(200))
+    placed = [(it.partition, it.offset) for it in logs[0].Publish(topic=topic, records=sent).records]
+    assert {it[:2]: it[4].decode() for it in side.read(topic)} == {at: it.value for at, it in zip(placed, sent, strict=True)}
+    assert sorted(placed, key=lambda it: it[0]) == sorted(placed)
+
+
 def test_the_coordinator_is_written_once_for_many_calls_and_added_partitions_follow(cluster, logs, side, topic, producer):
     def written():
         return sum(side.range("__transaction_state", it)[1] for it in side.partitions("__transaction_state"))

@@ -2,7 +2,9 @@
 
 import random
 import re
+import subprocess
 import sys
+from compression import zstd
 
 import grpc
 import pytest
@@ -71,3 +73,22 @@ def test_a_channel_with_gzip_publishes_and_subscribes(cluster, topic):
     assert len(list(log.stub.PublishStream(iter([pb.PublishStreamRequest(**call, sequence=2)]), timeout=TIMEOUT))) == 1
     responses = log.Subscribe(topic=topic, earliest=True, until_end=True)
     assert [record.value for it in responses for record in it.records] == ["x" * 5_000] * 2
+
+
+def test_calls_with_zstd_publish_and_subscribe(cluster, logs, topic):
+    def call(name, request):
+        packed = zstd.compress(request.SerializeToString())
+        command = ["curl", "-sS", "--http2-prior-knowledge", "--data-binary", "@-", "-H", "content-type: application/grpc",
+                   "-H", "grpc-encoding: zstd", f"http://{cluster.nodes[0]['client']}/ottla.v1.LogService/{name}"]
+        message = b"\1" + len(packed).to_bytes(4) + packed
+        return subprocess.run(command, input=message, capture_output=True, check=True, timeout=TIMEOUT).stdout
+
+    fields = {"topic": topic, "partition": 0, "records": records("x" * 5_000), "producer": logs[0].CreateProducer().producer}
+    call("Publish", pb.PublishRequest(**fields, sequence=1))
+    call("PublishStream", pb.PublishStreamRequest(**fields, sequence=2))
+    stream, values = call("Subscribe", pb.SubscribeRequest(topic=topic, earliest=True, until_end=True)), []
+    while stream:
+        end = 5 + int.from_bytes(stream[1:5])
+        values += [it.value for it in pb.SubscribeResponse.FromString(zstd.decompress(stream[5:end])).records]
+        stream = stream[end:]
+    assert values == ["x" * 5_000] * 2

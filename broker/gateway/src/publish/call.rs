@@ -7,9 +7,11 @@ use ottla_broker_base::memory::CallBudget;
 use ottla_broker_core::gateway::{PublisherId, is_transient};
 use ottla_broker_core::transactions::unknown_publisher;
 use ottla_broker_service::DataPlane;
+use ottla_broker_service::append::PlainRecord;
 use ottla_model::error::ApiError;
 
-use super::{AdmittedCall, PublishRecord, TopicWrite};
+use super::records::PublishRecord;
+use super::{AdmittedCall, TopicWrite};
 use crate::ack::{Acknowledgement, checked_tokens};
 use crate::coordinator::permit_publisher;
 use crate::invalid;
@@ -108,15 +110,14 @@ impl NumberedCall {
         for write in &self.writes {
             add(Some(write.topic.as_bytes()), write.records.len() as i64);
             add(None, write.partition.map_or(i64::MIN, |it| it.0.into()));
-            for record in &write.records {
-                add(
-                    record.key.as_deref(),
-                    record.timestamp.map_or(i64::MIN, |it| it.0),
-                );
-                add(record.value.as_deref(), record.headers.len() as i64);
+            let mut record = PlainRecord::default();
+            for place in 0..write.records.len() {
+                write.records.read(place, &mut record);
+                add(record.key, record.timestamp.map_or(i64::MIN, |it| it.0));
+                add(record.value, record.headers.len() as i64);
                 for (name, value) in &record.headers {
                     add(Some(name.as_bytes()), 0);
-                    add(value.as_deref(), 0);
+                    add(*value, 0);
                 }
             }
         }
@@ -146,22 +147,20 @@ mod tests {
                 it.acknowledgement.tokens.push("x".into());
                 it.acknowledgement.before = Some(ottla_model::Offset(0));
             },
-            |it| it.writes[0].records[0].headers = vec![("x".into(), None)],
+            |it| it.writes[0].records.push_header("x", None),
             |it| it.writes[0].topic = "x".into(),
             |it| it.writes[0].partition = Some(PartitionIndex(0)),
-            |it| it.writes[0].records.push(PublishRecord::default()),
-            |it| it.writes[0].records[0].key = Some("".into()),
-            |it| it.writes[0].records[0].key = Some("x".into()),
-            |it| it.writes[0].records[0].value = Some("x".into()),
-            |it| it.writes[0].records[0].timestamp = Some(TimestampMs(0)),
-            |it| it.writes[0].records[0].headers = vec![("x".into(), Some("".into()))],
-            |it| it.writes[0].records[0].headers = vec![(String::new(), Some("x".into()))],
+            |it| it.writes[0].records.push(None, None, None),
+            |it| it.writes[0].records.push(Some("".into()), None, None),
+            |it| it.writes[0].records.push(Some("x".into()), None, None),
+            |it| it.writes[0].records.push(None, Some("x".into()), None),
+            |it| it.writes[0].records.push(None, None, Some(TimestampMs(0))),
+            |it| it.writes[0].records.push_header("x", Some("".into())),
+            |it| it.writes[0].records.push_header("", Some("x".into())),
         ];
         let digests = changes.map(|change| {
-            let write = TopicWrite {
-                records: vec![PublishRecord::default()],
-                ..TopicWrite::default()
-            };
+            let mut write = TopicWrite::default();
+            write.records.push(None, None, None);
             let mut call = NumberedCall {
                 writes: vec![write],
                 ..NumberedCall::default()

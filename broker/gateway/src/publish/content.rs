@@ -16,8 +16,9 @@ use ottla_model::compression::Compression;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, Offset, PartitionIndex, TimestampMs};
 
+use super::records::PublishRecord;
 use super::split::{RecordGroup, check_count, new_layout, split};
-use super::{PublishRecord, RecordPositions, TopicWrite};
+use super::{RecordPositions, TopicWrite};
 
 /// Their positions fit into the largest message that gRPC clients accept by default.
 const RECORDS_MAX: usize = 100_000;
@@ -66,7 +67,7 @@ impl AdmittedCall {
                 || group
                     .places
                     .iter()
-                    .any(|it| may_be_invalid(&write.records[*it]))
+                    .any(|it| may_be_invalid(write.records.get(*it)))
             {
                 let batch = group.build(group.builder(), write, broker.clock.wall())?;
                 precheck(broker, caller, topic, batch)

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_broker_core::gateway::Layout;
-use ottla_broker_service::append::{PlainRecord, batch, bytes_at_most, room_in_batch};
+use ottla_broker_service::append::{
+    PlainRecord, batch, bytes_at_most, finish, push, room_in_batch,
+};
 use ottla_broker_service::lookup::{PartitionError, TopicRef, no_partition, topic};
 use ottla_metadata::{LEVEL_WHOLE_GRPC, MetadataImage};
 use ottla_model::batch::{BatchBuilder, HEADER_BYTES};
@@ -33,12 +35,16 @@ impl RecordGroup {
 
     pub fn build(
         &self,
-        builder: BatchBuilder,
+        mut builder: BatchBuilder,
         write: &TopicWrite,
         now: TimestampMs,
     ) -> Result<Bytes, ApiError> {
-        let records = Vec::from_iter(self.places.iter().map(|it| write.records[*it].plain()));
-        batch(builder, &records, now)
+        let mut record = PlainRecord::default();
+        for place in &self.places {
+            write.records.read(*place, &mut record);
+            push(&mut builder, &record, now)?;
+        }
+        finish(builder)
     }
 
     /// Names a refused record by its place in the request.
@@ -98,8 +104,9 @@ pub fn split(
     level: u16,
 ) -> Result<Vec<RecordGroup>, ApiError> {
     let mut groups = BTreeMap::<_, Vec<RecordGroup>>::new();
-    for (place, record) in write.records.iter().enumerate() {
-        let record = record.plain();
+    let mut record = PlainRecord::default();
+    for place in 0..write.records.len() {
+        write.records.read(place, &mut record);
         let bytes = bytes_at_most(&record);
         let compression = match bytes <= layout.batch_bytes {
             true => Compression::None,
@@ -153,7 +160,6 @@ mod tests {
     use ottla_model::{MetadataOffset, TopicId};
 
     use super::*;
-    use crate::publish::PublishRecord;
 
     /// The places and the codec of each batch, with room for 500 bytes.
     fn batches(values: &[&[u8]], level: u16) -> Result<Vec<(Vec<usize>, Compression)>, ApiError> {
@@ -164,14 +170,10 @@ mod tests {
             keyless: PartitionIndex(0),
             batch_bytes: 500,
         };
-        let records = values.iter().map(|value| PublishRecord {
-            value: Some(Bytes::copy_from_slice(value)),
-            ..PublishRecord::default()
-        });
-        let write = TopicWrite {
-            records: records.collect(),
-            ..TopicWrite::default()
-        };
+        let mut write = TopicWrite::default();
+        for value in values {
+            (write.records).push(None, Some(Bytes::copy_from_slice(value)), None);
+        }
         let groups = split(&layout, &write, layout.batch_bytes, level)?.into_iter();
         Ok(groups.map(|it| (it.places, it.compression)).collect())
     }

@@ -1,18 +1,18 @@
 //! Turns fetched batches into records, a bounded amount at a time.
 
 use bytes::Bytes;
-use ottla_model::batch::{Record, StoredBatchError, next_batch, read_stored_batch};
+use ottla_model::batch::{EncodedRecord, StoredBatchError, next_batch, read_stored_batch_as};
 use ottla_model::error::ApiError;
 use ottla_model::limits::DECOMPRESSED_BYTES_MAX;
 use ottla_model::{ErrorCode, Offset, PartitionIndex};
 
 /// Half of the largest message that gRPC clients accept by default.
 pub const RESPONSE_BYTES: usize = 2 << 20;
-/// The memory of a record besides its key, its value and its headers.
+/// The memory of a record or a header, besides its key and its value.
 const RECORD_BYTES: usize = 64;
 
 /// How many of these records one response takes: at least one.
-pub fn response_len(records: &[Record], records_max: usize) -> usize {
+pub fn response_len(records: &[EncodedRecord], records_max: usize) -> usize {
     let mut bytes = 0;
     let fitting = records.iter().take(records_max).take_while(|it| {
         bytes += memory_of(it);
@@ -22,17 +22,14 @@ pub fn response_len(records: &[Record], records_max: usize) -> usize {
 }
 
 /// The approximate memory of a record.
-pub fn memory_of(record: &Record) -> usize {
-    let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-    let headers = record.headers.iter();
-    let headers = headers.map(|header| header.key.len() + length(&header.value) + RECORD_BYTES);
-    RECORD_BYTES + length(&record.key) + length(&record.value) + headers.sum::<usize>()
+pub fn memory_of(record: &EncodedRecord) -> usize {
+    RECORD_BYTES * (1 + record.header_count) + record.content_bytes()
 }
 
 /// The contents of fetched batches.
 #[derive(Debug)]
 pub struct Decoded {
-    pub records: Vec<Record>,
+    pub records: Vec<EncodedRecord>,
     /// The memory of the records.
     pub bytes: usize,
     /// The offset at which to continue.
@@ -79,7 +76,8 @@ pub fn decode(
         if header.next_offset() <= decoded.next {
             continue;
         }
-        let records = match read_stored_batch(&batches.slice_ref(batch), DECOMPRESSED_BYTES_MAX) {
+        let batch = batches.slice_ref(batch);
+        let records = match read_stored_batch_as(&batch, DECOMPRESSED_BYTES_MAX) {
             Ok((_, records)) => records,
             Err(error) => {
                 decoded.failure = match error {
@@ -89,8 +87,9 @@ pub fn decode(
                 return decoded;
             }
         };
-        let wanted =
-            |record: &Record| record.offset >= from && end.is_none_or(|end| record.offset < end);
+        let wanted = |record: &EncodedRecord| {
+            record.offset >= from && end.is_none_or(|end| record.offset < end)
+        };
         decoded.bytes += records.iter().map(memory_of).sum::<usize>();
         decoded.records.extend(records.into_iter().filter(wanted));
         decoded.next = header.next_offset();

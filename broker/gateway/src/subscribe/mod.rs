@@ -23,7 +23,7 @@ use ottla_broker_core::gateway::{AckToken, Cursor, Cursors, Position, Start};
 use ottla_broker_service::DataPlane;
 use ottla_broker_service::lookup::{TopicRef, no_partition, topic};
 use ottla_metadata::TopicImage;
-use ottla_model::batch::Record;
+use ottla_model::batch::EncodedRecord;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, Offset, PartitionIndex, TimestampMs, TopicId};
 use ottla_shell::tasks::Task;
@@ -74,7 +74,7 @@ impl Subscribe {
 /// Records of one partition. Without any, only the position has changed.
 pub struct Records {
     pub partition: PartitionIndex,
-    pub records: Vec<Record>,
+    pub records: Vec<EncodedRecord>,
     /// The position after the records.
     pub next: Offset,
     pub ack_token: Option<AckToken>,

@@ -9,7 +9,7 @@ use ottla_broker_base::Caller;
 use ottla_broker_base::memory::{CallBudget, Unread};
 use ottla_broker_core::gateway::Start;
 use ottla_broker_service::DataPlane;
-use ottla_model::batch::Record;
+use ottla_model::batch::EncodedRecord;
 use ottla_model::error::ApiError;
 use ottla_model::{ErrorCode, Offset, PartitionIndex, TopicId};
 use tokio::time::{Instant, timeout_at};
@@ -24,7 +24,7 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 #[derive(Default)]
 pub struct ReadResult {
     pub topic: Option<TopicId>,
-    pub records: Vec<(PartitionIndex, Record)>,
+    pub records: Vec<(PartitionIndex, EncodedRecord)>,
     pub positions: BTreeMap<PartitionIndex, Offset>,
     bytes: usize,
     records_max: usize,

@@ -16,9 +16,9 @@ mod log_copies;
 pub mod named;
 mod paced;
 mod peer_calls;
-mod plain_records;
 mod produce;
 mod publish;
+mod published_records;
 pub mod replica;
 mod replicate;
 mod revocable;
@@ -26,6 +26,7 @@ pub mod services;
 mod share;
 mod share_peer;
 mod subscribe;
+mod subscribed_records;
 
 pub use replica::ProbeIdentity;
 pub use replicate::serve_followers;

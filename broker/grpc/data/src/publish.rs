@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use ottla_broker_admin::Broker;
 use ottla_broker_base::{Caller, TraceContext};
@@ -11,13 +10,12 @@ use ottla_broker_core::partition::Acks;
 use ottla_broker_gateway::ack::Acknowledgement;
 use ottla_broker_gateway::invalid;
 use ottla_broker_gateway::publish::{
-    self as gateway, AdmittedCall, NumberedCall, PublishRecord, Publisher, RecordPositions,
-    TopicWrite,
+    self as gateway, AdmittedCall, NumberedCall, Publisher, RecordPositions, TopicWrite,
 };
 use ottla_broker_service::append::AppendOptions;
 use ottla_model::error::ApiError;
 use ottla_model::limits::{CLIENT_MESSAGE_BYTES_MAX, RECORDS_PER_BATCH_MAX};
-use ottla_model::{Offset, PartitionIndex, TimestampMs};
+use ottla_model::{Offset, PartitionIndex};
 use ottla_proto::messages::{MessageLimits, Messages};
 use ottla_proto::v1;
 use ottla_shell::tasks::Task;
@@ -29,6 +27,7 @@ use super::call::{RETRY_TIMEOUT, repeatable_status, retry_timeout, time_left, tr
 use super::counted::StreamCounts;
 use super::log::DEFAULT_PATIENCE;
 use super::produce::{Incoming, acks};
+use super::published_records::{StreamRequest, from_encoded, from_messages};
 
 /// The limits of a stream's request.
 pub const LIMITS: MessageLimits = MessageLimits {
@@ -157,7 +156,7 @@ pub fn stream(
     broker: Arc<Broker>,
     caller: Caller,
     trace: Option<TraceContext>,
-    requests: Messages<v1::PublishStreamRequest, Incoming>,
+    requests: Messages<StreamRequest, Incoming>,
 ) -> impl Stream<Item = Result<v1::PublishStreamResponse, Status>> + Send + 'static {
     let (sender, calls) = mpsc::channel(CALLS_AHEAD);
     let counts = StreamCounts::new(&broker, &caller, "PublishStream");
@@ -199,7 +198,7 @@ async fn read_requests(
     broker: Arc<Broker>,
     caller: Caller,
     counts: Arc<StreamCounts>,
-    mut requests: Messages<v1::PublishStreamRequest, Incoming>,
+    mut requests: Messages<StreamRequest, Incoming>,
     calls: mpsc::Sender<AdmittedCall>,
 ) -> Result<(), Status> {
     let mut first_producer = None;
@@ -214,10 +213,15 @@ async fn read_requests(
                 ),
             ));
         }
+        let write = TopicWrite {
+            topic: request.topic,
+            partition: request.partition.map(PartitionIndex),
+            records: from_encoded(request.records).map_err(|error| failed(&counts, &error))?,
+        };
         let call = NumberedCall {
             producer: request.producer,
             sequence: request.sequence,
-            writes: vec![write(request.topic, request.partition, request.records)],
+            writes: vec![write],
             ..NumberedCall::default()
         };
         let work = broker.work_for(&caller);
@@ -253,25 +257,6 @@ fn write(topic: String, partition: Option<i32>, records: Vec<v1::PlainRecord>) -
     TopicWrite {
         topic,
         partition: partition.map(PartitionIndex),
-        records: records.into_iter().map(record).collect(),
-    }
-}
-
-fn value(is_null: bool, bytes: Option<Bytes>, text: String) -> Option<Bytes> {
-    (!is_null).then(|| bytes.unwrap_or_else(|| text.into()))
-}
-
-fn record(wire: v1::PlainRecord) -> PublishRecord {
-    let headers = wire
-        .headers
-        .into_iter()
-        .map(|it| (it.key, value(it.null_value, it.value_bytes, it.value)));
-    PublishRecord {
-        key: wire
-            .key_bytes
-            .or(Some(Bytes::from(wire.key)).filter(|it| !it.is_empty())),
-        value: value(wire.null_value, wire.value_bytes, wire.value),
-        headers: headers.collect(),
-        timestamp: wire.timestamp_ms.map(TimestampMs),
+        records: from_messages(records),
     }
 }

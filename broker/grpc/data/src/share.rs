@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_access::LimitKey;
 use ottla_broker_admin::{Broker, BrokerCell};
 use ottla_broker_base::memory::CallBudget;
@@ -13,8 +14,9 @@ use ottla_broker_core::groups::Name;
 use ottla_broker_core::share::SessionKey;
 use ottla_broker_share::coordinator::{self, explain_offset_error};
 use ottla_broker_share::receive::{self, Receive};
-use ottla_model::ErrorCode;
+use ottla_model::batch::Record;
 use ottla_model::error::ApiError;
+use ottla_model::{ErrorCode, PartitionIndex};
 use ottla_proto::handlers::ShareService;
 use ottla_proto::status::to_status;
 use ottla_proto::v1;
@@ -23,7 +25,6 @@ use tonic::{Request, Response, Status};
 use super::call::{caller, time_left};
 use super::group_views::description;
 use super::held_body::Held;
-use super::plain_records::plain;
 
 const RECORDS_DEFAULT: u32 = 100;
 const RECORDS_MAX: u32 = 10_000;
@@ -54,8 +55,32 @@ pub(super) fn names(texts: &[String]) -> Vec<Name> {
 pub(super) fn delivery_wire(it: Delivery) -> v1::Delivery {
     v1::Delivery {
         topic: it.topic.to_string(),
-        record: Some(plain(it.partition, it.record, false)),
+        record: Some(record_wire(it.partition, it.record)),
         delivery_count: it.delivery_count.into(),
+    }
+}
+
+fn record_wire(partition: PartitionIndex, record: Record) -> v1::SubscribedRecord {
+    let text = |bytes: &Option<Bytes>| Some(str::from_utf8(bytes.as_ref()?).ok()?.to_owned());
+    let (key, value) = (text(&record.key), text(&record.value));
+    let headers = record.headers.into_iter().map(|header| {
+        let value = text(&header.value);
+        v1::PlainHeader {
+            key: header.key,
+            null_value: header.value.is_none(),
+            value_bytes: header.value.filter(|_| value.is_none()),
+            value: value.unwrap_or_default(),
+        }
+    });
+    v1::SubscribedRecord {
+        partition: partition.0,
+        offset: record.offset.0,
+        timestamp_ms: record.timestamp.0,
+        key_bytes: record.key.filter(|_| key.is_none()),
+        key,
+        value_bytes: record.value.filter(|_| value.is_none()),
+        value,
+        headers: headers.collect(),
     }
 }
 

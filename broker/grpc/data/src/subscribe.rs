@@ -20,7 +20,7 @@ use tonic::{Request, Response, Status};
 
 use super::call::{repeatable_status, retry_timeout};
 use super::held_body::Held;
-use super::plain_records::{encode, plain};
+use super::subscribed_records::{encode, read_response};
 
 const STATUS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
@@ -178,16 +178,12 @@ pub async fn read(
     let (read, unread) = gateway::read(&broker.data, caller, options, max_wait, timeout).await?;
     let mut response = Response::new(v1::ReadResponse {
         topic_id: read.topic.map(|it| it.to_string()).unwrap_or_default(),
-        records: read
-            .records
-            .into_iter()
-            .map(|(partition, record)| plain(partition, record, as_bytes))
-            .collect(),
         positions: read
             .positions
             .into_iter()
             .map(|(partition, next)| (partition.0, next.0))
             .collect(),
+        ..read_response(&read.records, as_bytes)
     });
     let held = Held::default();
     held.hold(unread);

@@ -5,7 +5,7 @@ use ottla_metadata::{BrokerRegistered, Endpoint};
 use ottla_model::{DirectoryId, ErrorCode, IncarnationId, ProducerEpoch, ProducerId};
 
 use super::*;
-use crate::publish::{PublishRecord, TopicWrite};
+use crate::publish::{PublishRecords, TopicWrite};
 
 /// Appends a call to which the coordinator has given this base sequence. Returns the result of the
 /// attempt, and the error with which the call has failed for good.
@@ -13,13 +13,15 @@ async fn append(
     broker: &Arc<DataPlane>,
     base_sequence: i32,
 ) -> (Result<(), ApiError>, Option<ErrorCode>) {
+    let mut records = PublishRecords::default();
+    records.push(None, None, None);
     let call = NumberedCall {
         producer: PublisherId::new(1, None).to_string(),
         sequence: 1,
         writes: vec![TopicWrite {
             topic: "t".into(),
             partition: None,
-            records: vec![PublishRecord::default()],
+            records,
         }],
         ..NumberedCall::default()
     };
