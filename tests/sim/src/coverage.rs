@@ -5,8 +5,9 @@ use crate::liveness::LastingFault;
 use crate::plan::WORKLOADS;
 
 /// The beginnings of the names of counters.
-const RARE_PATHS: [&str; 116] = [
+const RARE_PATHS: [&str; 117] = [
     "publisher: repeated",
+    "publisher: repeated in a new topic",
     "publisher: other content refused",
     "idle producer: continued on Plain",
     "idle producer: continued on Compacted",

@@ -10,7 +10,8 @@ use tracing_subscriber::filter::Targets;
 use crate::check::{Commits, Copies, Leaders, Records, Shares, TopicKind, Topics};
 use crate::clients::{
     Burst, Client, access, admin, bucket, commits, drills, grpc, idle_producers, members, metadata,
-    mirror, produce, publisher, read, restore, schemas, share, subscribers, tiering, transactions,
+    mirror, produce, publisher, read, recreating, restore, schemas, share, subscribers, tiering,
+    transactions,
 };
 use crate::plan::{Plan, Workload};
 use crate::world::machine::Machine;
@@ -146,6 +147,7 @@ fn copies(workload: Workload) -> usize {
         IdempotentProducer | TransactionalProducer | CommittedReader | Commits => {
             dice::range(1..=3)
         }
+        Publisher => 2,
         ShareGroup => dice::range(2..=4),
         Subscribers | IdleProducers => dice::range(3..=5),
         _ => 1,
@@ -177,7 +179,8 @@ fn start(workload: Workload, number: usize, client: Client) -> LocalBoxFuture<'s
         Workload::ShareGroup => share::run(client, number).boxed_local(),
         Workload::Schemas => schemas::run(client).boxed_local(),
         Workload::Access => access::run(client).boxed_local(),
-        Workload::Publisher => publisher::run(client).boxed_local(),
+        Workload::Publisher if number == 0 => publisher::run(client).boxed_local(),
+        Workload::Publisher => recreating::run(client).boxed_local(),
         Workload::Subscribers => subscribers::run(client, number).boxed_local(),
         Workload::IdleProducers => idle_producers::run(client).boxed_local(),
         Workload::Upgrade => grpc::upgrade(client).boxed_local(),

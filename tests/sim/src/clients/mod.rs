@@ -16,6 +16,7 @@ pub mod mirror;
 pub mod produce;
 pub mod publisher;
 pub mod read;
+pub mod recreating;
 pub mod restore;
 pub mod schemas;
 pub mod share;

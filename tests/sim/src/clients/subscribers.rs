@@ -51,7 +51,7 @@ pub async fn run(client: Client, number: usize) {
     }
 }
 
-async fn create_topic(client: &Client, name: &str) -> bool {
+pub(super) async fn create_topic(client: &Client, name: &str) -> bool {
     let request = v1::CreateTopicRequest {
         name: name.to_owned(),
         partitions: 1,
