@@ -136,7 +136,8 @@ impl Eraser {
         })
     }
 
-    /// A journal that waits for room takes no deletion either, which could free that room.
+    /// Fails unless the journal can write so many bytes without waiting. A journal that waits for
+    /// room also holds up the deletions that could free that room.
     fn check_room(&self, bytes: u64) -> Result<(), LogError> {
         let Shared {
             disk, dirs, room, ..

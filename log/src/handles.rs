@@ -181,7 +181,7 @@ impl Handles {
         self.files.lock().get(serial)
     }
 
-    /// The serials of the open segments whose paths no longer exist. Blocks.
+    /// The serials of the open segments whose files are missing. Blocks.
     pub fn without_file(&self) -> BTreeSet<u64> {
         let files = self.files.lock();
         let open = files.values.iter();

@@ -21,7 +21,7 @@ pub const OPENING_BYTES_MAX: usize = PREFACE.len() + FRAME_HEADER_BYTES + SETTIN
 
 /// The start of a replication stream in plain frames. The last byte is the version.
 pub const REPLICATION_PREFACE: &[u8; 4] = b"OTR1";
-/// The same for the calls that a broker forwards to a leader.
+/// The start of a stream of the calls that a broker forwards to a leader, in plain frames.
 pub const FORWARDING_PREFACE: &[u8; 4] = b"OTF1";
 
 /// The largest request a Kafka client may send (`socket.request.max.bytes`).

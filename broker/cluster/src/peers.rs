@@ -139,7 +139,7 @@ pub struct Peer {
     id: NodeId,
     client: LogServiceClient<Channel>,
     channel: Channel,
-    /// `None` while brokers of an earlier version may run.
+    /// `None` below [`LEVEL_WHOLE_GRPC`], where records are forwarded with gRPC.
     forwarder: Option<Arc<Forwarder>>,
     /// `None` if this broker calls for itself.
     principal: Option<Principal>,

@@ -375,8 +375,8 @@ impl ReportStep<'_> {
         Some(self.write(call))
     }
 
-    /// Saves the write with which each leader would add its partitions. That write still happens
-    /// if the previous transaction is not complete yet.
+    /// Adds the call's partitions to its transaction, so that no leader needs a write for that. If
+    /// this is refused, as while the previous transaction completes, the leaders add them.
     fn begin_transaction(&mut self, call: &PublishCall) {
         let add = Add {
             id: self.name.clone(),
